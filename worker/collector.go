@@ -44,8 +44,8 @@ type ItemResult[R any] struct {
 // logs a warning if it has fewer.
 //
 // fn returns one result for each item, in order, or nil if all items have succeeded. An error or a
-// panic of fn fails every item, but not permanently if there are several. A task's last retry gets
-// a call of its own, so that the task does not die of another task's item.
+// panic of fn fails every item, but not permanently if there are several. A task on its last retry
+// gets such an error only from a call of its own, so that it does not die of another task's item.
 //
 // An item is dropped if its context is done before its call starts, and its task is snoozed if the
 // item has waited for half of the time until the context's deadline. Once a call has started, its
@@ -69,8 +69,7 @@ func Collect[I, R any](fn func(ctx context.Context, items []I) ([]ItemResult[R],
 	opts.Wait = cmp.Or(opts.Wait, defaultCollectWait)
 	opts.Calls = cmp.Or(opts.Calls, 1)
 	f := &collectorFunc[I, R]{fn: fn, neededSlots: opts.Size * (opts.Calls + 1)}
-	q := &collectorQueue[I, R]{opts: opts, run: f.run}
-	return q.collect
+	return newCollectorQueue(opts, f.run).collect
 }
 
 // collectorFunc calls the application's function for a collectorQueue.

@@ -11,6 +11,9 @@ import (
 // errCollectorBusy postpones a task that would otherwise time out behind other calls.
 var errCollectorBusy = fmt.Errorf("the collector is busy with other calls: %w", Snooze(time.Second))
 
+// errSharedLastRetry postpones a task that would otherwise die, perhaps of another task's item.
+var errSharedLastRetry = fmt.Errorf("a call with several last retries failed: %w", Snooze(time.Second))
+
 // collectedItem is one item of a collector, with the state of the handler that waits for it.
 type collectedItem[I, R any] struct {
 	value    I
@@ -23,6 +26,7 @@ type collectedItem[I, R any] struct {
 // collectorCall is a group of items that are passed to the function together. It is pending until
 // it starts. It is guarded by collectorQueue.mu, and its items do not change once it has started.
 type collectorCall[I, R any] struct {
+	lane    *collectorLane[I, R]
 	items   []*collectedItem[I, R]
 	due     bool // the call starts as soon as the limit of running calls allows
 	timer   *time.Timer
@@ -30,6 +34,12 @@ type collectorCall[I, R any] struct {
 	started bool
 	wanted  int // once started, the number of items whose handlers have not been stopped
 	cancel  context.CancelFunc
+}
+
+// collectorLane fills calls with the items that may share one.
+type collectorLane[I, R any] struct {
+	size    int                  // the most items in a call
+	filling *collectorCall[I, R] // the pending call that takes new items, or nil
 }
 
 // collectorQueue groups the items of a collector into calls, and decides when each call starts. It
@@ -40,8 +50,16 @@ type collectorQueue[I, R any] struct {
 
 	mu      sync.Mutex
 	pending []*collectorCall[I, R] // oldest first
-	filling *collectorCall[I, R]   // the pending call that takes new items, or nil
 	running int                    // started calls that some handler still wants
+	regular collectorLane[I, R]
+	// lastRetries has the items whose tasks would die of a failure. Its size drops to 1 when one of
+	// its calls fails, which singles out a bad item. It doubles with each success, so that the
+	// backlog of an outage is not processed one item at a time.
+	lastRetries collectorLane[I, R]
+}
+
+func newCollectorQueue[I, R any](opts CollectOptions, run func(context.Context, []*collectedItem[I, R])) *collectorQueue[I, R] {
+	return &collectorQueue[I, R]{opts: opts, run: run, regular: collectorLane[I, R]{size: opts.Size}, lastRetries: collectorLane[I, R]{size: 1}}
 }
 
 // collect adds an item, and waits for its result.
@@ -83,23 +101,26 @@ func (q *collectorQueue[I, R]) add(item *collectedItem[I, R], now time.Time) *co
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	call := q.filling
-	if call == nil || isLastRetry {
-		call = &collectorCall[I, R]{}
+	lane := &q.regular
+	if isLastRetry {
+		lane = &q.lastRetries
+	}
+	call := lane.filling
+	if call == nil {
+		call = &collectorCall[I, R]{lane: lane, due: isLastRetry}
+		lane.filling = call
 		q.pending = append(q.pending, call)
 		q.scheduleCheck(call, now.Add(q.opts.Wait))
 	}
 	call.items = append(call.items, item)
 	q.scheduleCheck(call, item.snoozeAt)
-	if !isLastRetry && len(call.items) < q.opts.Size {
-		q.filling = call
-		return call
+	if len(call.items) >= lane.size {
+		lane.filling = nil
+		call.due = true
 	}
-	if q.filling == call {
-		q.filling = nil
+	if call.due {
+		q.startDueCalls()
 	}
-	call.due = true
-	q.startDueCalls()
 	return call
 }
 
@@ -173,8 +194,8 @@ func (q *collectorQueue[I, R]) dropItem(call *collectorCall[I, R], item *collect
 // removePending takes call out of the queue. The caller must hold q.mu.
 func (q *collectorQueue[I, R]) removePending(call *collectorCall[I, R]) {
 	q.pending = slices.DeleteFunc(q.pending, func(other *collectorCall[I, R]) bool { return other == call })
-	if q.filling == call {
-		q.filling = nil
+	if call.lane.filling == call {
+		call.lane.filling = nil
 	}
 	call.timer.Stop()
 }
@@ -219,11 +240,29 @@ func (q *collectorQueue[I, R]) finish(call *collectorCall[I, R]) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	call.cancel()
+	if call.lane == &q.lastRetries {
+		q.finishLastRetries(call.items)
+	}
 	if call.wanted > 0 {
 		q.running--
 		q.startDueCalls()
 	}
 	for _, item := range call.items {
 		close(item.done)
+	}
+}
+
+// finishLastRetries adapts the size of q.lastRetries to the results of one of its calls. If all of
+// several items have failed, it snoozes their tasks. The caller must hold q.mu.
+func (q *collectorQueue[I, R]) finishLastRetries(items []*collectedItem[I, R]) {
+	if slices.ContainsFunc(items, func(item *collectedItem[I, R]) bool { return item.result.Err == nil }) {
+		q.lastRetries.size = min(2*q.lastRetries.size, q.opts.Size)
+		return
+	}
+	q.lastRetries = collectorLane[I, R]{size: 1}
+	for _, item := range items {
+		if len(items) > 1 && !isSnooze(item.result.Err) {
+			item.result.Err = errSharedLastRetry
+		}
 	}
 }

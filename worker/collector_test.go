@@ -183,6 +183,34 @@ func TestCollectorRunsALastRetryAlone(t *testing.T) {
 	})
 }
 
+// An outage leaves many tasks on their last retry.
+func TestCollectorSharesCallsOfLastRetriesWhileTheySucceed(t *testing.T) {
+	insert := func(_ context.Context, items []int) ([]ItemResult[int], error) {
+		time.Sleep(time.Second)
+		if slices.Contains(items, 13) {
+			return nil, errors.New("bad")
+		}
+		return nil, nil
+	}
+	runCollectorTest(t, CollectOptions{Size: 3}, insert, func(r *collectorRig) {
+		retry := func(items ...int) {
+			for _, item := range items {
+				r.start(item, &taskraftv1.Assignment{Failures: 2, MaxAttempts: 3})
+			}
+			time.Sleep(time.Minute)
+		}
+		retry(1, 2)
+		retry(3, 4, 5, 6, 7, 13)
+		calls := [][]int{{1}, {2}, {3}, {4, 5, 6}, {7, 13}}
+		const snoozed = "a call with several last retries failed: snoozed for 1s [snooze 1s]"
+		outcomes := map[int]string{1: "0", 2: "0", 3: "0", 4: "0", 5: "0", 6: "0", 7: snoozed, 13: snoozed}
+		r.expect(calls, outcomes)
+		retry(7, 13)
+		outcomes[7], outcomes[13] = "0", "bad []"
+		r.expect(append(calls, []int{7}, []int{13}), outcomes)
+	})
+}
+
 func TestCollectorKeepsAStoppedTaskUntilItsCallEnds(t *testing.T) {
 	runCollectorTest(t, CollectOptions{Size: 2}, slowDouble, func(r *collectorRig) {
 		attempts := r.startAll(1, 2, 3, 4, 5)

@@ -4,10 +4,12 @@ import asyncio
 import contextlib
 import errno
 import logging
+import math
 import multiprocessing
 import sys
 import threading
 import traceback
+import types
 
 import pytest
 from opentelemetry import trace
@@ -20,6 +22,8 @@ import taskraft
 import taskraft.otel
 from taskraft import Collector, Permanent, RetryAfter, Snooze
 from taskraft.client import use
+from taskraft.collector.function import Function
+from taskraft.collector.queue import Item, Limits, Queue
 from taskraft.task import registry
 
 both_forms = pytest.mark.parametrize("form", ["async", "def"])
@@ -280,6 +284,35 @@ def test_a_raised_error_kills_only_the_task_that_causes_it(serve, form):
     task = serve(Collector(function, size=3, wait="1h"), form, max_attempts=2, backoff=(0.001, 0.001))
     assert [outcome(one) for one in submit(task, 1, 13, 3)] == [2, "invalid row", 6]
     assert calls == [3, 1, 1, 1]
+
+
+def test_last_retries_share_calls_while_they_succeed():
+    calls = []
+
+    async def insert(items):
+        calls.append(items)
+        await asyncio.sleep(0)
+        if 13 in items:
+            raise ValueError("bad")
+
+    async def main():
+        queue = Queue(Function(insert), Limits(size=3, wait=3600, calls=1), lambda: None)
+        attempt = types.SimpleNamespace(failures=2, is_last=True, deadline=math.inf, link=None)
+
+        async def retry(*values):
+            items = [Item(value, attempt, lambda: None) for value in values]
+            for item in items:
+                queue.add(item)
+            while not all(item.done for item in items):
+                await asyncio.sleep(0)
+            return [type(item.outcome) for item in items]
+
+        await retry(1, 2)
+        assert await retry(3, 4, 5, 6, 7, 13) == [type(None)] * 4 + [Snooze] * 2
+        assert await retry(7, 13) == [type(None), ValueError]
+
+    asyncio.run(main())
+    assert calls == [[1], [2], [3], [4, 5, 6], [7, 13], [7], [13]]
 
 
 @both_forms

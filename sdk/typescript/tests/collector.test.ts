@@ -5,7 +5,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
-import { type Collector, collector, type CollectorCall, type Options, Permanent, RetryAfter, Snooze, type Submitted, task, TaskDead, traceWith, type WorkerOptions } from "taskraft";
+import { type Attempt, type Collector, collector, type CollectorCall, type Options, Permanent, RetryAfter, Snooze, type Submitted, task, TaskDead, traceWith, type WorkerOptions } from "taskraft";
 import { inline } from "taskraft/testing";
 import { PATIENCE, serve, useMaster } from "./flows.js";
 import { until } from "./mocks.js";
@@ -128,6 +128,20 @@ test("a thrown error kills only the task that causes it, also if the handler doe
   }, { size: 3, wait: "1h" });
   const { submit } = serveCollector(t, (item) => collect(item), { maxAttempts: 2, backoff: [0.001, 0.001] });
   assert.deepEqual([await outcomes(await submit(1, 13, 3)), sizes], [[2, "invalid row", 6], [3, 1, 1, 1]]);
+});
+
+test("last retries share calls while they succeed", async () => {
+  const calls: number[][] = [];
+  const collect = collector(async (items: number[]) => {
+    calls.push(items);
+    if (items.includes(13)) throw new RangeError("bad");
+  }, { size: 3, wait: "1h" });
+  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 6 } } as unknown as Attempt;
+  const retry = (...items: number[]) => Promise.all(items.map((item) => collect(item, attempt).catch((e: Error) => e.constructor)));
+  await retry(1, 2);
+  assert.deepEqual(await retry(4, 5, 6, 7, 13), [undefined, undefined, undefined, Snooze, Snooze]);
+  assert.deepEqual(await retry(7, 13), [undefined, RangeError]);
+  assert.deepEqual(calls, [[1], [2], [4, 5, 6], [7, 13], [7], [13]]);
 });
 
 test("a stopped task waits for its call, and a waiting item is dropped", async (t) => {

@@ -38,9 +38,9 @@ class Collector(Generic[T, R]):
     warning if it has fewer.
 
     The function returns a result or an exception for each item, in order, or None if all items have succeeded. An
-    exception that it raises fails every item, but not permanently if there are several. A task's last retry gets a
-    call of its own. An `async def` function runs on the worker's event loop, and a `def` function on a thread. The
-    function has no attempt.
+    exception that it raises fails every item, but not permanently if there are several. A task on its last retry gets
+    such an exception only from a call of its own. An `async def` function runs on the worker's event loop, and a `def`
+    function on a thread. The function has no attempt.
 
     A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
     call waits for the function to return. When all tasks of a call are stopped, an `async def` function is cancelled,

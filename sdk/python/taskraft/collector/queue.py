@@ -16,7 +16,7 @@ from ..errors import Snooze
 from ..worker.attempt import Attempt
 from .function import Function, as_failure
 
-BUSY_SNOOZE = 1.0  # seconds
+SNOOZE = 1.0  # seconds
 
 
 @dataclass(frozen=True)
@@ -54,10 +54,19 @@ class Item:
         self.wake()
 
 
+@dataclass
+class _Lane:
+    """Fills calls with the items that may share one."""
+
+    size: int  # the most items in a call
+    filling: _Call | None = None  # the pending call that takes new items
+
+
 class _Call:
     """Items that are passed to the function together. They do not change once the call has started."""
 
-    def __init__(self) -> None:
+    def __init__(self, lane: _Lane) -> None:
+        self.lane = lane
         self.items: list[Item] = []
         self.due = False  # it starts as soon as the limit of running calls allows
         self.timer: asyncio.TimerHandle | None = None
@@ -75,7 +84,10 @@ class Queue:
         self._on_idle = on_idle  # called when no call is left
         self._loop = asyncio.get_running_loop()
         self._pending: list[_Call] = []  # the oldest first
-        self._filling: _Call | None = None  # the pending call that takes new items
+        self._regular = _Lane(limits.size)
+        # For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails, which singles out
+        # a bad item. It doubles with each success, so that the backlog of an outage is not processed one item at a time.
+        self._last_retries = _Lane(1)
         self._started: set[_Call] = set()  # the loop holds their tasks only weakly
         self._running = 0  # started calls that some handler still wants
 
@@ -83,22 +95,22 @@ class Queue:
         """Puts an item into a pending call."""
         attempt = item.attempt
         is_last_retry = attempt is not None and attempt.failures > 0 and attempt.is_last
-        call = self._filling
-        if call is None or is_last_retry:
-            call = _Call()
+        lane = self._last_retries if is_last_retry else self._regular
+        call = lane.filling
+        if call is None:
+            call = lane.filling = _Call(lane)
+            call.due = is_last_retry
             self._pending.append(call)
             is_only_task = attempt is not None and attempt.link is None  # as in inline mode
             self._schedule_check(call, time.monotonic() + (0 if is_only_task else self._limits.wait))
         call.items.append(item)
         item.call = call
         self._schedule_check(call, item.snooze_at)
-        if not is_last_retry and len(call.items) < self._limits.size:
-            self._filling = call
-            return
-        if self._filling is call:
-            self._filling = None
-        call.due = True
-        self._start_due_calls()
+        if len(call.items) >= lane.size:
+            lane.filling = None
+            call.due = True
+        if call.due:
+            self._start_due_calls()
 
     def withdraw(self, item: Item) -> None:
         """Drops the item of a stopped handler if its call has not started, and cancels a call that no handler wants."""
@@ -133,7 +145,7 @@ class Queue:
         now = time.monotonic()
         for item in call.items.copy():
             if item.snooze_at <= now:
-                self._drop_item(call, item, Snooze(BUSY_SNOOZE, "the collector is busy with other calls"))
+                self._drop_item(call, item, Snooze(SNOOZE, "the collector is busy with other calls"))
             else:
                 self._schedule_check(call, item.snooze_at)
 
@@ -146,8 +158,8 @@ class Queue:
 
     def _remove_pending(self, call: _Call) -> None:
         self._pending.remove(call)
-        if self._filling is call:
-            self._filling = None
+        if call.lane.filling is call:
+            call.lane.filling = None
         if call.timer is not None:
             call.timer.cancel()
 
@@ -175,12 +187,25 @@ class Queue:
         except asyncio.CancelledError as e:
             outcomes = [as_failure(e)] * len(call.items)
         self._started.remove(call)
+        if call.lane is self._last_retries:
+            outcomes = self._finish_last_retries(outcomes)
         if call.wanted > 0:
             self._running -= 1
             self._start_due_calls()
         for item, outcome in zip(call.items, outcomes, strict=True):
             item.settle(outcome)
         self._report_if_idle()
+
+    def _finish_last_retries(self, outcomes: list[Any]) -> list[Any]:
+        """Adapts the size of that lane to the outcomes of one of its calls. If all of several items have failed, it snoozes them."""
+        lane = self._last_retries
+        if not all(isinstance(outcome, Exception) for outcome in outcomes):
+            lane.size = min(2 * lane.size, self._limits.size)
+            return outcomes
+        lane.size, lane.filling = 1, None
+        if len(outcomes) == 1:
+            return outcomes
+        return [one if isinstance(one, Snooze) else Snooze(SNOOZE, "a call with several last retries failed") for one in outcomes]
 
     def _report_if_idle(self) -> None:
         if not self._pending and not self._started:

@@ -8,7 +8,7 @@ import { Snooze, Stopped } from "../core/errors.js";
 import { after, now } from "../core/pause.js";
 import type { Attempt } from "./attempt.js";
 
-const BUSY_SNOOZE = 1; // seconds
+const SNOOZE = 1; // seconds
 
 /** @internal The options of a collector. `wait` is in seconds. */
 export interface Limits {
@@ -30,6 +30,14 @@ interface Item {
   readonly settle: (outcome: unknown) => void;
 }
 
+/** Fills calls with the items that may share one. */
+interface Lane {
+  /** The most items in a call. */
+  size: number;
+  /** The pending call that takes new items. */
+  filling?: Call | undefined;
+}
+
 /** Items that are passed to the function together. They do not change once the call has started. */
 class Call {
   items: Item[] = [];
@@ -41,13 +49,19 @@ class Call {
   controller: AbortController | undefined;
   /** Once it has started, the number of items whose handlers have not been stopped. */
   wanted = 0;
+
+  constructor(readonly lane: Lane) {}
 }
 
 /** @internal The calls of one collector. */
 export class CollectorQueue {
   readonly #pending = new Set<Call>(); // the oldest first
-  /** The pending call that takes new items. */
-  #filling: Call | undefined;
+  readonly #regular: Lane;
+  /**
+   * For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails, which singles out
+   * a bad item. It doubles with each success, so that the backlog of an outage is not processed one item at a time.
+   */
+  readonly #lastRetries: Lane = { size: 1 };
   /** How many started calls some handler still wants. */
   #running = 0;
   /** The function runs in the async context of the collector's creation, not in that of the handler that fills a call. */
@@ -56,13 +70,16 @@ export class CollectorQueue {
   constructor(
     readonly limits: Limits,
     readonly run: RunCall,
-  ) {}
+  ) {
+    this.#regular = { size: limits.size };
+  }
 
   /** Puts an item into a pending call, and returns its result. */
   add(value: unknown, attempt: Attempt | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const isLastRetry = attempt !== undefined && attempt.failures > 0 && attempt.isLast;
-      const call = (isLastRetry ? undefined : this.#filling) ?? this.#newCall(attempt);
+      const lane = isLastRetry ? this.#lastRetries : this.#regular;
+      const call = (lane.filling ??= this.#newCall(lane, attempt));
       const withdraw = (): void => this.#withdraw(call, item);
       const settle = (outcome: unknown): void => {
         attempt?.stopListeners?.delete(withdraw);
@@ -79,20 +96,19 @@ export class CollectorQueue {
       }
       call.items.push(item);
       this.#scheduleCheck(call, item.snoozeAt);
-      if (!isLastRetry && call.items.length < this.limits.size) {
-        this.#filling = call;
-        return;
+      const isFull = call.items.length >= lane.size;
+      if (isFull) {
+        lane.filling = undefined;
       }
-      if (this.#filling === call) {
-        this.#filling = undefined;
+      if (isFull || isLastRetry) {
+        call.due = true;
+        this.#startDueCallsSoon();
       }
-      call.due = true;
-      this.#startDueCallsSoon();
     });
   }
 
-  #newCall(attempt: Attempt | undefined): Call {
-    const call = new Call();
+  #newCall(lane: Lane, attempt: Attempt | undefined): Call {
+    const call = new Call(lane);
     this.#pending.add(call);
     const isOnlyTask = attempt !== undefined && attempt.host.slots === undefined;
     this.#scheduleCheck(call, now() + (isOnlyTask ? 0 : this.limits.wait));
@@ -132,7 +148,7 @@ export class CollectorQueue {
     }
     for (const item of call.items) {
       if (item.snoozeAt <= now()) {
-        this.#dropItem(call, item, new Snooze(BUSY_SNOOZE, "the collector is busy with other calls"));
+        this.#dropItem(call, item, new Snooze(SNOOZE, "the collector is busy with other calls"));
       } else {
         this.#scheduleCheck(call, item.snoozeAt);
       }
@@ -149,8 +165,8 @@ export class CollectorQueue {
 
   #removePending(call: Call): void {
     this.#pending.delete(call);
-    if (this.#filling === call) {
-      this.#filling = undefined;
+    if (call.lane.filling === call) {
+      call.lane.filling = undefined;
     }
     call.stopTimer?.();
   }
@@ -178,11 +194,27 @@ export class CollectorQueue {
     call.wanted = items.length;
     call.controller = new AbortController();
     const attempts = items.map((item) => item.attempt).filter((attempt) => attempt !== undefined);
-    const outcomes = await this.run(items.map((item) => item.value), attempts, call.controller.signal);
+    const returned = await this.run(items.map((item) => item.value), attempts, call.controller.signal);
+    const outcomes = call.lane === this.#lastRetries ? this.#finishLastRetries(returned) : returned;
     items.forEach((item, i) => item.settle(outcomes[i]));
     if (call.wanted > 0) {
       this.#running--;
       this.#startDueCalls();
     }
+  }
+
+  /** Adapts the size of that lane to the outcomes of one of its calls. If all of several items have failed, it snoozes them. */
+  #finishLastRetries(outcomes: unknown[]): unknown[] {
+    const lane = this.#lastRetries;
+    if (outcomes.findIndex((outcome) => !isError(outcome)) >= 0) {
+      lane.size = Math.min(2 * lane.size, this.limits.size);
+      return outcomes;
+    }
+    lane.size = 1;
+    lane.filling = undefined;
+    if (outcomes.length === 1) {
+      return outcomes;
+    }
+    return outcomes.map((outcome) => (outcome instanceof Snooze ? outcome : new Snooze(SNOOZE, "a call with several last retries failed")));
   }
 }

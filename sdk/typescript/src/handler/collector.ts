@@ -46,7 +46,8 @@ const COLLECTOR: is.Shape<CollectorOptions> = { size: COUNT, wait: WAIT, calls: 
  * waiting task occupies a slot, so the worker needs size × (calls + 1) slots, and logs a warning if it has fewer.
  *
  * The function returns a result or an Error for each item, in order, or nothing if all items have succeeded. An error
- * that it throws fails every item, but not permanently if there are several. A task's last retry gets a call of its own.
+ * that it throws fails every item, but not permanently if there are several. A task on its last retry gets such an
+ * error only from a call of its own.
  *
  * A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
  * call waits for the function to return.
