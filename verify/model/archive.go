@@ -102,12 +102,12 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 }
 
 // claimBlobsOfAnyUploader reports whether all the blobs exist, regardless of who uploaded them. If
-// so, it clears the deadlines that keep the blobs stored while no task refers to them.
+// so, it adds them to m.claimedBlobs.
 func (m *Machine) claimBlobsOfAnyUploader(blobs []string) bool {
 	if slices.ContainsFunc(blobs, func(ref string) bool { return m.blob(ref) == nil }) {
 		return false
 	}
-	m.clearDeadlines(blobs...)
+	m.claimedBlobs = append(m.claimedBlobs, blobs...)
 	return true
 }
 

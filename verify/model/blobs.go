@@ -156,8 +156,7 @@ func (m *Machine) attemptUploaded(t *Task, blobs []string) bool {
 }
 
 // claimBlobs is the last check of a producer's command. It rejects the command in r if a blob that
-// the specs refer to is unavailable. Otherwise it clears the deadlines that keep those blobs stored
-// while no task refers to them.
+// the specs refer to is unavailable. Otherwise it adds those blobs to m.claimedBlobs.
 func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
 	var needed []string
 	for _, s := range specs {
@@ -168,7 +167,7 @@ func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, s
 	switch {
 	case r.Outcome != "ACCEPTED":
 	case m.producerUploaded(needed...):
-		m.clearDeadlines(needed...)
+		m.claimedBlobs = append(m.claimedBlobs, needed...)
 	case m.exceedsBlobCapacity(slices.Concat(specs, staged)):
 		r.Outcome = "BLOBS_FULL"
 	default:

@@ -102,6 +102,9 @@ type Machine struct {
 	// The remaining fields describe the entry being applied.
 	touched map[uint64]bool
 	caller  *Token // the token of the current command; nil: it has none
+	// claimedBlobs lists the blobs that the current command has needed. Their deadlines are cleared
+	// when the command ends, even if retention has extended them in the meantime.
+	claimedBlobs []string
 	// submitUntil is the deadline by which the latest submit command had to be applied, or 0.
 	submitUntil    int64
 	pendingActions []pendingAction
@@ -234,6 +237,8 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 		m.commandIndex = i
 		done.Results = append(done.Results, m.applyOnce(c))
 		m.propagate()
+		m.clearDeadlines(m.claimedBlobs...)
+		m.claimedBlobs = nil
 		m.collectBlobs()
 	}
 	m.advanceBroadcasts()

@@ -121,7 +121,7 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 	if blob != "" && !m.producerUploaded(blob) {
 		return "NO_BLOB", 0
 	}
-	m.clearDeadlines(blob)
+	m.claimedBlobs = append(m.claimedBlobs, blob)
 	if c.GetFromStep() != "" {
 		t.rewindTo(c.GetFromStep())
 	}
