@@ -197,7 +197,7 @@ func (s *session) serves(queue string) bool {
 // the resources that the task needs are free.
 func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 	q := m.queues[t.Queue]
-	if !s.serves(t.Queue) || q.paused || m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
+	if !s.serves(t.Queue) || q.paused || m.isQueueHeld(q) || m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
 		return false
 	}
 	return s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && running.hasCapacity(m, q, t.Key) &&

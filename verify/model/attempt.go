@@ -186,6 +186,7 @@ func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 	}
 	t.ResultBlob = i.GetResultBlob()
 	if i.GetSnooze() {
+		m.holdForSnooze(t, i)
 		t.endAttempt(m.now, "snoozed", "fail", i.GetDigest())
 		t.Error = i.GetError()
 		m.requeueAt(t, m.now+i.GetRetryAfter())

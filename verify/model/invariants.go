@@ -59,6 +59,7 @@ func (m *Machine) checkStart(s *session, t *Task) {
 		{"S9", "after its deadline", t.LimitAt != 0 && t.LimitAt <= m.now},
 		{"S8", "with no attempt left", t.Failures >= t.MaxAttempts},
 		{"S9", "in a paused queue", q.paused},
+		{"S9", "while a handler holds its queue or key", m.isQueueHeld(q) || m.isKeyHeld(q, t.Key)},
 		{"S9", "on a worker that does not serve its queue", !s.serves(t.Queue)},
 		{"S9", "on a worker without its labels", !s.hasLabels(t.Require)},
 		{"S9", "on a drained worker", m.workers[s.worker].Drained},

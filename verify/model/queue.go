@@ -14,11 +14,14 @@ import (
 type queue struct {
 	name     string
 	paused   bool
+	resumeAt int64 // the end of the pause; 0: none
 	settings *fsmpb.QueueSettings
 	// rateTime is the state of the queue's token bucket. It is the time at which the most recently
 	// consumed token was earned.
 	rateTime     int64
 	keyRateTimes map[string]int64 // like rateTime, for the rate limit of each concurrency key
+	hold         Hold             // the latest hold of the queue, which may have ended
+	keyHolds     map[string]int64 // the end of the latest hold of each concurrency key
 	// turns holds the state of fair sharing among concurrency keys, for each priority.
 	turns map[int32]*fairShareState
 
@@ -29,7 +32,7 @@ type queue struct {
 func (m *Machine) ensureQueue(name string) *queue {
 	q := m.queues[name]
 	if q == nil {
-		q = &queue{name: name, settings: new(fsmpb.QueueSettings)}
+		q = &queue{name: name, settings: new(fsmpb.QueueSettings), keyRateTimes: make(map[string]int64), keyHolds: make(map[string]int64)}
 		m.queues[name] = q
 	}
 	return q
@@ -73,8 +76,9 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		m.resetOrderHistory(q.name)
 	}
 	if c.Paused != nil {
-		q.paused = c.GetPaused()
+		m.setPaused(q, c.GetPaused(), c.GetResumeAt())
 	}
+	m.changeKeyRate(q, settings.GetRatePerKey())
 	if c.Settings != nil || len(c.GetUnset()) > 0 {
 		m.reconfigureTurns(q, settings.GetShare())
 	}
@@ -147,17 +151,17 @@ func (m *Machine) allowRate(q *queue, take bool) bool {
 	return ok
 }
 
-// allowKeyRate reports whether the rate limit of a concurrency key allows an attempt to start now.
-// If so, and take is set, it consumes a rate token.
+// allowKeyRate reports whether the rate limit and the hold of a concurrency key allow an attempt to
+// start now. If so, and take is set, it consumes a rate token.
 func (m *Machine) allowKeyRate(q *queue, key string, take bool) bool {
 	if key == "" {
 		return true
 	}
+	if m.isKeyHeld(q, key) {
+		return false
+	}
 	next, ok := m.nextRateTime(q.settings.GetRatePerKey(), q.keyRateTimes[key])
 	if ok && take {
-		if q.keyRateTimes == nil {
-			q.keyRateTimes = make(map[string]int64)
-		}
 		q.keyRateTimes[key] = next
 	}
 	return ok
@@ -169,7 +173,10 @@ func (m *Machine) nextRateTime(rate *fsmpb.RateLimit, at int64) (next int64, ok 
 	if rate == nil {
 		return 0, true
 	}
-	interval := rate.GetPeriod() / int64(rate.GetTokens())
+	interval := tokenInterval(rate)
 	next = max(at, m.now-interval*int64(rate.GetBurst())) + interval
 	return next, next <= m.now
 }
+
+// tokenInterval returns the time in which a rate limit earns one token.
+func tokenInterval(rate *fsmpb.RateLimit) int64 { return rate.GetPeriod() / int64(rate.GetTokens()) }

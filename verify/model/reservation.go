@@ -116,7 +116,7 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	canStartSoon := func(t *Task, running runningCounts) bool {
 		q := m.queues[t.Queue]
 		next, _ := m.nextRateTime(q.settings.GetRate(), q.rateTime)
-		if m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) {
+		if m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) || m.isQueueHeld(q) {
 			return false
 		}
 		return m.couldRun(s, t) && running.hasCapacity(m, q, "") && m.keyAllowsStart(t, running) && next <= m.now+maxOvertakeTime

@@ -18,6 +18,7 @@ type Rule struct {
 	day, weekday        []func(date time.Time) bool // a date matches a field if any of its functions matches
 	eitherDay           bool                        // a date needs to match only one of day and weekday
 	fixedHours          bool                        // the hour field does not include every hour
+	start, end          int64                       // fire times are at or after start, and before end; 0: no limit
 }
 
 const searchHorizon = 10 * 366 * 24 * hour // a rule that does not fire within this time never fires
@@ -144,10 +145,30 @@ func parseDayOfWeek(item string) (func(time.Time) bool, error) {
 	}, err
 }
 
+// Between returns a copy of the rule that fires only at or after start, and before end. 0 means no
+// limit. The intervals of @every count from the first whole second that is not before start.
+func (r *Rule) Between(start, end int64) *Rule {
+	limited := *r
+	limited.start, limited.end = start, end
+	return &limited
+}
+
 // Next returns the first fire time after the given time, or 0 if there is none.
 func (r *Rule) Next(after int64) int64 {
+	next := r.nextIgnoringEnd(max(after, r.start-1))
+	if r.end != 0 && next >= r.end {
+		return 0
+	}
+	return next
+}
+
+func (r *Rule) nextIgnoringEnd(after int64) int64 {
 	if r.interval > 0 {
-		return (after/r.interval + 1) * r.interval
+		origin := (r.start + second - 1) / second * second
+		if after < origin {
+			return origin
+		}
+		return origin + ((after-origin)/r.interval+1)*r.interval
 	}
 	first := (after/minute + 1) * minute
 	for t := first; t < first+searchHorizon; t += minute {

@@ -25,6 +25,11 @@ type Schedule struct {
 	From    int64  // all fire times up to this one are decided
 	InARow  uint32
 
+	App, Revision  string
+	DormantSince   int64 // 0: the schedule is not dormant
+	StartAt, EndAt int64 // 0: no limit
+	RunAtCreate    bool
+
 	LastFire int64
 	LastTask uint64
 
@@ -74,15 +79,12 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	if s != nil && m.level >= 2 { // a new definition never resumes a paused schedule
 		spec.Paused = s.spec.GetPaused() || (c.GetPaused() && c.GetReplace())
 	}
-	switch {
-	case s != nil && m.level >= 5 && c.GetReplace() && !m.isProtectedFromCaller(s) && s.Maker != 0 && m.tokenByNumber(s.Maker) == nil: // its token was removed, so it gets a new owner
-	case s != nil && proto.Equal(s.spec, spec):
-		return Result{Outcome: "EXISTING"}
-	case s != nil && (!c.GetReplace() || m.isProtectedFromCaller(s)):
-		return Result{Outcome: "SCHEDULE_EXISTS"}
-	case s == nil:
+	isNew := s == nil
+	if isNew {
 		s = new(Schedule)
 		m.schedules[c.GetSchedule()] = s
+	} else if outcome := m.redefinitionOutcome(s, spec, c.GetReplace()); outcome != "" {
+		return Result{Outcome: outcome}
 	}
 	rule, err := ParseRule(c.GetCron(), c.GetTimeZone())
 	if err != nil {
@@ -94,9 +96,13 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	// From feature level 7 on, a new definition with the same fire times continues where the old
 	// one was, so a fire time that is already due is not lost.
 	continues := m.level >= 7 && s.spec != nil &&
-		s.spec.GetCron() == spec.GetCron() && s.spec.GetTimeZone() == spec.GetTimeZone() && s.Paused == spec.GetPaused()
+		s.spec.GetCron() == spec.GetCron() && s.spec.GetTimeZone() == spec.GetTimeZone() && s.Paused == spec.GetPaused() &&
+		s.StartAt == spec.GetStartAt() && s.EndAt == spec.GetEndAt()
 	s.spec = spec
-	s.rule = rule
+	s.App, s.Revision = spec.GetApp(), spec.GetRevision()
+	s.StartAt, s.EndAt = spec.GetStartAt(), spec.GetEndAt()
+	s.RunAtCreate = spec.GetRunAtCreate()
+	s.rule = rule.Between(s.StartAt, s.EndAt)
 	s.Maker = m.caller.number()
 	m.markQueueUsed(spec.GetTask().GetQueue())
 	if continues {
@@ -105,8 +111,42 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	} else {
 		m.restartSchedule(s)
 	}
+	m.updateDormancy()
+	if isNew && s.RunAtCreate && !s.Paused && s.spans(m.now) {
+		m.submitRegularRun(s, m.now, false)
+	}
 	return Result{Outcome: "ACCEPTED"}
 }
+
+// redefinitionOutcome returns the outcome of a request for an existing schedule, or "" if the
+// request replaces the schedule. spec is the request in its stored form.
+func (m *Machine) redefinitionOutcome(s *Schedule, spec *fsmpb.SetSchedule, replace bool) string {
+	if spec.GetApp() != "" {
+		return m.declarationOutcome(s, spec, replace)
+	}
+	definition := proto.CloneOf(s.spec)
+	definition.App, definition.Revision = "", ""
+	same, mayReplace := proto.Equal(definition, spec), !m.isProtectedFromCaller(s)
+	switch {
+	case same && mayReplace && s.App != "": // the schedule leaves its application
+		return ""
+	case m.level >= 5 && replace && mayReplace && m.isOrphaned(s): // the schedule gets a new owner
+		return ""
+	case same:
+		return "EXISTING"
+	case !replace || !mayReplace:
+		return "SCHEDULE_EXISTS"
+	}
+	return ""
+}
+
+// isOrphaned reports whether the token that set a schedule has been removed.
+func (m *Machine) isOrphaned(s *Schedule) bool {
+	return s.Maker != 0 && m.tokenByNumber(s.Maker) == nil
+}
+
+// spans reports whether a time is at or after the schedule's start, and before its end.
+func (s *Schedule) spans(at int64) bool { return at >= s.StartAt && (s.EndAt == 0 || at < s.EndAt) }
 
 // restartSchedule gives a schedule a new version, whose fire times start at the current time.
 func (m *Machine) restartSchedule(s *Schedule) {
@@ -174,7 +214,7 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 	switch {
 	case s == nil:
 		return "NO_SCHEDULE", 0
-	case s.Paused || s.Version != i.GetSpecVersion() || s.Planned != (at != 0) || s.Next != at:
+	case s.Paused || s.DormantSince != 0 || s.Version != i.GetSpecVersion() || s.Planned != (at != 0) || s.Next != at:
 		return "FIRE_STALE", 0
 	case at > m.now || (next != 0 && next <= max(at, s.From)):
 		return "FIRE_REFUSED", 0
@@ -195,23 +235,30 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		if at <= s.LastFire {
 			violatef("S11", "schedule %s fires for %v after %v", s.spec.GetSchedule(), at, s.LastFire)
 		}
+		if !s.spans(at) {
+			violatef("S11", "schedule %s fires for %v, outside its start and end", s.spec.GetSchedule(), at)
+		}
 		// If a schedule catches up on all misfires, the fire times that are part of catching up are
 		// enqueued behind its unfinished tasks. Its overlap policy does not skip them.
 		alone := !late && s.InARow == 0 && (next == 0 || next > m.now)
 		enqueue := m.level >= 4 && !alone && s.spec.GetMisfire() == misfireAll && s.spec.GetOverlap() == overlapSkip
 		s.From = at
 		s.InARow++
-		var ids []uint64
-		outcome, ids = m.submitRuns(s, []int64{at}, false, enqueue)
-		if outcome != "ACCEPTED" {
-			m.recordSkip(s, at, outcome)
-		}
-		id = ids[0]
+		outcome, id = m.submitRegularRun(s, at, enqueue)
 	}
 	if next == 0 || next > m.now {
 		s.InARow = 0
 	}
 	return outcome, id
+}
+
+// submitRegularRun submits the schedule's task for a fire time, or records why it could not.
+func (m *Machine) submitRegularRun(s *Schedule, at int64, enqueue bool) (outcome string, id uint64) {
+	outcome, ids := m.submitRuns(s, []int64{at}, false, enqueue)
+	if outcome != "ACCEPTED" {
+		m.recordSkip(s, at, outcome)
+	}
+	return outcome, ids[0]
 }
 
 // allowsLateFire reports whether the misfire policy allows a missed fire time to create a task.

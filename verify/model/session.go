@@ -16,8 +16,10 @@ type session struct {
 	labels       map[string]string
 	slots        int
 	caps         capabilities
-	stuck        []uint64 // the invalid fencing tokens whose handlers do not return
-	draining     bool     // the worker's process is shutting down
+	app          string
+	declared     map[string]string // the revision of each schedule in the worker's code
+	stuck        []uint64          // the invalid fencing tokens whose handlers do not return
+	draining     bool              // the worker's process is shutting down
 	// clearing is set while the session takes no new tasks, so that it becomes empty for a task
 	// that must run alone.
 	clearing  bool
@@ -83,6 +85,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	w.Token = m.caller.number()
 	s.draining = false
 	s.pull = c.GetPull()
+	s.app, s.declared = c.GetApp(), c.GetSchedules()
 	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
 	m.setStuck(s, c.GetStuck())
 	has := toResources(c.GetHas())
@@ -107,6 +110,7 @@ func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labe
 	for _, q := range s.queues {
 		m.markQueueUsed(q.GetQueue())
 	}
+	m.updateDormancy()
 }
 
 // attach reconciles the fencing tokens that the worker lists with the tasks that its session holds.
@@ -287,6 +291,7 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 		}
 	}
 	delete(m.sessions, id)
+	m.updateDormancy()
 	if w := m.workers[s.worker]; w != nil {
 		w.Seen = m.now
 	}

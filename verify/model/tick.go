@@ -226,6 +226,8 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 func (m *Machine) tick(c *fsmpb.Tick) Result {
 	m.inShortage, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
 	m.expireTokens()
+	m.endDuePauses()
+	m.deleteDormantSchedules()
 	if m.level >= 6 {
 		m.expireRequests(int(cmp.Or(c.GetMost(), 4096)))
 	}

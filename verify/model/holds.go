@@ -1,0 +1,119 @@
+package model
+
+import (
+	"maps"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// From feature level 7 on, a snooze can hold its task's queue or concurrency key, and a pause can
+// have an end (docs/reference/holds.md).
+
+const (
+	holdQueue, holdKey = 1, 2 // the values of Failure.hold
+	maxHold            = hour
+)
+
+// Hold is a handler's hold of a queue.
+type Hold struct {
+	Since int64 // the start of the series that the hold belongs to
+	Until int64
+	Task  uint64 // the task whose snooze has set Until
+}
+
+// QueueStops describes the pause and the holds that are in force in a queue.
+type QueueStops struct {
+	Paused   bool
+	ResumeAt int64 // the end of the pause; 0: none
+	Hold     Hold
+	// KeyHolds has the end of the hold of each held concurrency key.
+	KeyHolds map[string]int64
+}
+
+// QueueStops returns the pause and the holds of a queue, which must exist.
+func (m *Machine) QueueStops(name string) QueueStops {
+	q := m.queues[name]
+	stops := QueueStops{Paused: q.paused, ResumeAt: q.resumeAt, KeyHolds: maps.Clone(q.keyHolds)}
+	maps.DeleteFunc(stops.KeyHolds, func(key string, _ int64) bool { return !m.isKeyHeld(q, key) })
+	if m.isQueueHeld(q) {
+		stops.Hold = q.hold
+	}
+	return stops
+}
+
+func (m *Machine) isQueueHeld(q *queue) bool { return q.hold.Until > m.now }
+
+func (m *Machine) isKeyHeld(q *queue, key string) bool { return q.keyHolds[key] > m.now }
+
+// holdForSnooze starts or lengthens the hold that a task's snooze asks for.
+func (m *Machine) holdForSnooze(t *Task, f *fsmpb.Failure) {
+	q, length := m.queues[t.Queue], min(f.GetRetryAfter(), maxHold)
+	until := m.now + length
+	switch {
+	case t.Of != 0 || length <= 0:
+	case f.GetHold() == holdQueue && until > q.hold.Until:
+		if gap := m.now - q.hold.Until; length <= gap {
+			q.hold.Since = m.now
+		}
+		q.hold.Until, q.hold.Task = until, t.ID
+	case f.GetHold() == holdKey && t.Key != "" && until > q.keyHolds[t.Key]:
+		q.keyHolds[t.Key] = until
+		if rate := q.settings.GetRatePerKey(); rate != nil {
+			q.keyRateTimes[t.Key] = max(q.keyRateTimes[t.Key], until-tokenInterval(rate))
+		}
+	}
+}
+
+// changeKeyRate runs just before a queue gets a rate limit per key, which may be nil. A different
+// limit ends the holds of all keys. Each token bucket is then full at the same time as before, but
+// is at worst empty.
+func (m *Machine) changeKeyRate(q *queue, rate *fsmpb.RateLimit) {
+	old := q.settings.GetRatePerKey()
+	if refillTime(rate) == refillTime(old) && rate.GetBurst() == old.GetBurst() {
+		return
+	}
+	fullAt := maps.Clone(q.keyHolds)
+	for key, at := range q.keyRateTimes {
+		fullAt[key] = max(fullAt[key], at+refillTime(old))
+	}
+	clear(q.keyHolds)
+	clear(q.keyRateTimes)
+	if rate == nil {
+		return
+	}
+	for key, at := range fullAt {
+		q.keyRateTimes[key] = min(at-refillTime(rate), m.now)
+	}
+}
+
+// refillTime returns the time in which an empty token bucket becomes full, or 0 if rate is nil.
+func refillTime(rate *fsmpb.RateLimit) int64 {
+	if rate == nil {
+		return 0
+	}
+	return tokenInterval(rate) * int64(rate.GetBurst())
+}
+
+// setPaused pauses a queue until resumeAt, which is 0 for a pause without an end, or resumes it.
+// Resuming also ends the queue's holds, and leaves the held keys with empty token buckets.
+func (m *Machine) setPaused(q *queue, paused bool, resumeAt int64) {
+	if paused {
+		q.paused, q.resumeAt = true, resumeAt
+		return
+	}
+	q.paused, q.resumeAt = false, 0
+	q.hold = Hold{}
+	clear(q.keyHolds)
+	for key, at := range q.keyRateTimes {
+		q.keyRateTimes[key] = min(at, m.now)
+	}
+}
+
+// endDuePauses resumes the queues whose pauses have reached their end. Their holds continue.
+func (m *Machine) endDuePauses() {
+	for _, q := range m.queues {
+		if q.resumeAt != 0 && q.resumeAt <= m.now {
+			q.paused, q.resumeAt = false, 0
+		}
+	}
+}
