@@ -120,6 +120,9 @@ func (env *simEnv) compareEntry(done *fsm.Applied, want *model.Applied) {
 		env.cover["left to ticks: "+work]++
 	}
 	env.compareSchedules()
+	env.compareDeclarations()
+	env.coverApps(want)
+	env.compareHolds(want.Commands)
 	env.compareReservations()
 	env.compareTokens()
 	env.compareIssuers()

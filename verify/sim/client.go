@@ -78,7 +78,7 @@ func (c *client) nextCommand() *fsmpb.Command {
 		return &fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: c.randomTaskIDs()}}}
 	case env.hasFeature(feature.LastProgress) && env.chance(0.05):
 		return c.saveProgressCommand()
-	case env.cfg.schedules && env.chance(0.1):
+	case (env.cfg.schedules || env.hasApps()) && env.chance(0.1):
 		return c.scheduleCommand()
 	case env.chance(0.02):
 		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.randomTaskIDs(), Archived: env.hasFeature(feature.Archive) && env.chance(0.5)}}}
@@ -190,7 +190,7 @@ func (c *client) randomSpec() *fsmpb.TaskSpec {
 	if env.cfg.labels && env.chance(0.2) {
 		s.Require = []*fsmpb.Label{{Key: "gpu", Value: "a100"}}
 	}
-	if (env.cfg.limits || env.cfg.ordered) && env.chance(0.4) {
+	if (env.cfg.limits || env.cfg.ordered || env.hasHolds()) && env.chance(0.4) {
 		s.ConcurrencyKey = []string{"x", "limit=2:y"}[env.rng.IntN(2)]
 	}
 	if env.cfg.unique && env.chance(0.3) {

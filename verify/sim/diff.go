@@ -81,6 +81,7 @@ func toModelSchedule(s *fsm.Schedule) model.Schedule {
 	return model.Schedule{
 		History: history, LastRun: toModelRun(s.LastRun),
 		Version: s.Version, Maker: s.Maker, Paused: s.Paused, Planned: s.Planned, Next: s.NextFire, From: s.PlanFrom, InARow: s.CaughtUp,
+		App: s.App, Revision: s.Revision, DormantSince: s.DormantSince, StartAt: s.StartAt, EndAt: s.EndAt, RunAtCreate: s.RunAtCreate,
 		LastFire: s.LastFire, LastTask: s.LastTask,
 		Fired: s.FiredTotal, LeftOut: s.MisfiresTotal, Overlapped: s.OverlapsTotal, Refused: s.RefusedTotal,
 	}

@@ -39,6 +39,11 @@ type simEnv struct {
 
 	options map[uint64][]string // for each task, the fields that its submit set
 
+	releases map[string][]release // by application, oldest first
+	// queueStops and schedules are the model's state after the previous entry, by name.
+	queueStops map[string]model.QueueStops
+	schedules  map[string]model.Schedule
+
 	loginHistory loginHistory
 	archive      *archive
 
@@ -60,6 +65,13 @@ type simEnv struct {
 
 // Coverage counts how often a run has reached each named situation.
 type Coverage map[string]uint64
+
+// coverIf counts a situation if it has been reached.
+func (env *simEnv) coverIf(situation string, reached bool) {
+	if reached {
+		env.cover[situation]++
+	}
+}
 
 // failure is the panic value of a simulation that has found a violated invariant.
 type failure struct{ error }
@@ -113,7 +125,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	env := &simEnv{
 		rng: rng, cfg: randomSwarm(rng), trace: trace, cover: make(Coverage), now: epoch, targetLevel: fsm.Level,
 		table: fsm.New(), model: model.New(), follower: &follower{table: fsm.New()},
-		options: make(map[uint64][]string), loginHistory: newLoginHistory(), archive: newArchive(),
+		options: make(map[uint64][]string), loginHistory: newLoginHistory(), archive: newArchive(), releases: make(map[string][]release),
 		ackedSteps: make(map[uint64][]ackedStep), effects: make(map[string]uint64), readers: make(map[uint64][]uint64), rules: make(map[string]*model.Rule), workersByName: make(map[string]*worker),
 	}
 	if seed%crowdEvery == 0 {
@@ -125,6 +137,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	if seed%workflowSeedInterval == 1 {
 		env.cfg.enableWorkflowMix(rng)
 	}
+	env.cfg.holds, env.cfg.apps = seedHasHolds(seed), seedHasApps(seed)
 	env.cfg.users = seed%userSeedInterval == 3
 	if seed%blobSeedInterval == 2 && env.cfg.largeWorkKind == 0 && seed%crowdEvery != 0 { // with large batches or thousands of workers, the model would be too slow
 		env.cfg.blobs, env.cfg.oldLevel = true, false
@@ -163,6 +176,8 @@ func (env *simEnv) play() {
 	env.startUsers()
 	env.changeBlobLimit()
 	env.undoCancellations()
+	env.changePausesAndKeyRates()
+	env.deployApps()
 	for _, w := range env.workers {
 		env.after(env.rng.Int64N(second), w.start)
 	}

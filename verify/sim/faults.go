@@ -105,26 +105,30 @@ func (env *simEnv) drain() {
 	}
 }
 
-// unpauseQueues resumes every queue. It runs repeatedly, because a late call may pause a queue
-// again.
+// unpauseQueues resumes every queue whose pause has no end. It runs repeatedly, because a late call
+// may pause a queue again.
 func (env *simEnv) unpauseQueues() {
 	for q := range env.table.QueuesAfter("") {
-		if q.Paused {
+		if q.Paused && q.ResumeAt == 0 {
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: q.Name, Paused: new(false)}}}, nil)
 		}
 	}
 }
 
-// deleteSchedules deletes every schedule.
+// deleteSchedules deletes every schedule that is not dormant. The others expire in ageRecords.
 func (env *simEnv) deleteSchedules() {
 	for s := range env.table.SchedulesAfter("") {
-		env.propose(deleteScheduleCommand(s.Name), nil)
+		if s.DormantSince == 0 {
+			env.propose(deleteScheduleCommand(s.Name), nil)
+		}
 	}
 }
 
 func (env *simEnv) isDrained() bool {
-	for range env.table.SchedulesAfter("") {
-		return false
+	for s := range env.table.SchedulesAfter("") {
+		if s.DormantSince == 0 {
+			return false
+		}
 	}
 	for t := range env.table.TasksBefore(0) {
 		if !t.State.Terminal() {

@@ -77,8 +77,7 @@ func (env *simEnv) changeRetention() {
 }
 
 // changeShares periodically turns fair sharing among concurrency keys on or off, with new weights.
-// It sets a queue's rate limit per key only once. Changing that limit would empty the token
-// buckets, which the model does not simulate.
+// It also sets a rate limit per key if the queue has none.
 func (env *simEnv) changeShares() {
 	env.every(10*second, func() {
 		if !env.cfg.shares || !env.atLevel2() {

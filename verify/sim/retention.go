@@ -51,6 +51,9 @@ func (env *simEnv) ageRecords() {
 		env.compareAll()
 		env.compareBatches()
 	}
+	for s := range env.table.SchedulesAfter("") {
+		failf("schedule %s is still dormant after a month", s.Name)
+	}
 	for t := range env.table.TasksBefore(0) {
 		isStrict := fsm.Ordering(env.table.Queue(t.Queue).Settings.GetOrdered()) == fsm.OrderedStrictly
 		if (isStrict && t.State == fsm.Dead) || fsm.IsDeadKeyHolder(t) {

@@ -18,7 +18,7 @@ type scenario struct {
 // snapshot after every entry.
 func newScenario(t *testing.T, level uint32) scenario {
 	s := scenario{newSimEnv(1, nil), t}
-	s.cfg = swarm{snapshotRate: 1}
+	s.cfg = swarm{snapshotRate: 1, holds: true, apps: true, resources: true}
 	s.faultsOver = true
 	s.leader.term = 1
 	s.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: level}}})
@@ -61,6 +61,16 @@ func (s scenario) fail(t *fsm.Task, f *fsmpb.Failure) {
 	s.t.Helper()
 	f.Task, f.Fence = t.ID, t.Fence
 	s.apply(&fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: t.Worker, Boot: t.Boot, Items: []*fsmpb.Failure{f}}}})
+}
+
+// tickUntil ticks whenever the state machine asks for it, like an idle leader, up to a time.
+func (s scenario) tickUntil(at int64) {
+	s.t.Helper()
+	for due := s.table.NextDue(); due != 0 && due <= at; due = s.table.NextDue() {
+		s.now = max(s.now, due)
+		s.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
+	}
+	s.now = at
 }
 
 // A submit clears the deadlines of its blobs when it ends. That includes a deadline which retention

@@ -32,6 +32,14 @@ func (env *simEnv) fireSchedules() {
 		if s.Paused {
 			continue
 		}
+		// Sometimes propose the fire times of a dormant schedule, which the state machine must
+		// reject. No proposal is repeated then, because it may be outdated when the schedule wakes.
+		if s.DormantSince != 0 {
+			env.leader.lastFire, repeatable = nil, false
+			if env.chance(0.9) {
+				continue
+			}
+		}
 		now := env.stateTime()
 		// Sometimes propose to skip a fire time that is not a misfire yet. The state machine must
 		// reject that.
@@ -98,7 +106,7 @@ func (env *simEnv) parsedRule(s *fsm.Schedule) *model.Rule {
 		}
 		env.rules[s.Cron+s.TimeZone] = rule
 	}
-	return rule
+	return rule.Between(s.StartAt, s.EndAt)
 }
 
 // firstTimeToFire returns the first nominal time, starting at the schedule's next, that still
@@ -155,16 +163,27 @@ func (env *simEnv) compareSchedules() {
 		if diff := model.DiffSchedule(toModelSchedule(s), env.model.Schedule(s.Name)); diff != "" {
 			failf("entry %d: schedule %s: %s (S11)", env.index, s.Name, diff)
 		}
+		if s.DormantSince != 0 {
+			env.checkWakeUp(s.DormantSince+dormantRetention, "the dormancy of schedule "+s.Name)
+		}
 	}
 	if have := env.model.Schedules(); n < len(have) {
 		failf("entry %d: %d schedules, the model has %v", env.index, n, have)
 	}
 }
 
+// scheduleNames is the number of different names that schedules have.
+const scheduleNames = 3
+
 // scheduleCommand returns a random command for schedules.
 func (c *client) scheduleCommand() *fsmpb.Command {
 	env := c.env
-	name := fmt.Sprintf("s%d", env.rng.IntN(3))
+	name := fmt.Sprintf("s%d", env.rng.IntN(scheduleNames))
+	if env.hasApps() && env.chance(0.4) {
+		if s := env.reapplySchedule(); s != nil {
+			return &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: s}}
+		}
+	}
 	switch p := env.rng.Float64(); {
 	case p < 0.5:
 		return &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: c.randomSchedule(name)}}
@@ -214,6 +233,9 @@ func (c *client) randomSchedule(name string) *fsmpb.SetSchedule {
 	}
 	if env.hasFeature(feature.ScheduleRuns) {
 		env.addRunOptions(s)
+	}
+	if env.hasApps() {
+		env.addSpan(s)
 	}
 	return s
 }

@@ -54,6 +54,8 @@ type swarm struct {
 	tokens           bool    // some workers and clients use tokens
 	users            bool    // users sign in with single sign-on
 	blobs            bool    // some payloads and results are uploaded as blobs
+	holds            bool    // snoozes hold queues and keys, and pauses have ends
+	apps             bool    // workers declare schedules, which may have a start and an end
 	steps            bool    // handlers record steps, and wait
 	shares           bool    // concurrency keys take turns
 	oldLevel         bool    // the run does not upgrade to the newest feature level

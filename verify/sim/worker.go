@@ -21,6 +21,7 @@ type worker struct {
 	token     string // the token's name; empty: the worker has the cluster key
 	steps     bool   // its processes support steps
 	resources []*fsmpb.Amount
+	release   release
 
 	boots       int
 	alive       bool
@@ -41,7 +42,9 @@ type job struct {
 	suspension *fsmpb.Failure
 	verb       string
 	digest     uint64
-	done       bool // the handler has finished, but the report is not acknowledged yet
+	hold       fsm.HoldScope // what a snooze holds
+	holdFor    int64         // the delay of a snooze with a hold
+	done       bool          // the handler has finished, but the report is not acknowledged yet
 }
 
 // isRelease reports whether the job ends by releasing its task.
@@ -148,6 +151,7 @@ func (w *worker) attach() {
 		open.Queues = append(open.Queues, &fsmpb.QueueWeight{Queue: q, Weight: w.weights[i]})
 	}
 	w.addCapabilities(open)
+	w.addDeclarations(open)
 	open.Blobs = w.env.hasBlobs() && (w.env.faultsOver || w.env.chance(0.8))
 	open.Steps = w.steps && w.env.atLevel2()
 	if w.env.atLevel2() {
@@ -188,6 +192,7 @@ func (w *worker) handleAttachResult(r fsm.Result) {
 			w.retireJob(fence)
 		}
 		w.receive(w.boot(), r.Tasks)
+		w.declareSchedules()
 	}
 }
 
@@ -271,6 +276,7 @@ func (w *worker) receive(boot string, tasks []*fsm.Task) {
 			case p < 0.2:
 				j.verb = "permanent"
 			}
+			w.maybeHold(j)
 			if verb := w.randomReleaseVerb(t); verb != "" {
 				j.verb, j.program = verb, []string{"ls", "cp"}[w.env.rng.IntN(2)]
 			}
@@ -310,7 +316,9 @@ func (w *worker) stop(fence uint64) {
 	w.after(w.env.rng.Int64N(second), func() {
 		for _, j := range w.jobs {
 			if j.fence == fence && (w.env.faultsOver || w.env.chance(0.8)) {
-				j.verb = "fail"
+				if j.hold == fsm.HoldNothing { // a late snooze must hold nothing
+					j.verb = "fail"
+				}
 				w.finish(j)
 				return
 			}
@@ -384,6 +392,8 @@ func (w *worker) reportCommand(batch []*job, boot string) *fsmpb.Command {
 			f.Restart = j.suspension.GetRestart()
 		case j.verb == "permanent":
 			f.Permanent = true
+		case j.verb == "snooze" && j.hold != fsm.HoldNothing:
+			f.Snooze, f.RetryAfter, f.Hold = true, j.holdFor, uint32(j.hold)
 		case j.verb == "snooze":
 			f.Snooze, f.RetryAfter = true, int64(j.digest%uint64(2*second))
 		case j.digest%4 == 0:
