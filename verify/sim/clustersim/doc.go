@@ -18,13 +18,15 @@
 //   - The nemesis (nemesis.go), which injects one fault after another, of the kinds that the seed
 //     has enabled.
 //   - The witnesses (witness.go), which call a leader that the other masters consider dead.
+//   - An operator who pauses queues (holds.go), and deployments that change the workers' schedules
+//     (apps.go).
 //   - The journal (journal.go), which records the entries that every master applied and the
 //     responses that every client received.
 //
 // After the phase with faults, everything heals, and every task must finish (L1). Package checker
 // then checks the records, as it does for real processes: the model replays the log,
 // acknowledgements are compared with the log, and the calls about each task must be linearizable
-// (S1–S6, S8–S10, S12, S14).
+// (S1–S6, S8–S12, S14).
 //
 // While the masters run, each applied entry and the resulting state hash are compared with those of
 // the other masters (C1, C2). Only one master may acknowledge calls in a term, reads must be

@@ -35,9 +35,10 @@ type simEnv struct {
 	newNegotiator     func(master string) *trust.Negotiator // nil if there is no cluster key
 	workers           []*worker
 	callers           []*caller
-	faultsOver        atomic.Bool  // the faults have stopped
-	redirectLoopUntil atomic.Int64 // until this time, followers name each other as the leader
-	commonClockJump   atomic.Int64 // the total by which all wall clocks have jumped together
+	release           atomic.Pointer[release] // the latest release of the workers' application, or nil
+	faultsOver        atomic.Bool             // the faults have stopped
+	redirectLoopUntil atomic.Int64            // until this time, followers name each other as the leader
+	commonClockJump   atomic.Int64            // the total by which all wall clocks have jumped together
 	// the one master whose data is lost or damaged, until it has recovered or is replaced
 	diskLossVictim atomic.Pointer[master]
 	wg             sync.WaitGroup
@@ -185,6 +186,12 @@ func (env *simEnv) simulate() {
 		env.callers = append(env.callers, w.caller)
 		workers.Go(func() { w.run(ctx) })
 	}
+	if env.swarm.holds {
+		env.clients.Go(func() { newSubmitter(env, pauseOperator).pauseQueues(ctx) })
+	}
+	if env.swarm.apps {
+		env.clients.Go(func() { newSubmitter(env, appDeployer).deployReleases(ctx) })
+	}
 	faultCtx, stopFaults := context.WithTimeout(ctx, env.swarm.duration)
 	nemesisDone.Go(func() { newNemesis(ctx, env).run(faultCtx) })
 	nemesisDone.Wait()
@@ -206,6 +213,9 @@ func (env *simEnv) simulate() {
 	workers.Wait()
 	if drained && env.swarm.clockDrift == 0 && !env.waitUntil(catchUpTimeout, env.timeCaughtUp) {
 		env.failf("the cluster's time is still behind the clocks %v after they were set alike", catchUpTimeout)
+	}
+	if drained && env.swarm.holds && env.swarm.clockDrift == 0 {
+		env.checkWakeUps()
 	}
 	if drained && env.swarm.archives {
 		env.checkArchives()
@@ -313,6 +323,7 @@ func (env *simEnv) describeUnfinished() (text string) {
 				return
 			}
 		}
+		text = describeUnfinishedSchedule(m)
 		for t := range m.TasksBefore(0) {
 			if t.State <= fsm.Stopping && (t.Kind == "workflow" || t.Kind == tenantKind || t.Queue == blobQueue) {
 				text = fmt.Sprintf("task %d of the kind %s is %v", t.ID, t.Kind, t.State)

@@ -89,6 +89,15 @@ func (j *journal) recordApplied(m *master, proc *masterProcess, e cluster.Applie
 		r.Events = append(r.Events, toCheckerEvent(&e.Done.Events[i]))
 		j.recordEvent(e, &e.Done.Events[i])
 	}
+	if !r.NotLeader && (j.env.swarm.holds || j.env.swarm.apps) {
+		decoded, err := fsm.DecodeEntry(bytes.Clone(e.Data))
+		if err != nil {
+			j.env.failf("decode entry %d: %v", e.Index, err)
+			return
+		}
+		j.coverHolds(e, decoded.Commands)
+		j.coverApps(e, decoded.Commands)
+	}
 	if j.terms[e.Term] == nil {
 		j.terms[e.Term] = &leaderTerm{start: time.Now()}
 	}

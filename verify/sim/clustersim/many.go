@@ -166,6 +166,8 @@ var mustReach = []string{
 	"archives complete", "archived task deleted", "archive file torn",
 	"completed with a blob", "blob of several chunks read", "upload continued by another leader", "upload answered BLOBS_FULL",
 	"schedule fired", "misfire caught up",
+	"queue held", "key held", "pause ended by itself", "woken in an idle cluster", "declaration answered ACCEPTED", "declaration answered EXISTING",
+	"schedule became dormant", "schedule woke", "schedule ran at its creation", "schedule reached its end",
 	"worker attached", "poll got tasks", "poll got what was unheard of", "read of a follower", "completion accepted",
 	"report answered STALE_REASSIGNED", "report answered STALE_TIMED_OUT", "report answered ALREADY_TERMINAL", "report answered TASK_CANCELLED",
 }

@@ -42,6 +42,9 @@ func (r *sdkRunner) run(ctx, processCtx context.Context) {
 			cfg.Queues = append(cfg.Queues, sdk.Queue{Name: name})
 		}
 	}
+	if current, ok := r.currentRelease(); ok {
+		cfg.App, cfg.Schedules = appName, current.forSDK()
+	}
 	exited := make(chan struct{})
 	r.wg.Go(func() {
 		defer close(exited)
@@ -105,6 +108,10 @@ func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error)
 		return sdk.Result{}, errors.New("no")
 	case n < 14:
 		return sdk.Result{}, sdk.Snooze(time.Second)
+	case n < 18 && r.mayHold():
+		return sdk.Result{}, sdk.HoldQueue(r.randomDuration(rng, maxHoldTime))
+	case n < 22 && r.mayHold():
+		return sdk.Result{}, sdk.HoldKey(r.randomDuration(rng, maxHoldTime))
 	}
 	return sdk.Result{Data: []byte(result)}, nil
 }

@@ -135,6 +135,9 @@ func (c *submitter) randomSpec() *fsmpb.TaskSpec {
 	if c.rng.IntN(4) == 0 {
 		s.Timeout = new(int64(time.Second) + c.rng.Int64N(int64(5*time.Second)))
 	}
+	if c.swarm.holds && c.rng.IntN(2) == 0 {
+		s.ConcurrencyKey = fmt.Sprint("k", c.rng.IntN(4))
+	}
 	return s
 }
 

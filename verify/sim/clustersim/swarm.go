@@ -41,8 +41,10 @@ type swarm struct {
 	workflows  bool
 	tenants    bool
 	blobs      bool
-	programs   int // the number of clients that use the SDK
-	sdkWorkers int // how many of the workers use the SDK
+	holds      bool // handlers hold queues and keys, and an operator pauses queues
+	apps       bool // the workers declare schedules
+	programs   int  // the number of clients that use the SDK
+	sdkWorkers int  // how many of the workers use the SDK
 }
 
 func randomSwarm(r *rand.Rand) swarm {
@@ -106,6 +108,8 @@ func randomSwarm(r *rand.Rand) swarm {
 	s.workflows = s.sdkWorkers > 0 && on()
 	s.tenants = r.IntN(3) == 0
 	s.blobs = r.IntN(3) == 0
+	s.holds = r.IntN(3) == 0
+	s.apps = r.IntN(3) == 0
 	return s
 }
 

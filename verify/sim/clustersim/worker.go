@@ -23,6 +23,7 @@ type worker struct {
 
 	runner      *sdkRunner // nil if the simulator itself implements the worker's processes
 	kill        atomic.Pointer[context.CancelFunc]
+	deploying   atomic.Bool  // the process is being replaced by one with a new release
 	frozenUntil atomic.Int64 // the process does nothing until this time
 }
 
@@ -48,11 +49,17 @@ func (w *worker) run(ctx context.Context) {
 			w.runner.run(ctx, processCtx)
 		} else {
 			p := &workerProcess{worker: w, boot: fmt.Sprintf("%s-%d", w.name, w.boots), finishedJobs: make(chan *job)}
+			if r, ok := w.currentRelease(); ok {
+				p.app, p.revisions = appName, r.revisions()
+				c := newCaller(w.simEnv, p.boot, w.rng.Uint64())
+				w.wg.Go(func() { c.declareSchedules(processCtx, r) })
+			}
 			p.run(processCtx)
 		}
 		kill()
 		pause := w.randomDuration(w.rng, 15*time.Second)
-		if w.rng.IntN(3) == 0 || w.faultsOver.Load() {
+		deploying := w.deploying.Swap(false)
+		if w.rng.IntN(3) == 0 || w.faultsOver.Load() || deploying {
 			pause /= 20
 		}
 		_ = sleep(ctx, pause)
@@ -63,7 +70,9 @@ func (w *worker) run(ctx context.Context) {
 type workerProcess struct {
 	*worker
 	boot         string
-	jobs         []*job // the attempts whose outcome is not acknowledged yet
+	app          string
+	revisions    map[string]string // the schedules that the process declares
+	jobs         []*job            // the attempts whose outcome is not acknowledged yet
 	finishedJobs chan *job
 	seq          uint64 // the number of the last heartbeat or poll
 
@@ -76,6 +85,7 @@ type job struct {
 	task, fence uint64
 	verb        string // the report to send: complete, fail or release
 	digest      uint64
+	hold        fsm.HoldScope // if set, the failure is a snooze with this hold
 	stop        context.CancelFunc
 	done        bool
 	reportedAt  time.Time
@@ -105,7 +115,7 @@ func (p *workerProcess) waitWhileFrozen(ctx context.Context) {
 }
 
 func (p *workerProcess) hello() leader.Hello {
-	h := leader.Hello{Worker: p.name, Boot: p.boot, Queues: p.queues, Slots: p.slots, TTL: sessionTTL}
+	h := leader.Hello{Worker: p.name, Boot: p.boot, Queues: p.queues, Slots: p.slots, TTL: sessionTTL, App: p.app, Schedules: p.revisions}
 	for _, j := range p.jobs {
 		h.Held = append(h.Held, j.fence)
 	}
@@ -124,6 +134,8 @@ func (p *workerProcess) receive(ctx context.Context, tasks []*fsm.Task) {
 			j.verb = "fail"
 		case n < 14:
 			j.verb = "release"
+		case n < 22 && p.mayHold():
+			j.verb, j.hold = "fail", []fsm.HoldScope{fsm.HoldQueue, fsm.HoldKey}[n%2]
 		}
 		var jobCtx context.Context
 		jobCtx, j.stop = context.WithCancel(ctx)
@@ -192,7 +204,11 @@ func (p *workerProcess) completionItem(j *job) *fsmpb.Completion {
 }
 
 func (p *workerProcess) failureItem(j *job) *fsmpb.Failure {
-	return &fsmpb.Failure{Task: j.task, Fence: j.fence, Digest: j.digest, Error: "no"}
+	f := &fsmpb.Failure{Task: j.task, Fence: j.fence, Digest: j.digest, Error: "no"}
+	if j.hold != fsm.HoldNothing {
+		f.Snooze, f.RetryAfter, f.Hold = true, int64(j.digest%uint64(maxHoldTime)), uint32(j.hold)
+	}
+	return f
 }
 
 func (p *workerProcess) releaseItem(j *job) *fsmpb.Handback {
