@@ -56,7 +56,7 @@ func (m *Machine) updateRateTokenDue(q *queueState) {
 	if q.rate.timePerToken != 0 && m.availableRateTokens(q) == 0 {
 		nextTokenAt = q.rec.tokenBucketFullAt - q.rate.burstWindow
 	}
-	if m.isHeldByHandler(q) {
+	if m.isHeldByHandler(q) && !base.Mutated("L1") {
 		nextTokenAt = max(nextTokenAt, q.rec.hold.Until)
 	}
 	if nextTokenAt != q.rec.nextTokenAt {

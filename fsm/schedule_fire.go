@@ -28,7 +28,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	switch {
 	case !ok:
 		return NoSchedule, 0
-	case old.Paused, old.DormantSince != 0, old.Version != it.GetSpecVersion(), old.NextFire != at && !(base.Mutated("M16") && at == old.LastFire), old.Planned != (at != 0):
+	case old.Paused, old.DormantSince != 0 && !base.Mutated("S11"), old.Version != it.GetSpecVersion(), old.NextFire != at && !(base.Mutated("M16") && at == old.LastFire), old.Planned != (at != 0):
 		return FireStale, 0
 	case next != 0 && (next <= max(at, old.PlanFrom) || !old.spans(next)), at > m.now:
 		return FireRefused, 0
