@@ -33,6 +33,12 @@ func (env *simEnv) changePausesAndKeyRates() {
 	if !env.cfg.holds || env.targetLevel < feature.TimedPauses {
 		return
 	}
+	// Several attempts of a key must run at once, so that one can snooze while the key is held.
+	for _, queue := range []string{"a", "b"} {
+		if env.chance(0.5) {
+			env.propose(setQueueCommand(queue, &fsmpb.QueueSettings{MaxRunningPerKey: new(uint32(4))}), nil)
+		}
+	}
 	env.every(3*second, func() {
 		if !env.hasFeature(feature.TimedPauses) {
 			return
@@ -127,14 +133,16 @@ func (env *simEnv) coverHolds(q *fsm.Queue, before, after model.QueueStops, comm
 		set := c.GetSetQueue()
 		resumed = resumed || (set.GetQueue() == q.Name && set.Paused != nil && !set.GetPaused())
 	}
-	cutShort := false
+	cutShort, lengthened := false, false
 	for key, until := range before.KeyHolds {
 		cutShort = cutShort || (until > env.model.Now() && after.KeyHolds[key] == 0)
+		lengthened = lengthened || (until > env.model.Now() && after.KeyHolds[key] > until)
 	}
 	queueHeld, keyHeld := after.Hold.Until != 0, len(after.KeyHolds) > 0
 	env.coverIf("hold lengthened", before.Hold.Until != 0 && after.Hold.Until > before.Hold.Until)
 	env.coverIf("hold continued after a break", before.Hold.Until == 0 && queueHeld && after.Hold.Since < env.model.Now())
 	env.coverIf("hold ended by a resume", resumed && before.Hold.Until > env.model.Now())
+	env.coverIf("key hold lengthened", lengthened)
 	env.coverIf("key hold ended by a resume", resumed && cutShort)
 	env.coverIf("key hold ended by a new rate", !resumed && cutShort)
 	env.coverIf("key held with a rate limit", keyHeld && q.Settings.RatePerKey != nil)
