@@ -42,6 +42,9 @@ type uploader struct {
 	token       uint64
 	queue       string
 	task, fence uint64
+	// small limits blobs to a few bytes. A large published value would make the state machine prune
+	// its history when the value is replaced, which the model does not cover.
+	small bool
 }
 
 // withBlobs returns a copy of a command in which some values are replaced by blobs, and starts
@@ -76,6 +79,7 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	for _, i := range c.GetCheckpoint().GetItems() {
 		u := newUploader(i.Task, i.Fence)
 		u.addBlobsToChildSpecs(i.Start)
+		u.small = i.Publish != 0
 		if i.Result != nil {
 			i.ResultBlob = u.maybeReplace(&i.Result)
 		}
@@ -117,7 +121,7 @@ func (u uploader) randomAttachments() (refs []string) {
 // returns its reference. The upload may never succeed.
 func (u uploader) uploadRandom() string {
 	data := fmt.Append(nil, u.rng.Uint64N(4<<u.rng.IntN(12))*7919)
-	if u.chance(0.005) {
+	if u.chance(0.005) && !u.small {
 		data = bytes.Repeat(data, 3*fsm.BlobChunk/len(data))[:fsm.BlobChunk*(1+u.rng.IntN(2))+u.rng.IntN(2)]
 	}
 	return u.uploadValue(data)
