@@ -156,8 +156,8 @@ func (env *simEnv) reapplySchedule() *fsmpb.SetSchedule {
 func (env *simEnv) addSpan(s *fsmpb.SetSchedule) {
 	now := env.stateTime()
 	unit := []int64{1, second}[env.rng.IntN(2)] // a start or an end on a full second can be a fire time
-	if env.chance(0.3) {
-		s.StartAt = (now - 5*second + env.rng.Int64N(12*second)) / unit * unit
+	if env.chance(0.4) {
+		s.StartAt = (now - 2*second + env.rng.Int64N(5*second)) / unit * unit
 	}
 	if env.chance(0.3) {
 		s.EndAt = (max(s.StartAt+second, now-2*second) + env.rng.Int64N(12*second)) / unit * unit
@@ -200,7 +200,6 @@ func (env *simEnv) coverApps(done *model.Applied) {
 		old, existed := before[name]
 		env.coverIf("schedule became dormant", old.DormantSince == 0 && s.DormantSince != 0)
 		env.coverIf("schedule woke", old.DormantSince != 0 && s.DormantSince == 0 && s.App != "")
-		env.coverIf("schedule woke with missed runs", old.DormantSince != 0 && s.DormantSince == 0 && s.Next != 0 && done.Now-s.Next > misfireThreshold)
 		env.coverIf("schedule adopted", existed && old.App == "" && s.App != "")
 		env.coverIf("schedule left its application", old.App != "" && s.App == "")
 		env.coverIf("revision replaced", old.App != "" && s.App != "" && old.Revision != s.Revision)

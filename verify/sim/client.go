@@ -103,6 +103,7 @@ func (c *client) nextCommand() *fsmpb.Command {
 	for range 1 + env.rng.IntN(4) {
 		s.Tasks = append(s.Tasks, c.randomSpec())
 	}
+	env.shareOneKey(s.Tasks)
 	c.addDependencies(s.Tasks)
 	c.debounce(s.Tasks)
 	if env.atLevel2() && env.chance(0.1) {

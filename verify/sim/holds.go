@@ -15,16 +15,43 @@ func seedHasHolds(seed uint64) bool { return seed%7 >= 2 && seed%7 <= 4 }
 
 func (env *simEnv) hasHolds() bool { return env.cfg.holds && env.hasFeature(feature.Holds) }
 
-// maybeHold may turn a job into a snooze that holds its queue or key.
+// maybeHold may turn a job into a snooze that holds its queue or key, when the job's handler returns.
+// As with a provider's rate limit, that is likely if another handler has just done so.
 func (w *worker) maybeHold(j *job) {
-	if !w.env.hasHolds() || w.env.faultsOver || w.env.chance(0.88) {
+	env := w.env
+	if !env.hasHolds() || env.faultsOver {
 		return
 	}
-	j.verb, j.hold = "snooze", fsm.HoldKey
-	if w.env.chance(0.3) {
-		j.hold = fsm.HoldQueue
+	t, _ := env.table.Task(j.task)
+	if t == nil {
+		return
 	}
-	j.holdFor = w.env.rng.Int64N([]int64{1, second / 4, second, 2 * second, 8 * second}[w.env.rng.IntN(5)])
+	stops := env.queueStops[t.Queue]
+	switch {
+	case stops.KeyHolds[t.ConcurrencyKey()] != 0 && env.chance(0.8):
+		j.hold = fsm.HoldKey
+	case stops.Hold.Until != 0 && env.chance(0.5), env.chance(0.04):
+		j.hold = fsm.HoldQueue
+	case t.ConcurrencyKey() != "" && env.chance(0.25), env.chance(0.02):
+		j.hold = fsm.HoldKey
+	default:
+		return
+	}
+	j.verb = "snooze"
+	j.holdFor = env.rng.Int64N([]int64{1, second / 4, second, 2 * second, 8 * second}[env.rng.IntN(5)])
+}
+
+// shareOneKey sometimes gives all the tasks of a submit one queue and concurrency key, so that their
+// attempts run at the same time.
+func (env *simEnv) shareOneKey(specs []*fsmpb.TaskSpec) {
+	if !env.hasHolds() || env.chance(0.7) {
+		return
+	}
+	for _, s := range specs {
+		if s.Broadcast == nil {
+			s.Queue, s.ConcurrencyKey = specs[0].Queue, "x"
+		}
+	}
 }
 
 // changePausesAndKeyRates periodically pauses a queue until a time that may have passed, resumes a
@@ -35,7 +62,7 @@ func (env *simEnv) changePausesAndKeyRates() {
 	}
 	// Several attempts of a key must run at once, so that one can snooze while the key is held.
 	for _, queue := range []string{"a", "b"} {
-		if env.chance(0.5) {
+		if env.chance(0.8) {
 			env.propose(setQueueCommand(queue, &fsmpb.QueueSettings{MaxRunningPerKey: new(uint32(4))}), nil)
 		}
 	}
@@ -109,6 +136,7 @@ func (env *simEnv) compareHeldTasks(q *fsm.Queue, want model.QueueStops) {
 		case reason == fsm.HeldByHandler && queueUntil == 0, reason == fsm.HeldByKeyHandler && keyUntil == 0,
 			reason == fsm.NotHeld && until != 0 && env.table.WaitsBehind(t) == 0:
 			failf("entry %d: task %d is held by %q, the model says %+v (S9)", env.index, t.ID, reason, want)
+		case env.table.WaitsBehind(t) != 0: // the end of a hold would not let the task start
 		case reason == fsm.HeldByHandler:
 			env.cover["task held with its queue"]++
 			env.checkWakeUp(queueUntil, "the hold of queue "+q.Name)

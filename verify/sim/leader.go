@@ -251,7 +251,7 @@ func (env *simEnv) crashLeader() {
 	if env.chance(0.1) {
 		gap = env.rng.Int64N(40 * second)
 	}
-	if env.cfg.schedules && env.chance(0.2) { // long enough for fire times to become misfires
+	if (env.cfg.schedules || env.hasApps()) && env.chance(0.2) { // long enough for fire times to become misfires
 		gap = misfireThreshold + env.rng.Int64N(14*second)
 	}
 	env.after(gap, env.elect)

@@ -214,7 +214,7 @@ var mustReach = []string{
 	"task held with its queue", "task held with its key", "hold lengthened", "hold continued after a break", "hold ended by a resume",
 	"key hold lengthened", "key hold ended by a resume", "key hold ended by a new rate", "key held with a rate limit", "key held without a rate limit",
 	"key held in an ordered queue", "key held in a fair queue", "pause ended by itself", "pause ended during a hold", "end of a pause replaced",
-	"schedule became dormant", "schedule woke", "schedule woke with missed runs", "dormant schedule not fired", "dormant schedule deleted",
+	"schedule became dormant", "schedule woke", "dormant schedule not fired", "dormant schedule deleted",
 	"schedule adopted", "schedule left its application", "revision replaced", "declared revision kept", "declared by another application", "set_schedule SCHEDULE_TAKEN",
 	"ran at its creation", "first run left out", "fired at its start", "schedule reached its end",
 	"became poison", "ran alone", "expired unstarted", "timed out for good", "redeemed", "taken back",

@@ -276,7 +276,6 @@ func (w *worker) receive(boot string, tasks []*fsm.Task) {
 			case p < 0.2:
 				j.verb = "permanent"
 			}
-			w.maybeHold(j)
 			if verb := w.randomReleaseVerb(t); verb != "" {
 				j.verb, j.program = verb, []string{"ls", "cp"}[w.env.rng.IntN(2)]
 			}
@@ -316,9 +315,7 @@ func (w *worker) stop(fence uint64) {
 	w.after(w.env.rng.Int64N(second), func() {
 		for _, j := range w.jobs {
 			if j.fence == fence && (w.env.faultsOver || w.env.chance(0.8)) {
-				if j.hold == fsm.HoldNothing { // a late snooze must hold nothing
-					j.verb = "fail"
-				}
+				j.verb = "fail"
 				w.finish(j)
 				return
 			}
@@ -330,6 +327,9 @@ func (w *worker) stop(fence uint64) {
 func (w *worker) finish(j *job) {
 	if !slices.Contains(w.jobs, j) {
 		return
+	}
+	if !j.done {
+		w.maybeHold(j)
 	}
 	j.done = true
 	batch := []*job{j}
