@@ -41,9 +41,9 @@ type Queue struct {
 	// ScheduledFor breaks Counts[Scheduled] down by the reason why the tasks wait.
 	ScheduledFor ScheduledCounts
 
-	RetentionPaused bool      // set by a restore, until the queue is resumed
-	ResumeAt        int64     // when the pause ends, or 0 if it has no end
-	Hold            QueueHold // a handler's hold of the queue; zero unless it is in force
+	RetentionPaused bool        // set by a restore, until the queue is resumed
+	ResumeAt        int64       // when the pause ends, or 0 if it has no end
+	Hold            HandlerHold // of the queue, or else of one of its keys; zero unless it is in force
 }
 
 // Unfinished returns how many of the queue's tasks are not terminal.
@@ -96,9 +96,9 @@ type queueRecord struct {
 	deadEvictedAt        int64
 	tasksMovedInMinusOut int64 // tasks moved into the queue, minus tasks moved out of it
 
-	retentionPaused bool      // retention removes no records until the queue is resumed
-	resumeAt        int64     // when the pause ends, or 0 if it has no end
-	hold            QueueHold // the latest hold, which may have ended
+	retentionPaused bool        // retention removes no records until the queue is resumed
+	resumeAt        int64       // when the pause ends, or 0 if it has no end
+	hold, keyHold   HandlerHold // these may have ended
 }
 
 // queueState is the in-memory state of a queue: its record, its settings in a form that is fast to
@@ -232,10 +232,7 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.isReportedByName,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
 		BlockedKeys: int64(q.blockingTasks.Len()), DeadKeys: q.deadBlockingCount, RetentionPaused: q.rec.retentionPaused,
-		RequestIDs: m.requests.countInQueue(q.rec.name), ResumeAt: q.rec.resumeAt,
-	}
-	if m.isHeldByHandler(q) {
-		v.Hold = q.rec.hold
+		RequestIDs: m.requests.countInQueue(q.rec.name), ResumeAt: q.rec.resumeAt, Hold: m.currentHold(q),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.uncreatedBatchTaskCount

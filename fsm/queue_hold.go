@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/internal/base"
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // A handler that snoozes its task can also hold the task's queue or concurrency key, for example
 // because a provider has responded with 429. For dispatch, a hold is a rate limit whose next token
@@ -11,14 +14,31 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // as its handler has asked.
 const MaxHold = 3600 * Second
 
-// QueueHold describes the latest hold of a queue. The zero value means that there has been none.
-type QueueHold struct {
-	// Since is the start of a series of holds, each of which was longer than the break before it.
-	// The queue has thus been held for most of the time since then. This reveals a task that starves
-	// its queue with many short holds.
-	Since int64
-	Until int64
+// maxBreakInSeries is the time within which a hold must follow another to continue its series.
+const maxBreakInSeries = Minute
+
+// HandlerHold describes a series of holds of a queue or a concurrency key. A long series reveals a
+// task that starves others with many short holds. The zero value means that there has been no hold.
+type HandlerHold struct {
+	Key   string // "" for a hold of the whole queue
+	Since int64  // the start of the first hold
+	Until int64  // the end of the last hold
 	Task  uint64 // the task whose handler has set Until
+}
+
+// followedBy returns the series to keep after a new hold. A queue keeps only one series for all its
+// keys, so the hold of another key replaces an unfinished series only if it is longer.
+func (series HandlerHold) followedBy(hold HandlerHold) HandlerHold {
+	switch {
+	case series.Until == 0 || hold.Since-series.Until >= maxBreakInSeries:
+		return hold
+	case hold.Key == series.Key && hold.Until > series.Until:
+		hold.Since = series.Since
+		return hold
+	case hold.Key != series.Key && hold.Until-hold.Since > series.Until-series.Since:
+		return hold
+	}
+	return series
 }
 
 // holdOtherTasks keeps the tasks of t's queue or concurrency key from starting for the duration d.
@@ -28,31 +48,21 @@ func (m *Machine) holdOtherTasks(q *queueState, t *Task, scope HoldScope, d int6
 	if d <= 0 || t.Target() != nil {
 		return
 	}
-	until := base.AddTime(m.now, min(d, MaxHold))
-	switch scope {
-	case HoldQueue:
-		m.holdQueue(q, t.ID, until)
-	case HoldKey:
-		m.holdKey(q, t.ConcurrencyKey(), until)
+	hold := HandlerHold{Since: m.now, Until: base.AddTime(m.now, min(d, MaxHold)), Task: t.ID}
+	switch {
+	case scope == HoldQueue:
+		m.editQueue(q).hold = q.rec.hold.followedBy(hold)
+		m.updateRateTokenDue(q)
+	case scope == HoldKey && t.ConcurrencyKey() != "":
+		hold.Key = t.ConcurrencyKey()
+		m.editQueue(q).keyHold = q.rec.keyHold.followedBy(hold)
+		m.holdKey(q, hold.Key, hold.Until)
 	}
-}
-
-func (m *Machine) holdQueue(q *queueState, task uint64, until int64) {
-	previous := q.rec.hold
-	if until <= previous.Until {
-		return
-	}
-	hold := QueueHold{Since: m.now, Until: until, Task: task}
-	if previous.Until != 0 && m.now-previous.Until < until-m.now {
-		hold.Since = previous.Since
-	}
-	m.editQueue(q).hold = hold
-	m.updateRateTokenDue(q)
 }
 
 // holdKey empties the key's token bucket so far that its next token arrives at the given time.
 func (m *Machine) holdKey(q *queueState, key string, until int64) {
-	if key == "" || until <= q.keyRateTokenAvailableAt(key) {
+	if until <= q.keyRateTokenAvailableAt(key) {
 		return
 	}
 	m.setKeyTokenBucketFullAt(q, key, base.AddTime(until, q.keyRate.burstWindow))
@@ -69,10 +79,22 @@ func (m *Machine) isKeyHeldByHandler(q *queueState, key string) bool {
 	return q.keyRateTokenAvailableAt(key) > base.AddTime(m.now, q.keyRate.timePerToken)
 }
 
+// currentHold returns the series of a queue if it is held now, or else that of a held key, or the zero value.
+func (m *Machine) currentHold(q *queueState) HandlerHold {
+	switch {
+	case m.isHeldByHandler(q):
+		return q.rec.hold
+	case q.rec.keyHold.Until > m.now:
+		return q.rec.keyHold
+	}
+	return HandlerHold{}
+}
+
 // endHolds ends the holds of a queue and of its keys. The snoozed tasks keep their start times.
 func (m *Machine) endHolds(q *queueState) {
-	if q.rec.hold != (QueueHold{}) {
-		m.editQueue(q).hold = QueueHold{}
+	if q.rec.hold.Until != 0 || q.rec.keyHold.Until != 0 {
+		rec := m.editQueue(q)
+		rec.hold, rec.keyHold = HandlerHold{}, HandlerHold{}
 		m.updateRateTokenDue(q)
 	}
 	if q.rec.tokenBucketFullAtByKey == nil {
@@ -87,4 +109,22 @@ func (m *Machine) endHolds(q *queueState) {
 			q.enforceKeyLimits(k)
 		}
 	}
+}
+
+func holdToProto(h HandlerHold) *fsmpb.HandlerHoldRecord {
+	if h.Until == 0 {
+		return nil
+	}
+	return &fsmpb.HandlerHoldRecord{Key: h.Key, Since: h.Since, Until: h.Until, Task: h.Task}
+}
+
+// loadHolds restores the holds of a queue from a snapshot.
+func loadHolds(q *queueState, r *fsmpb.QueueRecord) error {
+	isValid := true
+	load := func(h *fsmpb.HandlerHoldRecord, hasKey bool) HandlerHold {
+		isValid = isValid && (h == nil || (h.Since >= 0 && h.Until > h.Since && (h.Key != "") == hasKey))
+		return HandlerHold{Key: h.GetKey(), Since: h.GetSince(), Until: h.GetUntil(), Task: h.GetTask()}
+	}
+	q.rec.hold, q.rec.keyHold = load(r.Hold, false), load(r.KeyHold, true)
+	return consistentIf(isValid)
 }

@@ -137,6 +137,7 @@ func (m *Machine) changeKeyRate(q *queueState, r tokenRate) bool {
 		return false
 	}
 	q.keyRate = r
+	m.editQueue(q).keyHold = HandlerHold{}
 	m.limitKeyBuckets(q)
 	return true
 }

@@ -310,12 +310,11 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 	q.rate, q.keyRate = newTokenRate(r.Settings.GetRate()), newTokenRate(r.Settings.GetRatePerKey())
 	l.m.setNamedDeadline(dueRateLimitRefill, r.Name, 0, r.RateDry)
 	l.m.setResumeAt(q, r.ResumeAt)
-	q.rec.hold = QueueHold{Since: r.HeldSince, Until: r.HeldUntil, Task: r.HeldByTask}
-	if err := cmp.Or(q.loadRoundRobins(r.Rounds), l.m.loadKeyBuckets(q, r.Spent)); err != nil {
+	if err := cmp.Or(loadHolds(q, r), q.loadRoundRobins(r.Rounds), l.m.loadKeyBuckets(q, r.Spent)); err != nil {
 		return err
 	}
 	return consistentIf(r.RateAt >= 0 && r.RateDry >= 0 && r.IdleSince >= 0 &&
-		r.ResumeAt >= 0 && (r.ResumeAt == 0 || r.Paused) && r.HeldSince >= 0 && r.HeldUntil >= r.HeldSince &&
+		r.ResumeAt >= 0 && (r.ResumeAt == 0 || r.Paused) &&
 		r.TrimmedTotal >= r.TrimmedCount+r.TrimmedBytes+r.TrimmedDeleted)
 }
 

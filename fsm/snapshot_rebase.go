@@ -90,6 +90,7 @@ func (m *Machine) Rebase(point RebasePoint) {
 		m.members.Set(member.GetName(), member)
 	}
 	for _, s := range m.sessions.all() {
+		m.sessions.edit(s).App = "" // the order of closing must not make a schedule dormant
 		m.markSessionClosed(s, CauseClosed)
 		m.requeueTasksOfClosedSession(s, s.taskIDByFence.Len())
 	}

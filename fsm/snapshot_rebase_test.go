@@ -123,3 +123,17 @@ func TestRebasedFence(t *testing.T) {
 		}
 	}
 }
+
+// A backup from the middle of a deployment has sessions with and without a schedule.
+func TestRebaseMakesNoScheduleDormant(t *testing.T) {
+	w := newMachineAtLevel(t, Level)
+	queues := []*fsmpb.QueueWeight{{Queue: "shop", Weight: 1}}
+	w.apply(
+		openCmd(&fsmpb.OpenSession{Worker: "old", Boot: "b", Slots: 1, Queues: queues, App: "shop", Schedules: map[string]string{"report": "r1"}}),
+		openCmd(&fsmpb.OpenSession{Worker: "new", Boot: "b", Slots: 1, Queues: queues, App: "shop"}),
+		scheduleCmd(&fsmpb.SetSchedule{Schedule: "report", Cron: "x", App: "shop", Revision: "r1", Task: &fsmpb.TaskSpec{Queue: "shop"}}))
+	w.m.Rebase(RebasePoint{Index: w.index, Term: 1, Now: w.now, Level: Level})
+	if s, _ := w.m.schedules.records.Get("report"); s.DormantSince != 0 {
+		t.Error("the restore has made the schedule dormant")
+	}
+}

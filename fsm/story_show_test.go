@@ -300,7 +300,7 @@ func (s *story) showQueue(name string) {
 		s.printf("  resumes at %s", s.formatTime(q.ResumeAt))
 	}
 	if h := q.Hold; h.Until != 0 {
-		s.printf("  held since %s until %s by task %d, wants %d", s.formatTime(h.Since), s.formatTime(h.Until), h.Task, q.Wanted)
+		s.printf("  %s since %s until %s by task %d, wants %d", strings.TrimSpace(h.Key+" held"), s.formatTime(h.Since), s.formatTime(h.Until), h.Task, q.Wanted)
 	}
 	if q.DeadEvicted > 0 {
 		s.printf("dead_evicted=%d last=%s", q.DeadEvicted, s.formatTime(q.DeadEvictedAt))

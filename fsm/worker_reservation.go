@@ -44,7 +44,7 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 	}
 	q := m.queueStates[t.Queue]
 	i := slices.IndexFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == t.Queue })
-	if i < 0 || q.rec.isPaused || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, sessionAvoidanceOf(t), t.Extras.Require, t.Needs()) {
+	if i < 0 || q.rec.isPaused || m.isHeldByHandler(q) || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, sessionAvoidanceOf(t), t.Extras.Require, t.Needs()) {
 		return reservation{}
 	}
 	if p := q.pools[poolKey(t)]; p != nil {
@@ -55,7 +55,8 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 	// The limits of the task's concurrency key prevent the task from starting. Keep the reservation
 	// only if no other session can notice earlier that the key is available again. That is the case
 	// if the key only waits for its rate limit, or if this session runs one of the key's tasks.
-	if key := t.ConcurrencyKey(); key != "" && (q.keyRateTokenAvailableAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
+	// A handler's hold can last too long to keep resources idle.
+	if key := t.ConcurrencyKey(); key != "" && !m.isKeyHeldByHandler(q, key) && (q.keyRateTokenAvailableAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
 		return reservation{taskCandidate{q, readyKey(t), i}, t.Needs(), true}
 	}
 	return reservation{}

@@ -327,7 +327,7 @@ func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: toTimestamp(q.DeadEvictedAt),
 		BlockedKeys: toAPIBlockedKeys(presence.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
 		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs), ScheduledFor: toAPIScheduledCounts(q.ScheduledFor),
-		ResumeTime: toTimestamp(q.ResumeAt), HeldSince: toTimestamp(q.Hold.Since), HeldUntil: toTimestamp(q.Hold.Until), HeldByTask: q.Hold.Task,
+		ResumeTime: toTimestamp(q.ResumeAt), HeldSince: toTimestamp(q.Hold.Since), HeldUntil: toTimestamp(q.Hold.Until), HeldByTask: q.Hold.Task, HeldKey: q.Hold.Key,
 	}
 }
 

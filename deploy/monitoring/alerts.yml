@@ -110,7 +110,7 @@ groups:
         expr: max by (cluster, namespace, queue) (max_over_time(taskraft_queue_handler_hold_seconds[2m])) > 600
         labels: {severity: warning}
         annotations:
-          summary: "Handlers keep holding queue {{ $labels.queue }}"
+          summary: "Handlers keep holding queue {{ $labels.queue }} or one of its keys"
           description: "It has been held for {{ $value | humanizeDuration }}. taskraft queue get names the task whose handler holds it."
       - alert: TaskraftKeysBlocked
         expr: max by (cluster, namespace, queue) (taskraft_queue_dead_keys) > 0

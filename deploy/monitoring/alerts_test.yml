@@ -52,7 +52,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, queue: mail}
             exp_annotations:
-              summary: Handlers keep holding queue mail
+              summary: Handlers keep holding queue mail or one of its keys
               description: "It has been held for 11m 0s. taskraft queue get names the task whose handler holds it."
   - name: dead tasks block keys
     interval: 1m

@@ -3653,17 +3653,15 @@ type QueueRecord struct {
 	// Level 2: when the token bucket of each concurrency key is full again, sorted by key.
 	Spent []*KeyTimeRecord `protobuf:"bytes,91,rep,name=spent,proto3" json:"spent,omitempty"`
 	// Level 3: how many dead letters a limit has removed before they expired.
-	DeadEvicted     uint64 `protobuf:"varint,100,opt,name=dead_evicted,json=deadEvicted,proto3" json:"dead_evicted,omitempty"`
-	DeadEvictedAt   int64  `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"`     // level 3: the time of the last such removal
-	Moved           int64  `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                          // level 4: tasks moved into the queue, minus tasks moved out of it
-	RetentionPaused bool   `protobuf:"varint,103,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // level 4: set by a restore, until the queue is resumed
-	ResumeAt        int64  `protobuf:"varint,104,opt,name=resume_at,json=resumeAt,proto3" json:"resume_at,omitempty"`                      // level 7: when the pause ends
-	// Level 7: the latest hold by a handler, which may have ended. See fsm.QueueHold.
-	HeldSince     int64  `protobuf:"varint,105,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`
-	HeldUntil     int64  `protobuf:"varint,106,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
-	HeldByTask    uint64 `protobuf:"varint,107,opt,name=held_by_task,json=heldByTask,proto3" json:"held_by_task,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeadEvicted     uint64             `protobuf:"varint,100,opt,name=dead_evicted,json=deadEvicted,proto3" json:"dead_evicted,omitempty"`
+	DeadEvictedAt   int64              `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"`     // level 3: the time of the last such removal
+	Moved           int64              `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                          // level 4: tasks moved into the queue, minus tasks moved out of it
+	RetentionPaused bool               `protobuf:"varint,103,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // level 4: set by a restore, until the queue is resumed
+	ResumeAt        int64              `protobuf:"varint,104,opt,name=resume_at,json=resumeAt,proto3" json:"resume_at,omitempty"`                      // level 7: when the pause ends
+	Hold            *HandlerHoldRecord `protobuf:"bytes,105,opt,name=hold,proto3" json:"hold,omitempty"`                                               // level 7
+	KeyHold         *HandlerHoldRecord `protobuf:"bytes,106,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`                          // level 7
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *QueueRecord) Reset() {
@@ -3836,23 +3834,85 @@ func (x *QueueRecord) GetResumeAt() int64 {
 	return 0
 }
 
-func (x *QueueRecord) GetHeldSince() int64 {
+func (x *QueueRecord) GetHold() *HandlerHoldRecord {
 	if x != nil {
-		return x.HeldSince
+		return x.Hold
+	}
+	return nil
+}
+
+func (x *QueueRecord) GetKeyHold() *HandlerHoldRecord {
+	if x != nil {
+		return x.KeyHold
+	}
+	return nil
+}
+
+// HandlerHoldRecord is a series of holds, which may have ended. See fsm.HandlerHold.
+type HandlerHoldRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
+	Until         int64                  `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`
+	Task          uint64                 `protobuf:"varint,4,opt,name=task,proto3" json:"task,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandlerHoldRecord) Reset() {
+	*x = HandlerHoldRecord{}
+	mi := &file_snapshot_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandlerHoldRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandlerHoldRecord) ProtoMessage() {}
+
+func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandlerHoldRecord.ProtoReflect.Descriptor instead.
+func (*HandlerHoldRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *HandlerHoldRecord) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *HandlerHoldRecord) GetSince() int64 {
+	if x != nil {
+		return x.Since
 	}
 	return 0
 }
 
-func (x *QueueRecord) GetHeldUntil() int64 {
+func (x *HandlerHoldRecord) GetUntil() int64 {
 	if x != nil {
-		return x.HeldUntil
+		return x.Until
 	}
 	return 0
 }
 
-func (x *QueueRecord) GetHeldByTask() uint64 {
+func (x *HandlerHoldRecord) GetTask() uint64 {
 	if x != nil {
-		return x.HeldByTask
+		return x.Task
 	}
 	return 0
 }
@@ -3869,7 +3929,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +3941,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +3954,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -3928,7 +3988,7 @@ type KeyTimeRecord struct {
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4000,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4013,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -4018,7 +4078,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4090,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4103,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -4325,7 +4385,7 @@ type StuckHandlerRecord struct {
 
 func (x *StuckHandlerRecord) Reset() {
 	*x = StuckHandlerRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4397,7 @@ func (x *StuckHandlerRecord) String() string {
 func (*StuckHandlerRecord) ProtoMessage() {}
 
 func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4410,7 @@ func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckHandlerRecord.ProtoReflect.Descriptor instead.
 func (*StuckHandlerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StuckHandlerRecord) GetFence() uint64 {
@@ -4393,7 +4453,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4465,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4478,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -4456,7 +4516,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4528,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4541,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -4541,7 +4601,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4553,7 +4613,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4566,7 +4626,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4622,7 +4682,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +4694,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +4707,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -4683,7 +4743,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4695,7 +4755,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4708,7 +4768,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -4752,7 +4812,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4764,7 +4824,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4777,7 +4837,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -4824,7 +4884,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4836,7 +4896,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4849,7 +4909,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{38}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -4902,7 +4962,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4914,7 +4974,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4927,7 +4987,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{39}
+	return file_snapshot_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -5178,7 +5238,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5190,7 +5250,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5263,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{40}
+	return file_snapshot_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -5281,7 +5341,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +5353,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +5366,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{41}
+	return file_snapshot_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -5440,7 +5500,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5512,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5525,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{42}
+	return file_snapshot_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -5814,7 +5874,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5886,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5899,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{43}
+	return file_snapshot_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -5912,7 +5972,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5924,7 +5984,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5937,7 +5997,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{44}
+	return file_snapshot_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -5977,7 +6037,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5989,7 +6049,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6002,7 +6062,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{45}
+	return file_snapshot_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -6054,7 +6114,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6126,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6139,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{46}
+	return file_snapshot_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -6126,7 +6186,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6138,7 +6198,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6151,7 +6211,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{47}
+	return file_snapshot_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -6217,7 +6277,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6289,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6302,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{48}
+	return file_snapshot_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -6278,7 +6338,7 @@ type BlobsRecord struct {
 
 func (x *BlobsRecord) Reset() {
 	*x = BlobsRecord{}
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6290,7 +6350,7 @@ func (x *BlobsRecord) String() string {
 func (*BlobsRecord) ProtoMessage() {}
 
 func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6303,7 +6363,7 @@ func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRecord.ProtoReflect.Descriptor instead.
 func (*BlobsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{49}
+	return file_snapshot_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BlobsRecord) GetPayload() string {
@@ -6347,7 +6407,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6359,7 +6419,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6372,7 +6432,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{50}
+	return file_snapshot_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BlobRecord) GetUpload() uint64 {
@@ -6456,7 +6516,7 @@ type BlobChunkRecord struct {
 
 func (x *BlobChunkRecord) Reset() {
 	*x = BlobChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6468,7 +6528,7 @@ func (x *BlobChunkRecord) String() string {
 func (*BlobChunkRecord) ProtoMessage() {}
 
 func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6481,7 +6541,7 @@ func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobChunkRecord.ProtoReflect.Descriptor instead.
 func (*BlobChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{51}
+	return file_snapshot_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BlobChunkRecord) GetId() uint64 {
@@ -6912,7 +6972,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fTargetRecord\x12\x1c\n" +
 	"\tbroadcast\x18\x01 \x01(\x04R\tbroadcast\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x14\n" +
-	"\x05until\x18\x03 \x01(\x03R\x05until\"\xa8\x06\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\"\xb9\x06\n" +
 	"\vQueueRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x127\n" +
@@ -6934,13 +6994,14 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x0fdead_evicted_at\x18e \x01(\x03R\rdeadEvictedAt\x12\x14\n" +
 	"\x05moved\x18f \x01(\x12R\x05moved\x12)\n" +
 	"\x10retention_paused\x18g \x01(\bR\x0fretentionPaused\x12\x1b\n" +
-	"\tresume_at\x18h \x01(\x03R\bresumeAt\x12\x1d\n" +
-	"\n" +
-	"held_since\x18i \x01(\x03R\theldSince\x12\x1d\n" +
-	"\n" +
-	"held_until\x18j \x01(\x03R\theldUntil\x12 \n" +
-	"\fheld_by_task\x18k \x01(\x04R\n" +
-	"heldByTask\"m\n" +
+	"\tresume_at\x18h \x01(\x03R\bresumeAt\x123\n" +
+	"\x04hold\x18i \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\x04hold\x12:\n" +
+	"\bkey_hold\x18j \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\akeyHold\"e\n" +
+	"\x11HandlerHoldRecord\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x14\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\x12\x12\n" +
+	"\x04task\x18\x04 \x01(\x04R\x04task\"m\n" +
 	"\fRoundsRecord\x12\x1a\n" +
 	"\bpriority\x18\x01 \x01(\x11R\bpriority\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x03R\x02at\x121\n" +
@@ -7204,7 +7265,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
 	(*QueueCeiling)(nil),       // 1: taskraft.fsm.QueueCeiling
@@ -7234,46 +7295,47 @@ var file_snapshot_proto_goTypes = []any{
 	(*BroadcastRecord)(nil),    // 25: taskraft.fsm.BroadcastRecord
 	(*TargetRecord)(nil),       // 26: taskraft.fsm.TargetRecord
 	(*QueueRecord)(nil),        // 27: taskraft.fsm.QueueRecord
-	(*RoundsRecord)(nil),       // 28: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 29: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 30: taskraft.fsm.SessionRecord
-	(*StuckHandlerRecord)(nil), // 31: taskraft.fsm.StuckHandlerRecord
-	(*StuckNeedsRecord)(nil),   // 32: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 33: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 34: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 35: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 36: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 37: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 38: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 39: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 40: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 41: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 42: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 43: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 44: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 45: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 46: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 47: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 48: taskraft.fsm.GroupedRecord
-	(*BlobsRecord)(nil),        // 49: taskraft.fsm.BlobsRecord
-	(*BlobRecord)(nil),         // 50: taskraft.fsm.BlobRecord
-	(*BlobChunkRecord)(nil),    // 51: taskraft.fsm.BlobChunkRecord
-	nil,                        // 52: taskraft.fsm.SessionRecord.LabelsEntry
-	nil,                        // 53: taskraft.fsm.SessionRecord.SchedulesEntry
-	(*Issuer)(nil),             // 54: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 55: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 56: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 57: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 58: taskraft.fsm.Label
-	(*Amount)(nil),             // 59: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 60: taskraft.fsm.TaskSpec
-	(*AttemptProgress)(nil),    // 61: taskraft.fsm.AttemptProgress
-	(*BroadcastSpec)(nil),      // 62: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 63: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 64: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 65: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 66: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 67: taskraft.fsm.Change
+	(*HandlerHoldRecord)(nil),  // 28: taskraft.fsm.HandlerHoldRecord
+	(*RoundsRecord)(nil),       // 29: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 30: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 31: taskraft.fsm.SessionRecord
+	(*StuckHandlerRecord)(nil), // 32: taskraft.fsm.StuckHandlerRecord
+	(*StuckNeedsRecord)(nil),   // 33: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 34: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 35: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 36: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 37: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 38: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 39: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 40: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 41: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 42: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 43: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 44: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 45: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 46: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 47: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 48: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 49: taskraft.fsm.GroupedRecord
+	(*BlobsRecord)(nil),        // 50: taskraft.fsm.BlobsRecord
+	(*BlobRecord)(nil),         // 51: taskraft.fsm.BlobRecord
+	(*BlobChunkRecord)(nil),    // 52: taskraft.fsm.BlobChunkRecord
+	nil,                        // 53: taskraft.fsm.SessionRecord.LabelsEntry
+	nil,                        // 54: taskraft.fsm.SessionRecord.SchedulesEntry
+	(*Issuer)(nil),             // 55: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 56: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 57: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 58: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 59: taskraft.fsm.Label
+	(*Amount)(nil),             // 60: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 61: taskraft.fsm.TaskSpec
+	(*AttemptProgress)(nil),    // 62: taskraft.fsm.AttemptProgress
+	(*BroadcastSpec)(nil),      // 63: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 64: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 65: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 66: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 67: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 68: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
 	15, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
@@ -7285,85 +7347,87 @@ var file_snapshot_proto_depIdxs = []int32{
 	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
 	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
 	4,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	54, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	55, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
 	1,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
 	3,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
-	55, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	56, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
 	10, // 13: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
 	9,  // 14: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
 	12, // 15: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
 	12, // 16: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
 	18, // 17: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
-	56, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	57, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	57, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	58, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
 	16, // 20: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
 	17, // 21: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	58, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	58, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	59, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	59, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	59, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	60, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
 	25, // 25: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
 	26, // 26: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	60, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	60, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	61, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	61, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
 	19, // 29: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
 	21, // 30: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
 	21, // 31: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
 	20, // 32: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
 	6,  // 33: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	49, // 34: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
-	61, // 35: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
+	50, // 34: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
+	62, // 35: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
 	21, // 36: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	60, // 37: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	60, // 38: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	60, // 39: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	62, // 40: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	63, // 41: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	28, // 42: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	29, // 43: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	29, // 44: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	64, // 45: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	52, // 46: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	59, // 47: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	32, // 48: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	31, // 49: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
-	53, // 50: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
-	59, // 51: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	35, // 52: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	65, // 53: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	60, // 54: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	40, // 55: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	40, // 56: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	66, // 57: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	67, // 58: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 59: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	18, // 60: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	27, // 61: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	30, // 62: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	33, // 63: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	34, // 64: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	36, // 65: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	38, // 66: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	41, // 67: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	22, // 68: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	23, // 69: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	24, // 70: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	39, // 71: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	37, // 72: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	50, // 73: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
-	51, // 74: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
-	43, // 75: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	44, // 76: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	45, // 77: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	46, // 78: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	48, // 79: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	18, // 80: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	18, // 81: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	18, // 82: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	83, // [83:83] is the sub-list for method output_type
-	83, // [83:83] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	61, // 37: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	61, // 38: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	61, // 39: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	63, // 40: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	64, // 41: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	29, // 42: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	30, // 43: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	28, // 44: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	28, // 45: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	30, // 46: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	65, // 47: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	53, // 48: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	60, // 49: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	33, // 50: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	32, // 51: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
+	54, // 52: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
+	60, // 53: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	36, // 54: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	66, // 55: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	61, // 56: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	41, // 57: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	41, // 58: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	67, // 59: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	68, // 60: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 61: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	18, // 62: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	27, // 63: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	31, // 64: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	34, // 65: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	35, // 66: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	37, // 67: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	39, // 68: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	42, // 69: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	22, // 70: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	23, // 71: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	24, // 72: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	40, // 73: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	38, // 74: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	51, // 75: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	52, // 76: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	44, // 77: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	45, // 78: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	46, // 79: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	47, // 80: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	49, // 81: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	18, // 82: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	18, // 83: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	18, // 84: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -7372,7 +7436,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[42].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[43].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -7401,7 +7465,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   54,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

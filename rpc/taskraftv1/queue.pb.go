@@ -550,11 +550,11 @@ type Queue struct {
 	RequestIds   uint64                 `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`      // Stored idempotency keys that follow the queue's idempotency_window.
 	ScheduledFor *ScheduledCounts       `protobuf:"bytes,170,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // The SCHEDULED tasks by the reason why they wait. Unset if there are none.
 	ResumeTime   *timestamppb.Timestamp `protobuf:"bytes,180,opt,name=resume_time,json=resumeTime,proto3" json:"resume_time,omitempty"`       // When the pause ends. Unset if it lasts until the queue is resumed.
-	HeldUntil    *timestamppb.Timestamp `protobuf:"bytes,181,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`          // While a handler holds the queue: when the hold ends.
-	// With held_until: since when handlers have held the queue for most of the time. A hold continues the previous one
-	// if it is longer than the break between them.
+	HeldUntil    *timestamppb.Timestamp `protobuf:"bytes,181,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`          // While a handler holds the queue, or held_key: when the hold ends.
+	// With held_until: the start of the series of holds, whose breaks were shorter than a minute.
 	HeldSince     *timestamppb.Timestamp `protobuf:"bytes,182,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`
 	HeldByTask    uint64                 `protobuf:"varint,183,opt,name=held_by_task,json=heldByTask,proto3" json:"held_by_task,omitempty"` // With held_until: the task whose handler has asked for the hold.
+	HeldKey       string                 `protobuf:"bytes,184,opt,name=held_key,json=heldKey,proto3" json:"held_key,omitempty"`             // With held_until: the concurrency key that is held, if not the whole queue. Others may be held too.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -839,6 +839,13 @@ func (x *Queue) GetHeldByTask() uint64 {
 		return x.HeldByTask
 	}
 	return 0
+}
+
+func (x *Queue) GetHeldKey() string {
+	if x != nil {
+		return x.HeldKey
+	}
+	return ""
 }
 
 // BlobHolding is the large values of a queue's tasks in one state.
@@ -2359,7 +2366,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xee\v\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x8a\f\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -2402,7 +2409,8 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"held_since\x18\xb6\x01 \x01(\v2\x1a.google.protobuf.TimestampR\theldSince\x12!\n" +
 	"\fheld_by_task\x18\xb7\x01 \x01(\x04R\n" +
-	"heldByTaskB\t\n" +
+	"heldByTask\x12\x1a\n" +
+	"\bheld_key\x18\xb8\x01 \x01(\tR\aheldKeyB\t\n" +
 	"\a_wanted\"O\n" +
 	"\vBlobHolding\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +

@@ -14,8 +14,9 @@ const (
 	maxHold            = hour
 )
 
-// Hold is a handler's hold of a queue.
+// Hold is a handler's hold of a queue or a concurrency key.
 type Hold struct {
+	Key   string
 	Since int64 // the start of the series that the hold belongs to
 	Until int64
 	Task  uint64 // the task whose snooze has set Until
@@ -23,9 +24,10 @@ type Hold struct {
 
 // QueueStops describes the pause and the holds that are in force in a queue.
 type QueueStops struct {
-	Paused   bool
-	ResumeAt int64 // the end of the pause; 0: none
-	Hold     Hold
+	Paused    bool
+	ResumeAt  int64 // the end of the pause; 0: none
+	Hold      Hold
+	ShownHold Hold // Hold, or else the hold of the key that the queue reports
 	// KeyHolds has the end of the hold of each held concurrency key.
 	KeyHolds map[string]int64
 }
@@ -36,7 +38,9 @@ func (m *Machine) QueueStops(name string) QueueStops {
 	stops := QueueStops{Paused: q.paused, ResumeAt: q.resumeAt, KeyHolds: maps.Clone(q.keyHolds)}
 	maps.DeleteFunc(stops.KeyHolds, func(key string, _ int64) bool { return !m.isKeyHeld(q, key) })
 	if m.isQueueHeld(q) {
-		stops.Hold = q.hold
+		stops.Hold, stops.ShownHold = q.hold, q.hold
+	} else if q.reportedKeyHold.Until > m.now {
+		stops.ShownHold = q.reportedKeyHold
 	}
 	return stops
 }
@@ -45,6 +49,26 @@ func (m *Machine) isQueueHeld(q *queue) bool { return q.hold.Until > m.now }
 
 func (m *Machine) isKeyHeld(q *queue, key string) bool { return q.keyHolds[key] > m.now }
 
+// waitsLongerThanKeyRate reports whether a key is held beyond one interval of its rate limit.
+func (m *Machine) waitsLongerThanKeyRate(q *queue, key string) bool {
+	left := q.keyHolds[key] - m.now
+	if rate := q.settings.GetRatePerKey(); rate != nil {
+		left -= tokenInterval(rate)
+	}
+	return left > 0
+}
+
+// reportKeyHold decides which key's series of holds a queue reports, after a task has held its key.
+func (m *Machine) reportKeyHold(q *queue, t *Task, until int64) {
+	h := &q.reportedKeyHold
+	sameKey, seriesOver := h.Key == t.Key, m.now >= h.Until+minute
+	if seriesOver || (!sameKey && until-m.now > h.Until-h.Since) {
+		*h = Hold{Key: t.Key, Since: m.now, Until: until, Task: t.ID}
+	} else if sameKey && until > h.Until {
+		h.Until, h.Task = until, t.ID
+	}
+}
+
 // holdForSnooze starts or lengthens the hold that a task's snooze asks for.
 func (m *Machine) holdForSnooze(t *Task, f *fsmpb.Failure) {
 	q, length := m.queues[t.Queue], min(f.GetRetryAfter(), maxHold)
@@ -52,12 +76,13 @@ func (m *Machine) holdForSnooze(t *Task, f *fsmpb.Failure) {
 	switch {
 	case t.Of != 0 || length <= 0:
 	case f.GetHold() == holdQueue && until > q.hold.Until:
-		if gap := m.now - q.hold.Until; length <= gap {
+		if m.now >= q.hold.Until+minute {
 			q.hold.Since = m.now
 		}
 		q.hold.Until, q.hold.Task = until, t.ID
-	case f.GetHold() == holdKey && t.Key != "" && until > q.keyHolds[t.Key]:
-		q.keyHolds[t.Key] = until
+	case f.GetHold() == holdKey && t.Key != "":
+		m.reportKeyHold(q, t, until)
+		q.keyHolds[t.Key] = max(q.keyHolds[t.Key], until)
 		if rate := q.settings.GetRatePerKey(); rate != nil {
 			q.keyRateTimes[t.Key] = max(q.keyRateTimes[t.Key], until-tokenInterval(rate))
 		}
@@ -72,6 +97,7 @@ func (m *Machine) changeKeyRate(q *queue, rate *fsmpb.RateLimit) {
 	if refillTime(rate) == refillTime(old) && rate.GetBurst() == old.GetBurst() {
 		return
 	}
+	q.reportedKeyHold = Hold{}
 	fullAt := maps.Clone(q.keyHolds)
 	for key, at := range q.keyRateTimes {
 		fullAt[key] = max(fullAt[key], at+refillTime(old))
@@ -102,7 +128,7 @@ func (m *Machine) setPaused(q *queue, paused bool, resumeAt int64) {
 		return
 	}
 	q.paused, q.resumeAt = false, 0
-	q.hold = Hold{}
+	q.hold, q.reportedKeyHold = Hold{}, Hold{}
 	clear(q.keyHolds)
 	for key, at := range q.keyRateTimes {
 		q.keyRateTimes[key] = min(at, m.now)

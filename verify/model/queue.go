@@ -18,10 +18,11 @@ type queue struct {
 	settings *fsmpb.QueueSettings
 	// rateTime is the state of the queue's token bucket. It is the time at which the most recently
 	// consumed token was earned.
-	rateTime     int64
-	keyRateTimes map[string]int64 // like rateTime, for the rate limit of each concurrency key
-	hold         Hold             // the latest hold of the queue, which may have ended
-	keyHolds     map[string]int64 // the end of the latest hold of each concurrency key
+	rateTime        int64
+	keyRateTimes    map[string]int64 // like rateTime, for the rate limit of each concurrency key
+	hold            Hold             // the latest hold of the queue, which may have ended
+	keyHolds        map[string]int64 // the end of the latest hold of each concurrency key
+	reportedKeyHold Hold             // the one series of key holds that the queue reports
 	// turns holds the state of fair sharing among concurrency keys, for each priority.
 	turns map[int32]*fairShareState
 

@@ -64,7 +64,7 @@ func (m *Machine) nextTaskPerQueue(s *session, match func(*Task) bool, canStart 
 // couldRun reports whether the session could run a ready task if no limit and no other task
 // prevented it.
 func (m *Machine) couldRun(s *session, t *Task) bool {
-	return s.serves(t.Queue) && !m.queues[t.Queue].paused && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && !m.avoidsSession(t, s)
+	return s.serves(t.Queue) && !m.queues[t.Queue].paused && !m.isQueueHeld(m.queues[t.Queue]) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && !m.avoidsSession(t, s)
 }
 
 // keyAllowsStart reports whether the limits of its concurrency key allow a task to start.
@@ -78,7 +78,7 @@ func (m *Machine) keyAllowsStart(t *Task, running runningCounts) bool {
 // originally reserved.
 //
 // If concurrency keys block all such tasks, keyAllows is false. The reservation then lasts only
-// while the original task's key is rate limited, or is in use in this session.
+// while the original task's key is rate limited, or is in use in this session, and is not held.
 func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 	t = m.tasks[s.reservedTask]
 	if t == nil || t.State != Ready || t.Crashes >= crashesBeforeSolo || len(t.needs) == 0 || !m.couldRun(s, t) {
@@ -94,7 +94,7 @@ func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 		return first, true
 	}
 	keyRunsHere := slices.ContainsFunc(m.heldTasks(s), func(o *Task) bool { return o.Queue == t.Queue && o.Key == t.Key })
-	if t.Key != "" && (keyRunsHere || !m.allowKeyRate(m.queues[t.Queue], t.Key, false)) {
+	if t.Key != "" && !m.waitsLongerThanKeyRate(m.queues[t.Queue], t.Key) && (keyRunsHere || !m.allowKeyRate(m.queues[t.Queue], t.Key, false)) {
 		return t, false
 	}
 	return nil, false
@@ -116,7 +116,7 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	canStartSoon := func(t *Task, running runningCounts) bool {
 		q := m.queues[t.Queue]
 		next, _ := m.nextRateTime(q.settings.GetRate(), q.rateTime)
-		if m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) || m.isQueueHeld(q) {
+		if m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) {
 			return false
 		}
 		return m.couldRun(s, t) && running.hasCapacity(m, q, "") && m.keyAllowsStart(t, running) && next <= m.now+maxOvertakeTime

@@ -103,7 +103,7 @@ func (env *simEnv) compareHolds(commands []*fsmpb.Command) {
 		if q == nil {
 			failf("entry %d: queue %s is missing", env.index, name)
 		}
-		if q.Paused != want.Paused || q.ResumeAt != want.ResumeAt || model.Hold(q.Hold) != want.Hold {
+		if q.Paused != want.Paused || q.ResumeAt != want.ResumeAt || model.Hold(q.Hold) != want.ShownHold {
 			failf("entry %d: queue %s: paused %t until %d, hold %+v; the model says %+v (S9)", env.index, name, q.Paused, q.ResumeAt, q.Hold, want)
 		}
 		if held := want.Hold.Until != 0; !want.Paused && held != (q.HeldBy == fsm.HeldByHandler) {

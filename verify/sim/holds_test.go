@@ -73,7 +73,7 @@ func TestHoldEndsWithItsQueue(t *testing.T) {
 	}
 }
 
-// A hold keeps a reservation from beginning, but does not end one.
+// A hold ends a reservation, and keeps one from beginning.
 func TestReservationsDuringHolds(t *testing.T) {
 	for _, scope := range []fsm.HoldScope{fsm.HoldQueue, fsm.HoldKey} {
 		for _, reservedBefore := range []bool{false, true} {
@@ -85,15 +85,16 @@ func TestReservationsDuringHolds(t *testing.T) {
 			running := s.assign(session)
 			large := s.submit(&fsmpb.TaskSpec{Queue: "a", ConcurrencyKey: "x", Needs: gpus(2)}).IDs[0]
 			s.tickUntil(epoch + minute)
-			want := uint64(0)
 			if reservedBefore {
 				s.assign(session)
-				want = large
+				if got := s.table.Session(session).RoomFor; got != large {
+					t.Fatalf("the session is reserved for task %d, want %d", got, large)
+				}
 			}
 			s.hold(running[0], scope, second)
 			s.assign(session)
-			if got := s.table.Session(session).RoomFor; got != want {
-				t.Errorf("scope %d: the session is reserved for task %d, want %d", scope, got, want)
+			if got := s.table.Session(session).RoomFor; got != 0 {
+				t.Errorf("scope %d: the session is reserved for task %d", scope, got)
 			}
 		}
 	}

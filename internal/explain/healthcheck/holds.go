@@ -8,10 +8,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// longHold is how long handlers may hold a queue before that is reported.
+// LongHolds is the check that reports queues and concurrency keys that handlers keep holding.
+const LongHolds = "holds"
+
+// longHold is how long handlers may hold a queue or key before that is reported.
 const longHold = 10 * time.Minute
 
-// checkLongHold reports a queue that handlers have held, or will have held, for a long time. Snoozes
+// checkLongHold reports a queue or key that handlers have held, or will have held, for a long time. Snoozes
 // use no attempts, so nothing else reveals a task that provokes its provider's rate limit each time.
 func (l *List) checkLongHold(q *taskraftv1.Queue) {
 	since, until := q.GetHeldSince().AsTime(), q.GetHeldUntil().AsTime()
@@ -20,7 +23,11 @@ func (l *List) checkLongHold(q *taskraftv1.Queue) {
 	}
 	task := q.GetHeldByTask()
 	advice := fmt.Sprintf("see taskraft task get %d, and cancel that task if it is always the cause; taskraft queue resume %s ends the hold", task, q.GetName())
-	l.Add(Note, "queues", "", advice, "handlers have held queue %s for %s, and task %d holds it until %s",
-		q.GetName(), quantity.FormatApproxDuration(max(time.Since(since), 0)), task, until.Format(time.RFC3339))
+	held := "queue " + q.GetName()
+	if key := q.GetHeldKey(); key != "" {
+		held = fmt.Sprintf("the key %q of %s", key, held)
+	}
+	l.Add(Note, LongHolds, "", advice, "handlers have held %s for %s, and task %d holds it until %s",
+		held, quantity.FormatApproxDuration(max(time.Since(since), 0)), task, until.Format(time.RFC3339))
 	l.Findings[len(l.Findings)-1].Queue = q.GetName()
 }

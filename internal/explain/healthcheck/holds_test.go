@@ -19,13 +19,13 @@ func TestLongHoldsNameTheirTask(t *testing.T) {
 		{Name: "free"},
 		{Name: "brief", HeldSince: in(-time.Minute), HeldUntil: in(time.Minute), HeldByTask: 17},
 		{Name: "repeated", HeldSince: in(-time.Hour), HeldUntil: in(time.Second), HeldByTask: 17},
-		{Name: "long", HeldSince: in(0), HeldUntil: in(time.Hour), HeldByTask: 17},
+		{Name: "long", HeldKey: "acme", HeldSince: in(0), HeldUntil: in(time.Hour), HeldByTask: 17},
 	})
 	var got []string
 	for _, f := range l.Findings {
 		got = append(got, f.Queue)
-		if !strings.Contains(f.Text, "task 17") {
-			t.Errorf("the finding does not name the task: %s", f.Text)
+		if !strings.Contains(f.Text, "task 17") || strings.Contains(f.Text, `key "acme"`) != (f.Queue == "long") {
+			t.Errorf("the finding does not name the task and the key: %s", f.Text)
 		}
 	}
 	if want := []string{"repeated", "long"}; !slices.Equal(got, want) {

@@ -654,12 +654,15 @@ class QueueRecord(Record):
     resume_time: Field[datetime | None] = optional(read_time)
     """When the pause ends. Unset if it lasts until the queue is resumed."""
     held_until: Field[datetime | None] = optional(read_time)
-    """While a handler holds the queue: when the hold ends."""
+    """While a handler holds the queue, or held_key: when the hold ends."""
     held_since: Field[datetime | None] = optional(read_time)
-    """With held_until: since when handlers have held the queue for most of the time. A hold
-    continues the previous one if it is longer than the break between them."""
+    """With held_until: the start of the series of holds, whose breaks were shorter than a
+    minute."""
     held_by_task: Field[int] = Field(int, 0)
     """With held_until: the task whose handler has asked for the hold."""
+    held_key: Field[str] = Field(str, "")
+    """With held_until: the concurrency key that is held, if not the whole queue. Others may be
+    held too."""
 
 
 class ScheduleSpec(Record):

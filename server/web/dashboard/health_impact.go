@@ -23,7 +23,7 @@ const (
 	rankNoRedundancy
 	// rankDegraded means that tasks still run, but some part of the cluster does not work properly.
 	rankDegraded
-	// rankTasksWaiting means that tasks are waiting for a suitable worker.
+	// rankTasksWaiting means that tasks are waiting for a suitable worker, or for the end of a hold.
 	rankTasksWaiting
 	// rankInformational means that everything works, and the finding is only a note.
 	rankInformational
@@ -87,6 +87,8 @@ func lookupImpact(f healthcheck.Finding) findingImpact {
 		return findingImpact{rankOutage, "No task is accepted, started or completed until a quorum is running. Acknowledged tasks are safe and will resume then.", clusterPath, clusterLinkText}
 	case f.Check == "queues":
 		return findingImpact{rankTasksWaiting, "These tasks wait until a suitable worker connects.", "ui/queues/" + url.PathEscape(f.Queue), "View queue"}
+	case f.Check == healthcheck.LongHolds:
+		return findingImpact{rankTasksWaiting, "Its other tasks wait during each hold.", "ui/queues/" + url.PathEscape(f.Queue), "View queue"}
 	}
 	m := impactByCheck[f.Check]
 	if m.linkURL == workersPath {

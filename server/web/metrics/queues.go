@@ -20,7 +20,7 @@ var perQueueMetrics = []struct {
 	{"queue_trimmed_total", "Finished task records removed by retention (table).", true, func(q *fsm.Queue, _ int64) float64 { return float64(q.TrimmedTotal) }},
 	{"queue_paused", "1 while the queue is paused (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.Paused) }},
 	{"queue_held", "1 while a pause, handler's hold, concurrency limit, rate limit or lack of room prevents all of the queue's tasks from starting (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.HeldBy != fsm.NotHeld) }},
-	{"queue_handler_hold_seconds", "While a handler holds the queue: for how long handlers have held it, apart from short breaks. Otherwise 0 (table).", false, func(q *fsm.Queue, now int64) float64 {
+	{"queue_handler_hold_seconds", "While a handler holds the queue or one of its keys: for how long handlers have held it, apart from breaks of less than a minute. Otherwise 0 (table).", false, func(q *fsm.Queue, now int64) float64 {
 		return secondsSince(q.Hold.Since, now)
 	}},
 	{"queue_wanted", "Worker slots that the queue could use now: running tasks, plus ready tasks that its limits allow to start. Use it for autoscaling (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.Wanted) }},

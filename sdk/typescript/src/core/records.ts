@@ -615,15 +615,14 @@ export interface QueueRecord {
   scheduledFor: ScheduledCountsRecord | undefined;
   /** When the pause ends. Unset if it lasts until the queue is resumed. */
   resumeTime: Date | undefined;
-  /** While a handler holds the queue: when the hold ends. */
+  /** While a handler holds the queue, or held_key: when the hold ends. */
   heldUntil: Date | undefined;
-  /**
-   * With held_until: since when handlers have held the queue for most of the time. A hold continues the previous
-   * one if it is longer than the break between them.
-   */
+  /** With held_until: the start of the series of holds, whose breaks were shorter than a minute. */
   heldSince: Date | undefined;
   /** With held_until: the task whose handler has asked for the hold. */
   heldByTask: number;
+  /** With held_until: the concurrency key that is held, if not the whole queue. Others may be held too. */
+  heldKey: string;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -1559,6 +1558,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     held_until: "timestamp?",
     held_since: "timestamp?",
     held_by_task: "number",
+    held_key: "string",
   },
   QueueSettings: {
     priority: "number?",

@@ -13,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -115,8 +116,17 @@ func holdFields(q *taskraftv1.Queue) []string {
 	out := []string{"paused until", phrase.Timestamp(q.GetResumeTime())}
 	if q.GetHeldUntil() != nil {
 		out = append(out,
+			"held key", show.Clean(q.GetHeldKey()),
 			"held since", phrase.Timestamp(q.GetHeldSince()),
 			"held until", fmt.Sprintf("%s, by the handler of task %d", phrase.Timestamp(q.GetHeldUntil()), q.GetHeldByTask()))
 	}
 	return out
+}
+
+// heldBy returns why no task of a queue can start, or else key_handler if a handler holds one of its keys.
+func heldBy(q *taskraftv1.Queue) string {
+	if q.GetHeldBy() == "" && q.GetHeldKey() != "" {
+		return "key_handler"
+	}
+	return q.GetHeldBy()
 }

@@ -37,7 +37,7 @@ func newQueueList(a *app.App) *show.List[*taskraftv1.Queue] {
 	}
 	return show.NewList(a.Printer(), "queues", Q.GetName, []show.Column[Q]{
 		{Head: "QUEUE", Cell: Q.GetName},
-		{Head: "HELD BY", Cell: Q.GetHeldBy, Tint: func(Q) int { return show.Yellow }},
+		{Head: "HELD BY", Cell: heldBy, Tint: func(Q) int { return show.Yellow }},
 		number("SCHEDULED", 2, Q.GetScheduled), number("READY", 0, Q.GetReady), number("RUNNING", 0, Q.GetRunning),
 		app.Wide(number("STOPPING", 0, Q.GetStopping)), number("WANTED", 6, func(q Q) uint64 { return uint64(q.GetWanted()) }), number("SUCCEEDED", 3, Q.GetSucceeded),
 		{
