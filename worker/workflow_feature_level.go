@@ -87,3 +87,16 @@ func requireLevel(ctx context.Context, level uint32, what string) error {
 	}
 	return err
 }
+
+// warnIfHoldsAreIgnored logs one warning in the worker's life if the cluster treats a hold as a plain snooze.
+func (r *stepRecorder) warnIfHoldsAreIgnored() {
+	if r.replay != nil {
+		return
+	}
+	if level := r.refreshLevelBelow(feature.Holds); level == 0 || level >= feature.Holds {
+		return
+	}
+	if alreadyWarned := r.warnedAboutHolds.Swap(true); !alreadyWarned {
+		r.w.log.Warn("a snooze delays only its own task until the cluster has feature level 7", "worker", r.w.cfg.ID)
+	}
+}

@@ -32,6 +32,7 @@ type stepRecorder struct {
 
 	level                 atomic.Uint32             // the highest feature level that the cluster is known to have
 	featureLevelFetchTime atomic.Pointer[time.Time] // when recentLevel last asked the masters for the feature level
+	warnedAboutHolds      atomic.Bool
 
 	mu      sync.Mutex
 	queue   []*pendingStep

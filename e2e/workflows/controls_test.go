@@ -282,7 +282,8 @@ func TestControlsBeforeFinalize(t *testing.T) {
 			return t.GetAttempts() == 1 && t.GetState() == taskraftv1.TaskState_SCHEDULED
 		})
 		r.awaitState(r.submit(r.holdTask("", "", 0)), taskraftv1.TaskState_SUCCEEDED)
-		r.awaitLog("old", "feature level 7")
+		r.awaitLog("old", "application")
+		r.awaitLog("old", "a snooze delays only its own task")
 		if report := r.getSchedule("report"); report.GetApp() != "" {
 			r.Errorf("want no application: %v", report)
 		}

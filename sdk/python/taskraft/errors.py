@@ -47,7 +47,10 @@ class Refused(TaskraftError):
             f.get("field", ""): f.get("description", "") for f in problem.get("fields", ())
         }
         self.metadata: dict[str, str] = problem.get("metadata") or {}
-        super().__init__(f"{self.detail} ({self.reason})" if self.reason else self.detail)
+        message = f"{self.detail} ({self.reason})" if self.reason else self.detail
+        if self.reason == "MALFORMED_REQUEST" and "unknown key" in self.detail:
+            message += "; if the masters are older than this SDK, upgrade them and run taskraft cluster finalize"
+        super().__init__(message)
 
     __reduce__ = _reduce
 

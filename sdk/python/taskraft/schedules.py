@@ -58,6 +58,6 @@ async def create_schedule(masters: Masters, body: dict[str, Any], timeout: Durat
     """Sends a CreateScheduleRequest, and logs the masters' warnings."""
     answer = await masters.write("POST", "/v1/schedules", body, timeout=timeout)
     if answer.get("warning"):
-        log_warnings({"warnings": [answer["warning"]]})
+        log_warnings({"warnings": [f"schedule {answer['schedule']['name']}: {answer['warning']}"]})
     log_warnings(answer)
     return ScheduleRecord(answer["schedule"])

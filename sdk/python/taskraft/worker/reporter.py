@@ -6,7 +6,8 @@ import logging
 import time
 
 from ..errors import NoMaster, NotTrusted, Refused
-from ..feature import HOLDS, STEP_DETAILS
+from ..feature import HOLDS, STEP_DETAILS, lacks
+from ..notices import warn_once
 from .attempt import Attempt
 from .handler import log_failure
 from .heart import Heart
@@ -45,6 +46,8 @@ class Reporter(SupervisedThread):
         """Returns reports without the optional fields that some master may not know."""
         for fields, level in _OPTIONAL_FIELDS:
             if any(fields[0] in report.body for _, report in reports) and not self._requests.allows(level):
+                if fields[0] == "hold":
+                    warn_once(f"a snooze delays only its own task: {lacks('the option hold', HOLDS)}")
                 reports = [(attempt, report.without(fields)) for attempt, report in reports]
         return reports
 

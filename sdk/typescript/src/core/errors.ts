@@ -39,7 +39,9 @@ export class Refused extends TaskraftError {
     problem: Json,
   ) {
     const detail: string = problem.detail || problem.title || `HTTP status ${status}`;
-    super(problem.reason ? `${detail} (${problem.reason})` : detail);
+    const isUnknownKey = problem.reason === "MALFORMED_REQUEST" && detail.includes("unknown key");
+    const hint = isUnknownKey ? "; if the masters are older than this SDK, upgrade them and run taskraft cluster finalize" : "";
+    super(problem.reason ? `${detail} (${problem.reason})${hint}` : detail);
     this.detail = detail;
     this.reason = problem.reason ?? "";
     const fields: { field?: string; description?: string }[] = problem.fields ?? [];

@@ -2,7 +2,7 @@
 
 import * as is from "../core/checks.js";
 import { asText, asTimeZone } from "../core/coerce.js";
-import { warn } from "../core/log.js";
+import { notice } from "../core/log.js";
 import { checkInline } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import { REQUEST, type RequestOptions } from "../transport/limit.js";
@@ -61,7 +61,7 @@ export function scheduleSpec(cron: string, call: Call<unknown>, options: Schedul
 export async function createSchedule(masters: Masters, body: Json, request: RequestOptions): Promise<Json> {
   const { schedule, warning } = await masters.change("POST", "/v1/schedules", body, request);
   if (warning) {
-    warn(`schedule "${schedule.name}": ${warning}`);
+    notice(`schedule "${schedule.name}": ${warning}`);
   }
   return schedule;
 }

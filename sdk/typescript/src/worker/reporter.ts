@@ -3,7 +3,8 @@
 import { setImmediate } from "node:timers";
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
-import { HOLDS, STEP_DETAILS } from "../core/feature.js";
+import { HOLDS, lacks, STEP_DETAILS } from "../core/feature.js";
+import { notice } from "../core/log.js";
 import { pause } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
@@ -59,6 +60,9 @@ export class Reporter {
   async #forLevel(ended: Ended[]): Promise<Ended[]> {
     for (const { field, level, omitted } of OPTIONAL_FIELDS) {
       if (ended.some(([, { body }]) => body[field]) && !(await this.requests.allows(level))) {
+        if (field === "hold") {
+          notice(`a snooze delays only its own task: ${lacks("the option hold", HOLDS)}`);
+        }
         ended = ended.map(([attempt, report]) => [attempt, { ...report, body: { ...report.body, ...omitted } }]);
       }
     }
