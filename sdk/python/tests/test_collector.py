@@ -300,11 +300,12 @@ def test_last_retries_share_calls_while_they_succeed():
         attempt = types.SimpleNamespace(failures=2, is_last=True, deadline=math.inf, link=None)
 
         async def retry(*values):
-            items = [Item(value, attempt, lambda: None) for value in values]
+            settled = asyncio.Semaphore(0)
+            items = [Item(value, attempt, settled.release) for value in values]
             for item in items:
                 queue.add(item)
-            while not all(item.done for item in items):
-                await asyncio.sleep(0)
+            for _ in items:
+                await settled.acquire()
             return [type(item.outcome) for item in items]
 
         await retry(1, 2)
