@@ -118,6 +118,25 @@ test("an isolated handler is encrypted and traced like any other", async (t) => 
   assert.equal((await client.task(record!.id).get()).resultContentType, "application/vnd.taskraft.sealed");
 });
 
+test("a collector in an isolated handler warns that it cannot fill its calls", async (t) => {
+  const program = `
+    import { isMainThread } from "node:worker_threads";
+    import { collector, task, Worker } from "taskraft";
+    const double = collector(function double(numbers) {
+      return numbers.map((number) => 2 * number);
+    });
+    const options = { queue: "alone", isolate: "thread", module: import.meta.url };
+    const alone = task("alone", options, (number, attempt) => double(number, attempt));
+    if (isMainThread) {
+      const worker = new Worker([alone], { log: console.log });
+      console.log("result:", await alone.run(21));
+      await worker.stop();
+    }`;
+  const output = await run(project(t, { "alone.mjs": program }), [process.execPath, "alone.mjs"], { TASKRAFT_HTTP: master.http });
+  assert.match(output, /warning: collector double cannot fill its calls, .*: remove the option isolate/);
+  assert.match(output, /result: 42/);
+});
+
 test("a result does not wait for the other handlers that block", async (t) => {
   const order: string[] = [];
   const slow = task("slow", { queue: "turns" }, () => {
