@@ -89,21 +89,28 @@ func TestRelayExitsWithoutUsableCredentials(t *testing.T) {
 	c, _ := startClusterWithKey(t, keyFile)
 	masters := strings.Join(c.Addrs(), ",")
 	cli := func(args ...string) string {
-		out, err := exec.CommandContext(t.Context(), c.Binary(), append(args, "--masters", masters, "--cluster-key-file", keyFile)...).Output()
-		must(t, err)
+		out, err := exec.CommandContext(t.Context(), c.Binary(), append(args, "--masters", masters, "--cluster-key-file", keyFile)...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("taskraft %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
 		return regexp.MustCompile(`tktok1_\w+`).FindString(string(out))
 	}
 	database := databases["sqlite"](t)
 	connect(t, database)
-	for token, want := range map[string]error{
-		"": client.ErrNotTrusted,
-		cli("token", "create", "viewer", "--may", "watch"): client.ErrNotAllowed,
+	for _, tt := range []struct {
+		name, token string
+		want        error
+	}{
+		{"no token", "", client.ErrNotTrusted},
+		{"no role submit", cli("token", "create", "viewer", "--may", "watch"), client.ErrNotAllowed},
 	} {
-		t.Setenv("TASKRAFT_TOKEN", token)
-		err := run(timeoutContext(t, time.Minute), []string{"run", "--database", database, "--masters", masters}, os.Stdout)
-		if !errors.Is(err, want) {
-			t.Errorf("got %v, want %v", err, want)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			t.Setenv("TASKRAFT_TOKEN", tt.token)
+			err := run(timeoutContext(t, time.Minute), []string{"run", "--database", database, "--masters", masters}, os.Stdout)
+			if !errors.Is(err, tt.want) {
+				t.Errorf("got %v, want %v", err, tt.want)
+			}
+		})
 	}
 
 	cfg, err := (&relaySettings{masters: masters}).clientConfig(map[string]string{"TASKRAFT_TOKEN": cli("token", "create", "relay", "--may", "submit:mail")})
