@@ -265,6 +265,7 @@ IN_HANDLERS = {
 EXEMPT = {
     "only the SDK calls it": r"Client\.(check_following|for_queues)|Attempt\.(enter|on_stop|record|result_problem|stop)|Submitted\.read"
     r"|Task\.(arguments|bind|decode_payload|encode|encode_result)|Middleware\.(submit|handle)(_async)?",
+    "its argument goes to the application's function unchanged": r"Collector\.add",
     "the SDK constructs these results and errors": r"(?!(Client|Settings|Worker|StepPolicy|RetryAfter|Snooze)\.)\w+\.__init__",
 }
 
