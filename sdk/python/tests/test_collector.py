@@ -276,14 +276,14 @@ def test_a_raised_error_kills_only_the_task_that_causes_it(serve, form):
     calls = []
 
     def function(items):
-        calls.append(len(items))
+        calls.append(sorted(items))
         if 13 in items:
             raise Permanent("invalid row")
         return double(items)
 
     task = serve(Collector(function, size=3, wait="1h"), form, max_attempts=2, backoff=(0.001, 0.001))
     assert [outcome(one) for one in submit(task, 1, 13, 3)] == [2, "invalid row", 6]
-    assert calls == [3, 1, 1, 1]
+    assert calls[0] == [1, 3, 13] and calls.count([13]) == 1  # the other calls depend on when the retries arrive
 
 
 def test_last_retries_share_calls_while_they_succeed():

@@ -121,13 +121,15 @@ test("tasks share calls, and each gets its own outcome", async (t) => {
 });
 
 test("a thrown error kills only the task that causes it, also if the handler does not pass its attempt", async (t) => {
-  const sizes: number[] = [];
+  const calls: string[] = [];
   const collect = collector((items: number[]) => {
-    sizes.push(items.length);
+    calls.push([...items].sort((a, b) => a - b).join());
     return items.includes(13) ? Promise.reject(new Permanent("invalid row")) : double(items);
   }, { size: 3, wait: "1h" });
   const { submit } = serveCollector(t, (item) => collect(item), { maxAttempts: 2, backoff: [0.001, 0.001] });
-  assert.deepEqual([await outcomes(await submit(1, 13, 3)), sizes], [[2, "invalid row", 6], [3, 1, 1, 1]]);
+  assert.deepEqual(await outcomes(await submit(1, 13, 3)), [2, "invalid row", 6]);
+  // The other calls depend on when the retries arrive.
+  assert.deepEqual([calls[0], calls.filter((items) => items === "13")], ["1,3,13", ["13"]]);
 });
 
 test("last retries share calls while they succeed", async () => {
