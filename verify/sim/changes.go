@@ -43,7 +43,7 @@ func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint6
 // has not applied yet. That happens in four cases:
 //   - A broadcast's per-worker task gets a new deadline.
 //   - A delayed task stops waiting for its parents.
-//   - A timer fires without waking its workflow.
+//   - A timer fires without waking its workflow. A later command of the entry may still wake it.
 //   - A workflow that lacks capacity for its child tasks stops backing off.
 func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	t, _ := env.table.Task(id)
@@ -51,7 +51,7 @@ func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	timer := known.NextTimer()
 	switch {
 	case t == nil || t.Extras == nil:
-	case timer != 0 && t.Steps().Parked && !slices.ContainsFunc(t.Steps().Waits, func(w *fsm.Wait) bool { return w.Until == timer }):
+	case timer != 0 && !t.State.Terminal() && !slices.ContainsFunc(t.Steps().Waits, func(w *fsm.Wait) bool { return w.Until == timer }):
 		return true
 	case known.DeferralBackoffEnd() != 0 && t.Deferral().GetUntil() == 0:
 		return true

@@ -26,15 +26,19 @@ func newScenario(t *testing.T, level uint32) scenario {
 	return s
 }
 
-// apply commits an entry with one command at the time s.now, and returns the command's result.
-func (s scenario) apply(c *fsmpb.Command) (result fsm.Result) {
+// apply commits an entry at the time s.now, and returns the result of its last command.
+func (s scenario) apply(commands ...*fsmpb.Command) (result fsm.Result) {
 	s.t.Helper()
 	defer func() {
 		if p := recover(); p != nil {
-			s.t.Fatalf("%v: %v", c, p)
+			s.t.Fatalf("%v: %v", commands, p)
 		}
 	}()
-	s.commit(fsm.Header{Level: 1, Term: 1, Now: s.now}, []proposal{{c, func(r fsm.Result) { result = r }}}, true)
+	var batch []proposal
+	for _, c := range commands {
+		batch = append(batch, proposal{c, func(r fsm.Result) { result = r }})
+	}
+	s.commit(fsm.Header{Level: 1, Term: 1, Now: s.now}, batch, true)
 	return result
 }
 
@@ -53,7 +57,15 @@ func (s scenario) open(c *fsmpb.OpenSession) uint64 {
 
 func (s scenario) assign(session uint64) []*fsm.Task {
 	s.t.Helper()
-	return s.apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 10}}}).Tasks
+	return s.apply(assignCommand(session)).Tasks
+}
+
+func assignCommand(session uint64) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 10}}}
+}
+
+func tickCommand() *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
 }
 
 // fail reports a failure of the task's running attempt.
@@ -68,7 +80,7 @@ func (s scenario) tickUntil(at int64) {
 	s.t.Helper()
 	for due := s.table.NextDue(); due != 0 && due <= at; due = s.table.NextDue() {
 		s.now = max(s.now, due)
-		s.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
+		s.apply(tickCommand())
 	}
 	s.now = at
 }
@@ -99,5 +111,22 @@ func TestSubmitClearsDeadlineOfResultThatItTrims(t *testing.T) {
 		if used := s.table.BlobUsage().Used; used != 0 {
 			t.Errorf("level %d: blobs take %d bytes, want 0", level, used)
 		}
+	}
+}
+
+// A timer that fires for a kept handler causes no event. The model must not conclude from this that
+// the tick has used up its budget, also if a later command of the entry wakes the task.
+func TestTimerOfKeptHandlerFiresInEntryThatAssignsIt(t *testing.T) {
+	s := newScenario(t, fsm.Level)
+	s.submit(&fsmpb.TaskSpec{Queue: "a"})
+	session := s.open(&fsmpb.OpenSession{Worker: "w", Steps: true})
+	task := s.assign(session)[0]
+	sleep := &fsmpb.Park{Kind: uint32(fsm.StepSleep), Name: "nap", Patience: second}
+	s.fail(task, &fsmpb.Failure{Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{sleep}, Handler: &fsmpb.SuspendedHandler{Kept: true}}})
+
+	s.now += 2 * second
+	s.model.Follow(nil, true) // with pending work, an entry may stop at any task
+	if started := s.apply(tickCommand(), assignCommand(session)).Tasks; len(started) != 1 {
+		t.Errorf("the entry has started %d tasks, want 1", len(started))
 	}
 }
