@@ -17,8 +17,9 @@ var errSharedLastRetry = fmt.Errorf("a call with several last retries failed: %w
 // collectedItem is one item of a collector, with the state of the handler that waits for it.
 type collectedItem[I, R any] struct {
 	value    I
-	attempt  *attempt  // nil outside a handler
-	snoozeAt time.Time // when the item stops waiting for its call to start; zero means never
+	attempt  *attempt             // nil outside a handler
+	snoozeAt time.Time            // when the item stops waiting for its call to start; zero means never
+	call     *collectorCall[I, R] // guarded by collectorQueue.mu
 	result   ItemResult[R]
 	done     chan struct{} // closed when result is final
 }
@@ -38,7 +39,7 @@ type collectorCall[I, R any] struct {
 
 // collectorLane fills calls with the items that may share one.
 type collectorLane[I, R any] struct {
-	size    int                  // the most items in a call
+	size    int                  // the most items with which a call starts
 	filling *collectorCall[I, R] // the pending call that takes new items, or nil
 }
 
@@ -73,14 +74,14 @@ func (q *collectorQueue[I, R]) collect(ctx context.Context, value I) (R, error) 
 	if deadline, limited := ctx.Deadline(); limited && item.attempt != nil {
 		item.snoozeAt = now.Add(deadline.Sub(now) / 2)
 	}
-	call := q.add(item, now)
+	q.add(item, now)
 	select {
 	case <-item.done:
 		return item.result.Value, item.result.Err
 	case <-doneWithoutWatch(ctx):
 	}
 	// The task keeps its slot and its keys for as long as the function may work on its item.
-	q.withdraw(call, item)
+	q.withdraw(item)
 	<-item.done
 	return zero, context.Cause(ctx)
 }
@@ -94,8 +95,8 @@ func doneWithoutWatch(ctx context.Context) <-chan struct{} {
 	return ctx.Done()
 }
 
-// add puts item into a pending call, and returns that call.
-func (q *collectorQueue[I, R]) add(item *collectedItem[I, R], now time.Time) *collectorCall[I, R] {
+// add puts item into a pending call.
+func (q *collectorQueue[I, R]) add(item *collectedItem[I, R], now time.Time) {
 	a := item.attempt
 	isLastRetry := a != nil && a.task.Failures > 0 && a.isLast()
 
@@ -113,15 +114,15 @@ func (q *collectorQueue[I, R]) add(item *collectedItem[I, R], now time.Time) *co
 		q.scheduleCheck(call, now.Add(q.opts.Wait))
 	}
 	call.items = append(call.items, item)
+	item.call = call
 	q.scheduleCheck(call, item.snoozeAt)
-	if len(call.items) >= lane.size {
+	if len(call.items) >= q.opts.Size {
 		lane.filling = nil
 		call.due = true
 	}
 	if call.due {
 		q.startDueCalls()
 	}
-	return call
 }
 
 // scheduleCheck ensures that check runs for a pending call no later than at, unless at is zero. The
@@ -162,7 +163,7 @@ func (q *collectorQueue[I, R]) check(call *collectorCall[I, R]) {
 
 // withdraw is called when the handler of item has been stopped. It drops the item if its call has
 // not started, and cancels a call that no handler wants any more.
-func (q *collectorQueue[I, R]) withdraw(call *collectorCall[I, R], item *collectedItem[I, R]) {
+func (q *collectorQueue[I, R]) withdraw(item *collectedItem[I, R]) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	select {
@@ -170,6 +171,7 @@ func (q *collectorQueue[I, R]) withdraw(call *collectorCall[I, R], item *collect
 		return
 	default:
 	}
+	call := item.call
 	if !call.started {
 		q.dropItem(call, item)
 		return
@@ -207,13 +209,28 @@ func (q *collectorQueue[I, R]) startDueCalls() {
 		if i < 0 {
 			return
 		}
-		q.start(q.pending[i])
+		q.start(q.takeCall(q.pending[i]))
 	}
 }
 
-// start runs a pending call on a new goroutine. The caller must hold q.mu.
+// takeCall returns a call with as many of a pending call's items as its lane now allows. The other
+// items stay pending. The caller must hold q.mu.
+func (q *collectorQueue[I, R]) takeCall(pending *collectorCall[I, R]) *collectorCall[I, R] {
+	size := pending.lane.size
+	if len(pending.items) <= size {
+		q.removePending(pending)
+		return pending
+	}
+	call := &collectorCall[I, R]{lane: pending.lane, items: pending.items[:size]}
+	pending.items = pending.items[size:]
+	for _, item := range call.items {
+		item.call = call
+	}
+	return call
+}
+
+// start runs a call on a new goroutine. The caller must hold q.mu.
 func (q *collectorQueue[I, R]) start(call *collectorCall[I, R]) {
-	q.removePending(call)
 	q.running++
 	call.started = true
 	call.wanted = len(call.items)
@@ -259,7 +276,7 @@ func (q *collectorQueue[I, R]) finishLastRetries(items []*collectedItem[I, R]) {
 		q.lastRetries.size = min(2*q.lastRetries.size, q.opts.Size)
 		return
 	}
-	q.lastRetries = collectorLane[I, R]{size: 1}
+	q.lastRetries.size = 1
 	for _, item := range items {
 		if len(items) > 1 && !isSnooze(item.result.Err) {
 			item.result.Err = errSharedLastRetry

@@ -211,6 +211,22 @@ func TestCollectorSharesCallsOfLastRetriesWhileTheySucceed(t *testing.T) {
 	})
 }
 
+func TestCollectorDoublesTheCallsOfLastRetriesThatAlreadyWait(t *testing.T) {
+	runCollectorTest(t, CollectOptions{Size: 8}, slowDouble, func(r *collectorRig) {
+		var attempts []*attempt
+		for item := range 9 {
+			attempts = append(attempts, r.start(item, &taskraftv1.Assignment{Failures: 2, MaxAttempts: 3}))
+		}
+		time.Sleep(90 * time.Minute)
+		attempts[1].ctx.cancelWith(ErrDraining) // during its call
+		attempts[3].ctx.cancelWith(ErrDraining) // before its call
+		r.expect([][]int{{0}, {1, 2}}, map[int]string{0: "0", 3: "released"})
+		time.Sleep(3 * time.Hour)
+		outcomes := map[int]string{0: "0", 1: "released", 2: "4", 3: "released", 4: "8", 5: "10", 6: "12", 7: "14", 8: "16"}
+		r.expect([][]int{{0}, {1, 2}, {4, 5, 6, 7}, {8}}, outcomes)
+	})
+}
+
 func TestCollectorKeepsAStoppedTaskUntilItsCallEnds(t *testing.T) {
 	runCollectorTest(t, CollectOptions{Size: 2}, slowDouble, func(r *collectorRig) {
 		attempts := r.startAll(1, 2, 3, 4, 5)

@@ -22,9 +22,8 @@ import taskraft
 import taskraft.otel
 from taskraft import Collector, Permanent, RetryAfter, Snooze
 from taskraft.client import use
-from taskraft.collector.function import Function
-from taskraft.collector.queue import Item, Limits, Queue
 from taskraft.task import registry
+from taskraft.worker.attempt import current
 
 both_forms = pytest.mark.parametrize("form", ["async", "def"])
 
@@ -286,7 +285,8 @@ def test_a_raised_error_kills_only_the_task_that_causes_it(serve, form):
     assert calls[0] == [1, 3, 13] and calls.count([13]) == 1  # the other calls depend on when the retries arrive
 
 
-def test_last_retries_share_calls_while_they_succeed():
+def run_last_retries(size, *rounds):
+    """Passes each round's items to one collector together, as last retries. Returns its calls, and the types of the outcomes."""
     calls = []
 
     async def insert(items):
@@ -296,24 +296,22 @@ def test_last_retries_share_calls_while_they_succeed():
             raise ValueError("bad")
 
     async def main():
-        queue = Queue(Function(insert), Limits(size=3, wait=3600, calls=1), lambda: None)
-        attempt = types.SimpleNamespace(failures=2, is_last=True, deadline=math.inf, link=None)
+        collect = Collector(insert, size=size, wait="1h")
+        current.set(types.SimpleNamespace(failures=2, is_last=True, deadline=math.inf, link=None, inline=True, check=lambda: None))
+        return [[type(one) for one in await asyncio.gather(*map(collect, items), return_exceptions=True)] for items in rounds]
 
-        async def retry(*values):
-            settled = asyncio.Semaphore(0)
-            items = [Item(value, attempt, settled.release) for value in values]
-            for item in items:
-                queue.add(item)
-            for _ in items:
-                await settled.acquire()
-            return [type(item.outcome) for item in items]
+    return calls, asyncio.run(main())
 
-        await retry(1, 2)
-        assert await retry(3, 4, 5, 6, 7, 13) == [type(None)] * 4 + [Snooze] * 2
-        assert await retry(7, 13) == [type(None), ValueError]
 
-    asyncio.run(main())
+def test_last_retries_share_calls_while_they_succeed():
+    calls, outcomes = run_last_retries(3, [1, 2], [3, 4, 5, 6, 7, 13], [7, 13])
     assert calls == [[1], [2], [3], [4, 5, 6], [7, 13], [7], [13]]
+    assert outcomes[1:] == [[type(None)] * 4 + [Snooze] * 2, [type(None), ValueError]]
+
+
+def test_calls_of_last_retries_that_already_wait_double():
+    calls, _ = run_last_retries(8, range(9))
+    assert calls == [[0], [1, 2], [3, 4, 5, 6], [7, 8]]
 
 
 @both_forms

@@ -146,6 +146,14 @@ test("last retries share calls while they succeed", async () => {
   assert.deepEqual(calls, [[1], [2], [4, 5, 6], [7, 13], [7], [13]]);
 });
 
+test("the calls of last retries that already wait double", async () => {
+  const calls: number[][] = [];
+  const collect = collector((items: number[]) => void calls.push(items), { size: 8, wait: "1h" });
+  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 16 } } as unknown as Attempt;
+  await Promise.all([0, 1, 2, 3, 4, 5, 6, 7].map((item) => collect(item, attempt)));
+  assert.deepEqual(calls, [[0], [1, 2], [3, 4, 5, 6], [7]]);
+});
+
 test("a stopped task waits for its call, and a waiting item is dropped", async (t) => {
   const { fn, calls, signals, open } = gate(t);
   const { submit, running } = serveCollector(t, collector(fn, { size: 2, wait: "1h" }));

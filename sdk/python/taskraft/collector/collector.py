@@ -70,6 +70,7 @@ class Collector(Generic[T, R]):
         self._needed_slots = self._limits.size * (self._limits.calls + 1)
         # Each loop has its own calls, because connections belong to a loop. A fork has new loops, and so inherits no call.
         self._queues: dict[asyncio.AbstractEventLoop, Queue] = {}
+        self._last_retry_size = 1  # outlives the queues, which are dropped when they are idle
         self._may_warn = threading.Lock()  # the thread that warns keeps it
 
     def __repr__(self) -> str:
@@ -169,9 +170,12 @@ class Collector(Generic[T, R]):
         loop = asyncio.get_running_loop()
         queue = self._queues.get(loop)
         if queue is None:
-            queue = Queue(self._function, self._limits, functools.partial(self._queues.pop, loop))
+            queue = Queue(self._function, self._limits, self._last_retry_size, functools.partial(self._drop_queue, loop))
             self._queues[loop] = queue
         queue.add(item)
+
+    def _drop_queue(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._last_retry_size = self._queues.pop(loop).last_retry_size
 
     def _withdraw(self, item: Item) -> None:
         if not item.done:

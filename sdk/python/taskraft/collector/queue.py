@@ -58,7 +58,7 @@ class Item:
 class _Lane:
     """Fills calls with the items that may share one."""
 
-    size: int  # the most items in a call
+    size: int  # the most items with which a call starts
     filling: _Call | None = None  # the pending call that takes new items
 
 
@@ -78,7 +78,7 @@ class _Call:
 class Queue:
     """The calls of one collector on one event loop. Only that loop's thread may use it."""
 
-    def __init__(self, function: Function, limits: Limits, on_idle: Callable[[], object]) -> None:
+    def __init__(self, function: Function, limits: Limits, last_retry_size: int, on_idle: Callable[[], object]) -> None:
         self._function = function
         self._limits = limits
         self._on_idle = on_idle  # called when no call is left
@@ -87,9 +87,14 @@ class Queue:
         self._regular = _Lane(limits.size)
         # For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails, which singles out
         # a bad item. It doubles with each success, so that the backlog of an outage is not processed one item at a time.
-        self._last_retries = _Lane(1)
+        self._last_retries = _Lane(last_retry_size)
         self._started: set[_Call] = set()  # the loop holds their tasks only weakly
         self._running = 0  # started calls that some handler still wants
+
+    @property
+    def last_retry_size(self) -> int:
+        """The most last retries with which the next call starts."""
+        return self._last_retries.size
 
     def add(self, item: Item) -> None:
         """Puts an item into a pending call."""
@@ -106,7 +111,7 @@ class Queue:
         call.items.append(item)
         item.call = call
         self._schedule_check(call, item.snooze_at)
-        if len(call.items) >= lane.size:
+        if len(call.items) >= self._limits.size:
             lane.filling = None
             call.due = True
         if call.due:
@@ -165,14 +170,26 @@ class Queue:
 
     def _start_due_calls(self) -> None:
         while self._running < self._limits.calls:
-            call = next((call for call in self._pending if call.due), None)
-            if call is None:
+            pending = next((call for call in self._pending if call.due), None)
+            if pending is None:
                 return
-            self._remove_pending(call)
+            call = self._take_call(pending)
             self._started.add(call)
             self._running += 1
             call.wanted = len(call.items)
             contextvars.Context().run(self._start, call)  # without the context of the handler that has filled the call
+
+    def _take_call(self, pending: _Call) -> _Call:
+        """Returns a call with as many of a pending call's items as its lane now allows. The other items stay pending."""
+        size = pending.lane.size
+        if len(pending.items) <= size:
+            self._remove_pending(pending)
+            return pending
+        call = _Call(pending.lane)
+        call.items, pending.items = pending.items[:size], pending.items[size:]
+        for item in call.items:
+            item.call = call
+        return call
 
     def _start(self, call: _Call) -> None:
         values = [item.value for item in call.items]
@@ -202,7 +219,7 @@ class Queue:
         if not all(isinstance(outcome, Exception) for outcome in outcomes):
             lane.size = min(2 * lane.size, self._limits.size)
             return outcomes
-        lane.size, lane.filling = 1, None
+        lane.size = 1
         if len(outcomes) == 1:
             return outcomes
         return [one if isinstance(one, Snooze) else Snooze(SNOOZE, "a call with several last retries failed") for one in outcomes]

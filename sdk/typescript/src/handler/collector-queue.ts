@@ -28,11 +28,12 @@ interface Item {
   readonly snoozeAt: number;
   /** Ends the handler's wait with a result or an Error. */
   readonly settle: (outcome: unknown) => void;
+  call: Call;
 }
 
 /** Fills calls with the items that may share one. */
 interface Lane {
-  /** The most items in a call. */
+  /** The most items with which a call starts. */
   size: number;
   /** The pending call that takes new items. */
   filling?: Call | undefined;
@@ -80,7 +81,7 @@ export class CollectorQueue {
       const isLastRetry = attempt !== undefined && attempt.failures > 0 && attempt.isLast;
       const lane = isLastRetry ? this.#lastRetries : this.#regular;
       const call = (lane.filling ??= this.#newCall(lane, attempt));
-      const withdraw = (): void => this.#withdraw(call, item);
+      const withdraw = (): void => this.#withdraw(item);
       const settle = (outcome: unknown): void => {
         attempt?.stopListeners?.delete(withdraw);
         if (attempt?.stopping) {
@@ -89,14 +90,14 @@ export class CollectorQueue {
           (isError(outcome) ? reject : resolve)(outcome);
         }
       };
-      const item: Item = { value, attempt, snoozeAt: attempt ? (now() + attempt.deadline) / 2 : Infinity, settle };
+      const item: Item = { value, attempt, snoozeAt: attempt ? (now() + attempt.deadline) / 2 : Infinity, settle, call };
       if (attempt) {
         attempt.stopListeners ??= new Set();
         attempt.stopListeners.add(withdraw);
       }
       call.items.push(item);
       this.#scheduleCheck(call, item.snoozeAt);
-      const isFull = call.items.length >= lane.size;
+      const isFull = call.items.length >= this.limits.size;
       if (isFull) {
         lane.filling = undefined;
       }
@@ -116,7 +117,8 @@ export class CollectorQueue {
   }
 
   /** Drops the item of a stopped handler if its call has not started, and aborts a call that no handler wants. */
-  #withdraw(call: Call, item: Item): void {
+  #withdraw(item: Item): void {
+    const { call } = item;
     if (!call.controller) {
       this.#dropItem(call, item, undefined);
       return;
@@ -177,19 +179,32 @@ export class CollectorQueue {
   }
 
   #startDueCalls(): void {
-    for (const call of this.#pending) {
-      if (this.#running >= this.limits.calls) {
+    while (this.#running < this.limits.calls) {
+      const pending = [...this.#pending].find((call) => call.due);
+      if (!pending) {
         return;
       }
-      if (call.due) {
-        void this.#context.runInAsyncScope(() => this.#runCall(call));
-      }
+      void this.#context.runInAsyncScope(() => this.#runCall(this.#takeCall(pending)));
     }
+  }
+
+  /** Returns a call with as many of a pending call's items as its lane now allows. The other items stay pending. */
+  #takeCall(pending: Call): Call {
+    const { size } = pending.lane;
+    if (pending.items.length <= size) {
+      this.#removePending(pending);
+      return pending;
+    }
+    const call = new Call(pending.lane);
+    call.items = pending.items.splice(0, size);
+    for (const item of call.items) {
+      item.call = call;
+    }
+    return call;
   }
 
   async #runCall(call: Call): Promise<void> {
     const { items } = call;
-    this.#removePending(call);
     this.#running++;
     call.wanted = items.length;
     call.controller = new AbortController();
@@ -211,7 +226,6 @@ export class CollectorQueue {
       return outcomes;
     }
     lane.size = 1;
-    lane.filling = undefined;
     if (outcomes.length === 1) {
       return outcomes;
     }
