@@ -139,7 +139,7 @@ func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest
 	}
 	if r, ok := errors.AsType[*auth.Rejection](err); ok && old != nil && !a.call.Caller().IsCreator(old.Maker) {
 		taken := *r
-		taken.Message = "another token's schedule has this name, so choose another one; replacing it requires the role operate on its current queue and on the new one, and " + r.Message
+		taken.Message = "another token's schedule has this name: choose another name, or replace that schedule, which requires the role operate on its current queue and on the new one, and " + r.Message
 		return &taken
 	}
 	return err
