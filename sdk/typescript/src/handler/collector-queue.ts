@@ -28,6 +28,7 @@ interface Item {
   readonly snoozeAt: number;
   /** Ends the handler's wait with a result or an Error. */
   readonly settle: (outcome: unknown) => void;
+  /** The call that has the item. It changes if only a part of a pending call starts. */
   call: Call;
 }
 
