@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # compat.sh proto|go|python|typescript|names: compares a public API with that of the newest release,
-# or with TIER=all of every release, and fails on a change that would break a program written against it.
+# or with TIER=all of every release, and fails on a change that would break a program written against it,
+# unless scripts/api-breaks.txt lists that change.
 # It needs the tools of scripts/install-tools.sh lint.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -53,7 +54,7 @@ names() {
 	local gone
 	gone=$(comm -23 <(names_in "$1" | sort -u) <(names_in . | sort -u))
 	[[ -z $gone ]] || {
-		printf 'removed or changed:\n%s\n' "$gone"
+		echo "${gone//$'\n'/: removed or changed$'\n'}: removed or changed"
 		return 1
 	}
 }
@@ -72,6 +73,9 @@ names_in() {
 	awk -F ' [|] ' '/^[|] `[A-Z]/ && NF >= 5 { print $1, $2, $3, $4 }' "$pages/errors.md"
 }
 
+# Prints the lines of a check's report, in the file $1, that are not intended breaks. Fails if there are none.
+unintended() { grep -vFf <(sed -n "s/^$api: //p" scripts/api-breaks.txt) "$1"; }
+
 [[ $api =~ ^(proto|go|python|typescript|names)$ ]] || {
 	echo "compat: there is no API $api: give proto, go, python, typescript or names" >&2
 	exit 2
@@ -79,9 +83,11 @@ names_in() {
 status=0
 for commit in $(scripts/released.sh --tier); do
 	tree=$(scripts/released.sh --tree "$commit")
-	"$api" "$tree" || {
+	"$api" "$tree" >"$scratch/report" && continue
+	# A check that fails without a report has not run.
+	if [[ ! -s $scratch/report ]] || unintended "$scratch/report"; then
 		echo "compat: the $api API is not compatible with release $commit" >&2
 		status=1
-	}
+	fi
 done
 exit "$status"

@@ -1,7 +1,7 @@
 package feature
 
 // Newest is the highest level of any feature.
-const Newest = 7
+const Newest = 8
 
 // The features of level 2. Level 1 is the first released format.
 const (
