@@ -22,6 +22,5 @@ TASKS = {
     "default": {
         "BACKEND": "taskraft.django.backend.TaskraftBackend",
         "QUEUES": ["default", "mail"],
-        "OPTIONS": {"SUBMIT": "on_commit"},
     }
 }

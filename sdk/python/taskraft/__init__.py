@@ -11,16 +11,16 @@ The modules form layers, from the bottom up. A module imports only from its own 
 before it, even for annotations. tests/test_layers.py reads this table and checks that.
 
     values        values/ errors records fields durations timeouts feature version tracebacks
-                  twins waiting process notices convert
+                  twins unawaited waiting process notices convert
     transport     settings token trust proof wire answers websocket liveness numbers roster refresher pool
                   failover background masters streams pages limits blobs submits batch_submit watch
                   results
     engine        workflow/
     tasks         call payloads options changes submitted output follow batch broadcast sealed
                   recipient asking enum_labels schedules
-    client        client task manage/ chain bulk runall clusters stand_in
+    client        client task manage/ chain bulk runall clusters stand_in frameworks
     workflows     steps publishing workflow/combine workflow/inputs workflow/saga
-    worker        worker/ middleware hooks frameworks collector/ __main__
+    worker        worker/ middleware hooks collector/ __main__
     testing       testing/
     integrations  django/ sqlalchemy pydantic_ai/ sentry otel periodic pytest_plugin
 

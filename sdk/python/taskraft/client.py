@@ -38,6 +38,7 @@ from .settings import Settings
 from .stand_in import StandIn
 from .submitted import Submitted, signal_body
 from .twins import block, blocking, blocking_iterator
+from .unawaited import sent_if_unawaited
 from .workflow.context import of_attempt
 from .workflow.needs import Sealing
 
@@ -140,6 +141,7 @@ class Client(Management):
             if name in self._opened:
                 self._opened[name].close()
 
+    @sent_if_unawaited
     async def submit(self, call: Call[R], *, timeout: Duration | None = None) -> Submitted[R]:
         """Submits a task. When it returns, the task is on the disks of a majority."""
         check_call(call)
@@ -168,6 +170,7 @@ class Client(Management):
             _warn_if_own_task(masters, call, id)
         return Submitted(masters, id, call.read, there, new)
 
+    @sent_if_unawaited
     async def submit_many(
         self,
         calls: Sequence[Call[R]],
@@ -217,6 +220,7 @@ class Client(Management):
         """
         return run_all(self, calls, in_flight, timeout)
 
+    @sent_if_unawaited
     async def batch(
         self,
         calls: Sequence[Call[R]],
@@ -305,7 +309,7 @@ class Client(Management):
         cron: str | datetime.timedelta,
         call: Call[Any],
         *,
-        time_zone: str | datetime.tzinfo = "UTC",
+        time_zone: str | datetime.tzinfo | None = None,
         misfire: str = "last",
         max_misfires: int = 0,
         overlap: str = "allow",

@@ -13,7 +13,6 @@ from collections.abc import Sized
 from typing import Any
 
 from .convert import simplify
-from .notices import warn_once
 
 Duration = float | datetime.timedelta | str  # a number is seconds, and text is such as "90s" or "1h 30m"
 Time = datetime.datetime
@@ -91,11 +90,17 @@ def parse(text: str) -> float | None:
 
 
 def retry_delay(value: RetryDelay) -> float | None:
-    """Returns the seconds until a retry or the end of a snooze, or None if the value is missing or unreadable."""
+    """Returns the seconds until a retry or the end of a snooze, or None for a header that is missing or unreadable.
+
+    Raises TypeError for a value that is neither a delay nor a header.
+    """
+    value = simplify(value)
     try:
-        delay = _seconds_until(simplify(value))
+        delay = _seconds_until(value)
     except Exception:  # the date parser has no documented errors
-        return None
+        if value is None or isinstance(value, (str, bytes)):
+            return None
+        raise TypeError(f"seconds: got {type(value).__name__}, want a duration, a datetime or the header Retry-After") from None
     if math.isnan(delay):
         return None
     if abs(until_unix_time := delay - time.time()) < _LONGEST_DELAY:  # some providers send a Unix time
@@ -130,7 +135,7 @@ def backoff_seconds(value: tuple[Duration, Duration]) -> tuple[float, float]:
     except (TypeError, LookupError):
         raise TypeError(wrong) from None
     if isinstance(delays, Sized) and len(delays) > 2:
-        warn_once(f"{wrong}: only the first two count. For a list of delays, raise RetryAfter(delays[taskraft.attempt().failures])")
+        raise TypeError(f"{wrong}. For a list of delays, raise RetryAfter(delays[taskraft.attempt().failures])")
     return to_seconds(first, "backoff"), to_seconds(longest, "backoff")
 
 

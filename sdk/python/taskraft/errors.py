@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from .durations import RetryDelay, retry_delay
-from .notices import warn_once
 from .records import TaskRecord
 
 _DEFAULT_SNOOZE = 10.0  # seconds
@@ -187,8 +186,6 @@ class RetryAfter(Exception):
 
     def __init__(self, seconds: RetryDelay, why: str = "") -> None:
         self.seconds = retry_delay(seconds)
-        if self.seconds is None:
-            warn_once(f"RetryAfter cannot read a delay from this {type(seconds).__name__}, so the task's backoff applies")
         super().__init__(why or ("again after the backoff" if self.seconds is None else f"again after {self.seconds:g} s"))
 
     __reduce__ = _reduce
@@ -209,10 +206,7 @@ class Snooze(Exception):
             raise ValueError(f'hold: got {hold!r}, want "queue" or "key"')
         self._hold = hold or ""
         delay = retry_delay(seconds)
-        if delay is None:
-            delay = _DEFAULT_SNOOZE
-            warn_once(f"Snooze cannot read a delay from this {type(seconds).__name__}, so the task snoozes for {delay:g} s")
-        self.seconds = delay
+        self.seconds = _DEFAULT_SNOOZE if delay is None else delay
         super().__init__(why or f"not before {self.seconds:g} s have passed")
 
     __reduce__ = _reduce

@@ -1,10 +1,11 @@
-"""What a worker does for an application that uses Django, SQLAlchemy or Sentry, without being told."""
+"""What the SDK does for an application that uses Django, SQLAlchemy or Sentry, without being told."""
 
 from __future__ import annotations
 
 import importlib
 import os
 import sys
+from typing import Any
 
 
 def import_module(name: str) -> None:
@@ -30,6 +31,20 @@ def prepare() -> None:
         importlib.import_module("taskraft.sentry").install()
     if "sqlalchemy" in sys.modules and not sys.modules["sqlalchemy"].__version__.startswith("1."):
         importlib.import_module("taskraft.sqlalchemy").install()
+    if django_settings() is not None:
+        importlib.import_module("taskraft.django.lifecycle").install()
+
+
+def django_settings() -> Any:
+    """Returns Django's settings, or None if the application has none."""
     conf = sys.modules.get("django.conf")
     if conf is not None and (conf.settings.configured or os.environ.get("DJANGO_SETTINGS_MODULE")):
-        importlib.import_module("taskraft.django.lifecycle").install()
+        return conf.settings
+    return None
+
+
+def django_commits() -> Any:
+    """Returns the module taskraft.django.commit, or None if the application cannot have a transaction of Django."""
+    if "django.db" not in sys.modules or not sys.modules["django.conf"].settings.configured:
+        return None
+    return importlib.import_module("taskraft.django.commit")

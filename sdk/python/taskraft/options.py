@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
@@ -12,7 +13,6 @@ from .durations import backoff
 from .durations import Duration as Duration, Time as Time, duration as duration, rfc3339 as rfc3339
 from .durations import seconds as seconds, to_seconds as to_seconds
 from .limits import check_inline
-from .notices import warn_once
 
 if TYPE_CHECKING:
     from .call import Call
@@ -138,6 +138,11 @@ _DURATIONS = {"delay", "timeout", "expires_in", "retain", "at_latest", "deadline
 
 
 _NAMES_AND_KEYS = {"queue", "request_id", "unique_key", "concurrency_key"}
+_MAPPINGS = {"labels", "require", "needs"}
+_LISTS = {"after", "after_items", "on_success", "on_dead"}
+
+# None would read as "no limit" for these options, which always have one.
+_LARGEST = {"timeout": '"30d"', "max_attempts": "100", "retain": '"365d"'}
 
 _INSTEAD_OF_CELERY = {
     "acks_late": "a task is always acknowledged after its handler",
@@ -160,8 +165,10 @@ _INSTEAD_OF_CELERY = {
 
 
 def check_names(options: Options) -> None:
-    """Raises TypeError for a name that is none of an option."""
-    for name in options:
+    """Raises TypeError for an unknown option, and for a limit that is None."""
+    for name, value in options.items():
+        if value is None and name in _LARGEST:
+            raise TypeError(f"{name}: got None, but there is always a limit: pass up to {_LARGEST[name]}, or omit the option for its default")
         if name not in Options.__annotations__:
             advice = f": {_INSTEAD_OF_CELERY[name]}" if name in _INSTEAD_OF_CELERY else ""
             raise TypeError(f"there is no option {name!r}{advice}")
@@ -175,23 +182,26 @@ def normalized(options: Options) -> Options:
             found[name] = to_scalar(value)
         elif isinstance(value, Iterator):  # a second submit would find a generator empty
             found[name] = tuple(value)
+        elif type(value) in (dict, list):  # the caller may change it before a commit submits the task
+            found[name] = copy.copy(value)
     result: Options = found
     return result
 
 
-def warn_of_dropped_keys(kind: str, defaults: Mapping[str, Any], given: Mapping[str, Any]) -> None:
-    """Warns if a mapping such as labels replaces a default mapping that has other keys.
-
-    Merging the mappings would change the content that an idempotency key covers, and could exceed the limit of 16 labels.
-    """
-    for name in ("labels", "require", "needs"):
-        before = defaults.get(name)
-        after = given.get(name)
-        if not after or not isinstance(before, Mapping) or not isinstance(after, Mapping):
+def merged(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> Options:
+    """Returns options with the given ones on top. Mappings and lists are joined, so that no default is dropped."""
+    found = {**defaults, **given}
+    for name in defaults.keys() & given.keys():
+        if defaults[name] is None or given[name] is None:
             continue
-        dropped = ", ".join(str(key) for key in before if key not in after)
-        if dropped:
-            warn_once(f"{name}= replaces the default of task {kind} as a whole, and drops {dropped}: repeat those keys to keep them")
+        if name in _MAPPINGS:
+            earlier = to_dict(defaults[name], name)
+            entries = earlier | to_dict(given[name], name)
+            found[name] = {key: value for key, value in entries.items() if value is not None or key not in earlier}
+        elif name in _LISTS:
+            items = to_list(defaults[name], name)
+            found[name] = items + [item for item in to_list(given[name], name) if item not in items]
+    return cast(Options, found)
 
 
 def to_spec(options: Options) -> dict[str, Any]:

@@ -6,7 +6,6 @@ import contextlib
 import datetime
 import logging
 import re
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Literal, TypeVar
 
@@ -14,7 +13,6 @@ from .call import Call
 from .client import Client, client
 from .convert import to_dict, to_text
 from .durations import Duration, Time, rfc3339, to_cron
-from .notices import warn_once
 from .task import Task
 from .worker.schedules import Declaration, Periodic, declared, supports_apps
 
@@ -23,7 +21,6 @@ log = logging.getLogger("taskraft")
 T = TypeVar("T")
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")
-_NEEDS_NO_ZONE = ("@every", "TZ=", "CRON_TZ=")  # the beginnings of cron expressions
 
 
 def periodic(
@@ -31,7 +28,7 @@ def periodic(
     *,
     name: str = "",
     kwargs: Mapping[str, Any] | None = None,
-    time_zone: str | datetime.tzinfo = "UTC",
+    time_zone: str | datetime.tzinfo | None = None,
     misfire: Literal["last", "all", "skip"] = "last",
     overlap: Literal["allow", "skip", "queue", "cancel_old"] = "allow",
     jitter: Duration = 0,
@@ -44,7 +41,7 @@ def periodic(
     It goes above @taskraft.task or Django's @task, and can be repeated with different names. The
     default name is the task's kind in lower case. Every worker that handles the task creates or
     updates the schedule when it starts. If the workers have an app, a schedule that leaves the code
-    stops firing. The default time zone is UTC, also under Django. The schedule fires at or after
+    stops firing. The default time zone is Django's TIME_ZONE, or UTC. The schedule fires at or after
     start, and before end. With run_at_create, its creation also submits the task. See
     docs/guides/schedules.md for the policies.
     """
@@ -58,13 +55,7 @@ def periodic(
     def decorate(task: T) -> T:
         arguments = {to_text(key, "kwargs"): value for key, value in to_dict(kwargs or {}, "kwargs").items()}
         kind, encode = _describe(task, arguments)
-
-        def call() -> Call[Any]:
-            if time_zone == "UTC":
-                _warn_of_django_zone(new.name, expression)
-            return encode()
-
-        new = Periodic(to_text(name or kind.lower(), "name"), expression, kind, call, options, task)
+        new = Periodic(to_text(name or kind.lower(), "name"), expression, kind, encode, options, task)
         if not _NAME.fullmatch(new.name):
             raise ValueError(
                 f"schedule {new.name!r}: pass a name of up to 128 of the characters A-Z a-z 0-9 _ . -"
@@ -89,17 +80,6 @@ def _describe(task: Any, kwargs: dict[str, Any]) -> tuple[str, Callable[[], Call
 
         return task.module_path, lambda: call_of(task, (), kwargs)
     raise TypeError(f"{task!r} is not a task: put @taskraft.periodic above @taskraft.task")
-
-
-def _warn_of_django_zone(name: str, cron: str) -> None:
-    """Warns that a schedule ignores TIME_ZONE. Following the setting would move the schedules of existing programs."""
-    conf = sys.modules.get("django.conf")
-    if conf is None or not conf.settings.configured or cron.lstrip().startswith(_NEEDS_NO_ZONE):
-        return
-    zone = conf.settings.TIME_ZONE
-    if zone not in (None, "UTC", "Etc/UTC"):
-        remedy = "pass time_zone=settings.TIME_ZONE to @taskraft.periodic, or time_zone=datetime.timezone.utc to confirm UTC"
-        warn_once(f"schedule {name} runs in UTC, and not in Django's TIME_ZONE {zone}: {remedy}")
 
 
 def apply_schedules_sync(to: Client | None = None, *, app: str = "") -> list[str]:

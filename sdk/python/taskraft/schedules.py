@@ -20,7 +20,7 @@ def schedule_spec(
     cron: str | datetime.timedelta,
     call: Call[Any],
     *,
-    time_zone: str | datetime.tzinfo,
+    time_zone: str | datetime.tzinfo | None,
     misfire: str,
     max_misfires: int = 0,
     overlap: str,
@@ -30,9 +30,10 @@ def schedule_spec(
     run_at_create: bool,
 ) -> dict[str, Any]:
     """Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields."""
+    expression = to_cron(cron)
     spec = {
-        "cron": to_cron(cron),
-        "time_zone": to_time_zone(time_zone),
+        "cron": expression,
+        "time_zone": "" if time_zone is None and names_zone(expression) else to_time_zone(time_zone),
         "task": check_inline(call.spec(), "a schedule"),
         "misfire": "MISFIRE_" + to_text(misfire, "misfire").upper(),
         "max_misfires": max_misfires,
@@ -47,6 +48,11 @@ def schedule_spec(
     if run_at_create:
         spec["run_at_create"] = True
     return spec
+
+
+def names_zone(cron: str) -> bool:
+    """Reports whether a cron expression begins with its time zone."""
+    return cron.lstrip().startswith(("TZ=", "CRON_TZ="))
 
 
 def revision_of(spec: dict[str, Any]) -> str:

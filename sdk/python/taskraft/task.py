@@ -10,14 +10,15 @@ from collections.abc import Callable, Coroutine
 from types import UnionType
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
-from . import values
+from . import frameworks, values
 from .asking import V
 from .call import Call
 from .client import client
 from .convert import to_text
 from .errors import RetryAfter
-from .options import Options, check_names, normalized, warn_of_dropped_keys
+from .options import Options, check_names, merged, normalized
 from .submitted import Submitted
+from .unawaited import sent_if_unawaited
 from .values.arguments import Signature, UnknownArguments
 from .workflow.context import of_attempt
 
@@ -42,7 +43,7 @@ _INSTEAD_OF_METHODS = {  # of Celery, Dramatiq and django.tasks
     "send": _SUBMIT,
     "enqueue": _SUBMIT,
     "apply_async": "using(delay=…).submit_sync(…)",
-    "delay_on_commit": "taskraft.django.submit_on_commit(task.call(…))",
+    "delay_on_commit": "submit_sync(…), which waits for the commit",
     "apply": "a direct call, or taskraft.testing.LocalClient(inline=True).submit_sync(task.call(…))",
     "retry": "raise taskraft.RetryAfter(seconds)",
     "MaxRetriesExceededError": "taskraft.attempt().is_last",
@@ -92,11 +93,14 @@ class Task(Generic[P, R]):
             raise AttributeError(f"'Task' object has no attribute {name!r}{advice}")
 
     def using(self, **options: Unpack[Options]) -> Task[P, R]:
-        """Returns the same task with other options, as in send.using(delay=60).submit(…)."""
+        """Returns the same task with other options, as in send.using(delay=60).submit(…).
+
+        Labels, resources, dependencies and callbacks are added to those of the task. None removes
+        an option, or one key of labels, require or needs.
+        """
         check_names(options)
-        warn_of_dropped_keys(self.kind, {name: value for name, value in self.options.items() if name in self._declared}, options)
         other = copy.copy(self)
-        other.options = {**self.options, **normalized(options)}
+        other.options = merged(self.options, normalized(options))
         other._declared = self._declared.difference(options)
         return other
 
@@ -136,13 +140,22 @@ class Task(Generic[P, R]):
             return False
         return not self.options.get("request_id") or len(arguments) > len(self._signature.required)
 
+    @sent_if_unawaited
     async def submit(self, *args: P.args, **kwargs: P.kwargs) -> Submitted[R]:
-        """Submits the task, and returns when it will not be lost."""
+        """Submits the task, and returns when it will not be lost. If nobody awaits it, it acts as submit_sync."""
         return await client().submit(self.call(*args, **kwargs))
 
     def submit_sync(self, *args: P.args, **kwargs: P.kwargs) -> Submitted[R]:
-        """Submits the task, and returns when it will not be lost."""
-        return client().submit_sync(self.call(*args, **kwargs))
+        """Submits the task, and returns when it will not be lost.
+
+        In a transaction of Django it returns immediately. The commit then submits the task, and
+        the handle raises TaskraftError until then.
+        """
+        call = self.call(*args, **kwargs)
+        commits = frameworks.django_commits()
+        if commits is None:
+            return client().submit_sync(call)
+        return cast(Submitted[R], commits.submit(client(), call))
 
     async def run(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Submits the task, and returns what its handler returned, on whichever worker."""
@@ -150,7 +163,7 @@ class Task(Generic[P, R]):
 
     def run_sync(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Submits the task, and returns what its handler returned, on whichever worker."""
-        return self.submit_sync(*args, **kwargs).result_sync()
+        return client().submit_sync(self.call(*args, **kwargs)).result_sync()
 
     async def signal_with_start(self, name: str, value: Any, /, *args: P.args, **kwargs: P.kwargs) -> Submitted[R]:
         """Signals the task that holds the unique_key, and submits it first if none does: see Client.signal_with_start."""

@@ -38,6 +38,11 @@ def until(end: float) -> Iterator[None]:
         _limits.reset(before)
 
 
+def lift_all() -> None:
+    """Lifts the limits of the enclosing blocks. The current context must be a copy."""
+    _limits.set(())
+
+
 def enclosing_timeout() -> float | None:
     """Returns the whole length of the shortest enclosing block in seconds, for a call that is made after the block."""
     shortest = min((limit[1] for limit in _limits.get()), default=math.inf)

@@ -521,7 +521,7 @@ def test_handler_survives(client, warned, caplog):
         for (name, target, parameter), task in zip(cases, tasks, strict=True):
             if parameter == "seconds":
                 record = next(u.task for u in task.follow_sync(timeout=60) if u.task and u.task.ended)
-                assert record.ended[0].error.startswith(("again after", "not before")), (name, target)
+                assert record.ended[0].error.startswith(("again after", "not before", "TypeError: seconds: got ")), (name, target)
             else:
                 state = "DEAD" if target == "result" and not SAMPLES[name].has_json else "SUCCEEDED"
                 assert task.wait_sync(60).state == state, (name, target, parameter)
@@ -542,7 +542,7 @@ def test_argument_is_encoded_or_named(name):
         takes_anything.call(SAMPLES[name].make())
     except taskraft.EncodeError as e:
         assert str(e).startswith("argument argument: ")
-        assert SAMPLES[name].text != "mail" or name == "Path"  # which needs an annotation to arrive as a Path
+        assert SAMPLES[name].text != "mail" or name in ("Path", "Enum")  # which need an annotation to arrive equal
 
 
 def test_empty_filter_is_rejected_in_any_type(client):

@@ -202,6 +202,10 @@ def test_arrives_equal(send, annotation, value):
         (Money, Money(Decimal(1), "USD"), "codec of Money"),
         (typing.SupportsInt, Decimal(1), "register_codec"),
         (Any, {"sum": Decimal(1)}, "argument value: Decimal has no form in JSON without an annotation"),
+        (Any, [{"fields": {7: "a"}}], "argument value: item 0: key 'fields': key 7: it would arrive as a string"),
+        (dict | None, {"a": [b"x"]}, "argument value: key 'a': item 0: this bytes would arrive as plain JSON"),
+        (list, [{1}], "argument value: item 0: this set would arrive"),
+        (Any, Cat("Tom"), "this Cat would arrive"),
         (Any, object(), "argument value: object has no form in JSON"),
     ],
 )
@@ -213,8 +217,8 @@ def test_submit_fails(annotation, value, why):
 @pytest.mark.parametrize(
     ("annotation", "value", "arrives"),
     [
-        (Any, (1, {2: ID}, Cat("Tom")), [1, {"2": str(ID)}, {"name": "Tom"}]),
-        (dict[str, Any], {"a": (1, b"\xff")}, {"a": [1, "/w=="]}),
+        (Any, (1, {"id": ID}), [1, {"id": str(ID)}]),
+        (dict[str, Any], {"a": (1, http.HTTPStatus.OK)}, {"a": [1, 200]}),
         (list[int], (1, 2), [1, 2]),
         (str, ID, str(ID)),
         (UUID, str(ID), ID),
@@ -373,9 +377,11 @@ def test_any_payload_is_read_or_raises_value_error(typed, data):
 
 @pytest.mark.parametrize(("key", "text"), [(1, "1"), (1.5, "1.5"), (True, "true"), (None, "null"), (http.HTTPStatus.OK, "200")])
 def test_bare_dict_loses_no_entry(key, text):
-    assert as_argument(dict, {key: "a"}) == {text: "a"}
+    with pytest.raises(EncodeError, match="would arrive as a string"):
+        as_argument(dict, {key: "a"})
+    assert as_result(dict, {key: "a"}) == {text: "a"}
     with pytest.raises(EncodeError, match="two keys"):
-        as_argument(dict, {key: "a", text: "b"})
+        as_result(dict, {key: "a", text: "b"})
 
 
 def test_ranges_and_views_arrive_as_the_annotated_collection():

@@ -148,7 +148,7 @@ def test_arrives_equal(send, annotation, value):
         (SecretStr, SecretStr("open"), "a secret is sent only"),
         (Page[Card], Page[Card](items=[Card(pin=4)]), "items: 0: pin: a secret is sent only"),
         (pydantic.Secret[date], pydantic.Secret[date](date(2030, 1, 2)), "a secret is sent only"),
-        (Any, Login(password="open"), "Login has a secret"),
+        (Any, Login(password="open"), "this Login would arrive as plain JSON"),
         (Log, Log(event=Created(), details={"key": SecretStr("open")}), "details: a secret"),
         (Patch, Admin(), "Admin would arrive as Patch"),
         (Page[Patch], Page[Patch](items=[Admin()]), "items: 0: Admin would arrive as Patch"),

@@ -80,24 +80,25 @@ def test_memory_for_warnings_is_bounded(warned):
     assert len(notices._logged) <= notices.MAX_REMEMBERED
 
 
-@taskraft.task(labels={"team": "mail"})
+@taskraft.task(labels={"team": "mail"}, require={"gpu": "a100"}, needs={"gpu": 1}, on_dead=[taskraft.call("alert")])
 def labelled() -> None:
     pass
 
 
-def test_using_warns_once_if_it_drops_labels_of_the_definition(warned):
-    for kept_or_cleared in ({"team": "crm", "tenant": "7"}, {}, None):
-        labelled.using(labels=kept_or_cleared)
-    assert warned("") == []
-    for tenant in "12":
-        assert labelled.using(labels={"tenant": tenant}).call().spec()["labels"] == {"tenant": tenant}
-    assert len(warned("drops team")) == 1
+def test_using_adds_to_the_mappings_and_lists_of_the_definition():
+    given = {"labels": {"tenant": "7"}, "require": {"zone": "eu"}, "needs": {}, "on_dead": [taskraft.call("alert"), taskraft.call("undo")]}
+    spec = labelled.using(**given).call().spec()
+    assert (spec["labels"], spec["require"], spec["needs"]) == ({"team": "mail", "tenant": "7"}, {"gpu": "a100", "zone": "eu"}, {"gpu": 1})
+    assert [callback["kind"] for callback in spec["on_dead"]] == ["alert", "undo"]
+    spec = labelled.using(labels={"team": None}, require={"gpu": "h100"}, on_dead=None).call().spec()
+    assert (spec["labels"], spec["require"], "on_dead" in spec) == ({}, {"gpu": "h100"}, False)
 
 
-def test_list_of_retry_delays_warns_once(warned):
-    for _ in range(2):
-        assert taskraft.call("post", backoff=[60, 300, 1800]).spec()["backoff"] == {"base": "60s", "max": "300s"}
-    assert len(warned("only the first two count")) == 1
+@pytest.mark.parametrize("options", [{"backoff": [60, 300, 1800]}, {"timeout": None}, {"max_attempts": None}, {"retain": None}])
+def test_option_that_would_be_dropped_is_an_error(options, taskraft_recorder):
+    with pytest.raises(TypeError, match=f"^{next(iter(options))}: got "):
+        labelled.using(**options).submit_sync()
+    assert taskraft_recorder.submitted == []
 
 
 def test_method_of_another_queue_gets_a_hint():

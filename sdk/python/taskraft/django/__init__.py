@@ -7,7 +7,8 @@
     lifecycle.py   treats connections in a task as in a request
     pools.py       checks the connections of PostgreSQL connection pools
     databases.py   gives a pool process the databases of its worker
-    submit.py      submits on commit, or through the outbox
+    commit.py      has submits wait for the open transactions
+    submit.py      submit_on_commit and submit_to_outbox
     outbox.py      the outbox table
     options.py     Taskraft's options on a task of django.tasks
 

@@ -32,12 +32,15 @@ class TaskraftConfig(AppConfig):
 
 def _client(configured: Mapping[str, Any]) -> Client | None:
     """Returns the client for the setting TASKRAFT, or None if the environment decides."""
-    known = [*(field.name.upper() for field in dataclasses.fields(Settings)), "INLINE"]
+    known = [*(field.name.upper() for field in dataclasses.fields(Settings)), "INLINE", "SUBMIT"]
     fields: dict[str, Any] = {}
     for key, value in configured.items():
         if key not in known:
             raise ImproperlyConfigured(f"TASKRAFT has no key {key!r}: want {', '.join(known)}")
         fields[key.lower()] = value
+    mode = fields.pop("submit", "on_commit")
+    if mode not in ("on_commit", "immediately"):
+        raise ImproperlyConfigured(f"TASKRAFT: SUBMIT: got {mode!r}, want 'on_commit' or 'immediately'")
     inline = fields.pop("inline", False)
     if inline and not isinstance(inline, int):  # such as "False" from an environment variable
         raise ImproperlyConfigured(f"TASKRAFT: INLINE: got {inline!r}, want True or False")

@@ -10,7 +10,6 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.core import checks
-from django.db import transaction
 from django.tasks import Task, TaskResult
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
@@ -23,7 +22,7 @@ from ..client import Client, client, in_test_mode
 from ..errors import Refused, TaskraftError
 from ..numbers import unique_hex
 from ..submitted import Submitted
-from . import handlers, outbox, results
+from . import commit, handlers, outbox, results
 from .options import check_options
 from .submit import after_commit, submit_to_outbox
 
@@ -37,7 +36,7 @@ _MAX_KIND = 128  # bytes
 class TaskraftBackend(BaseTaskBackend):
     """Enqueues tasks in a Taskraft cluster. manage.py taskraft_worker runs them.
 
-    OPTIONS are SUBMIT ("immediately", "on_commit" or "outbox"), DATABASE (the alias whose
+    OPTIONS are SUBMIT ("on_commit", "immediately" or "outbox"), DATABASE (the only alias whose
     transaction counts), CLUSTER (one of several), and TASK_OPTIONS (defaults such as timeout).
     """
 
@@ -48,7 +47,7 @@ class TaskraftBackend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
-        self.mode = self.options.get("SUBMIT", "immediately")
+        self.mode = self.options.get("SUBMIT", commit.default_mode())
         self.database = self.options.get("DATABASE")
         self.task_options = self.options.get("TASK_OPTIONS", {})
         try:
@@ -82,8 +81,11 @@ class TaskraftBackend(BaseTaskBackend):
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         """Submits a task, now or with the current transaction."""
-        call, result = self._prepare(task, args, kwargs)
-        if self.mode == "on_commit" or self.mode == "outbox" and self._local:
+        transactions = self._awaited_transactions()
+        call, result = self._prepare(task, args, kwargs, submits_later=bool(transactions) or self.mode == "outbox")
+        if transactions:
+            commit.after_commits(transactions, commit.postponed(self.client, call, lambda: self._submit(call, result)))
+        elif self.mode == "outbox" and self._local:
             after_commit(self.client, call, lambda: self._submit(call, result), self.database)
         else:
             self._submit(call, result)
@@ -92,31 +94,31 @@ class TaskraftBackend(BaseTaskBackend):
     async def aenqueue(
         self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> TaskResult:
-        """Submits a task. Only the modes that use the database need a thread."""
-        if self.mode != "immediately":
+        """Submits a task. Async code has no transaction of its own, so only an explicit SUBMIT needs the database's thread."""
+        if self.options.get("SUBMIT") in ("on_commit", "outbox"):
             return await super().aenqueue(task, args, kwargs)
-        call, result = self._prepare(task, args, kwargs)
+        call, result = self._prepare(task, args, kwargs, submits_later=False)
         results.update(result, id=str((await self.client.submit(call)).id))
         await task_enqueued.asend(type(self), task_result=result)
         return result
 
     def _prepare(
-        self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]
+        self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any], submits_later: bool
     ) -> tuple[Call[Any], TaskResult]:
         self.validate_task(task)
         if task.backend != self.alias:
             task = task.using(backend=self.alias)
-        id = unique_hex(16) if self._submits_later() else ""
+        id = unique_hex(16) if submits_later else ""
         result = results.new(task, id, args, kwargs, timezone.now())
         if self.mode == "on_commit" and handlers.options_of(task).get("on_existing") == "replace":
             id = ""  # the next submit would replace the label, so the result gets the task's own id
         return handlers.call_of(task, result.args, result.kwargs, result.enqueued_at, id), result
 
-    def _submits_later(self) -> bool:
-        """Reports whether enqueue returns before the task has its id."""
-        if self.mode == "on_commit":
-            return bool(transaction.get_connection(self.database).in_atomic_block)
-        return bool(self.mode == "outbox")
+    def _awaited_transactions(self) -> list[commit.Transaction]:
+        """Returns the open transactions whose commits an enqueue waits for."""
+        if self.mode != "on_commit":
+            return []
+        return [one for one in commit.open_transactions() if self.database in (None, one.connection.alias)]
 
     def _submit(self, call: Call[Any], result: TaskResult) -> None:
         if self.mode == "outbox" and not self._local:

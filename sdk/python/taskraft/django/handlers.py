@@ -30,11 +30,11 @@ from ..client import client
 from ..convert import unwrap
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
 from ..notices import warn_once
-from ..options import Options, warn_of_dropped_keys
+from ..options import Options, merged
 from ..submitted import Submitted
 from ..task import Task, registry
 from ..tracebacks import is_permanent
-from ..values.plain import loosened, received
+from ..values.plain import check_arrives_equal, loosened, received
 from ..worker import Attempt, attempt
 from ..worker.handler import read_arguments
 from . import results
@@ -76,11 +76,9 @@ def options_of(task: DjangoTask) -> dict[str, Any]:
     """Returns Taskraft's options for a task."""
     of_backend = getattr(task.get_backend(), "task_options", {})
     of_task = getattr(task.func, "taskraft_options", {})
-    warn_of_dropped_keys(task.module_path, of_backend, of_task)
     return {
         "max_attempts": 1,  # tasks that are written for django.tasks expect no retries
-        **of_backend,
-        **of_task,
+        **merged(of_backend, of_task),
         "queue": task.queue_name,
         "priority": int(task.priority) or None,  # the queue's setting, unless the task has one
         "run_at": task.run_after and results.aware(task.run_after),
@@ -106,6 +104,10 @@ def call_of(
         "id": id,
     }
     payload = {"args": normalize_json(args), "kwargs": normalize_json(kwargs)}
+    try:
+        check_arrives_equal(payload, remedy="convert it to a string")  # Django keeps keys that JSON does not
+    except ValueError as e:
+        raise values.EncodeError(str(e)) from None
     payload |= {key: value for key, value in extras.items() if value}
     return Call(task.module_path, values.encode(payload), cast(Options, options))
 

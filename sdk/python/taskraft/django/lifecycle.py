@@ -17,7 +17,7 @@ from .. import hooks, middleware
 from ..background import has_left_pool
 from ..worker import Attempt
 from ..worker.attempt import Host
-from . import databases, pools, queries, workflows
+from . import commit, databases, pools, queries, workflows
 
 _inherit = databases.Inherit()
 _idle: dict[Any, Host] = {}  # the persistent connections of threads that are between two tasks
@@ -65,7 +65,8 @@ class Connections(middleware.Middleware):
 
     def handle(self, attempt: Attempt) -> Generator[None, Any, None]:
         if attempt.inline:
-            yield
+            with commit.ignoring_open_transactions():  # in a worker, the handler would have a connection of its own
+                yield
             return
         _prepare_thread()
         workflows.begin_on_thread(attempt.steps)

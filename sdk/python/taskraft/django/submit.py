@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from django.db import transaction
 
-from .. import limits, timeouts
+from .. import limits
 from ..call import Call
 from ..chain import around_submit
 from ..client import Client, client, in_test_mode
 from ..errors import TaskraftError
-from ..middleware import may_change_calls
 from ..submitted import Submitted
-from ..testing.modes import LocalClient
 from ..twins import block
-from . import outbox
-
-log = logging.getLogger("taskraft")
+from . import commit, outbox
 
 
 def submit_on_commit(call: Call[Any], using: str | None = None, robust: bool = True) -> None:
@@ -40,31 +35,8 @@ def after_commit(
     if not transaction.get_connection(using).in_atomic_block:
         transaction.on_commit(submit, using)  # runs now, and raises to the caller
         return
-    call.encoded()
-    size = len(call.payload)
-    if not may_change_calls():
-        limits.check_size(size, call.content_type)
-    if isinstance(to, LocalClient):
-        robust = False  # a test wants to see the failure of an inline task
-    elif size > limits.DEFAULT_SIZE and not may_change_calls():
-        masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
-        limits.check_payload(masters, size)
-
-    # The time counts from the commit. Otherwise a slow transaction would lose the task although the cluster is healthy.
-    seconds = timeouts.enclosing_timeout()
-
-    def submit_in_time() -> None:
-        with timeouts.timeout(seconds):
-            submit()
-
-    def submit_or_log() -> None:
-        try:
-            submit_in_time()
-        except TaskraftError as e:  # without DEBUG, Django sends its own record only to ADMINS
-            log.error("the submit of a task of kind %s failed after its transaction had committed: %s", call.kind, e)
-            raise
-
-    transaction.on_commit(submit_or_log if robust else submit_in_time, using, robust)
+    # A test wants to see the failure of an inline task.
+    transaction.on_commit(commit.postponed(to, call, submit), using, robust and not to.local)
 
 
 def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:

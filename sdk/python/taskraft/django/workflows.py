@@ -17,6 +17,7 @@ from django.db.backends.utils import CursorWrapper
 from ..workflow.context import of_attempt
 from ..workflow.resources import Library, Write, is_write, libraries
 from ..workflow.state import Steps
+from . import commit
 
 # Django keeps no list of a connection's cursors, and closing it would break a loop over QuerySet.iterator().
 _cursors: weakref.WeakKeyDictionary[Any, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()
@@ -91,6 +92,8 @@ class _Django(Library):
             return execute(sql, params, many, context)
 
         with contextlib.ExitStack() as stack:
+            # A step is recorded when it returns, so no later rollback may drop its submits.
+            stack.enter_context(commit.ignoring_open_transactions())
             for connection in connections.all(initialized_only=True):
                 if _in_transaction(connection):
                     steps.transactions.warn(name)
@@ -101,6 +104,9 @@ class _Django(Library):
                 write = Write(name, functools.partial(_is_entered, connection, connection.atomic_blocks[0]))
                 connection.on_commit(write.commit)
                 steps.transactions.add(write)
+
+    def inline_step(self) -> contextlib.AbstractContextManager[None]:
+        return commit.ignoring_open_transactions()
 
     async def release(self, steps: Steps, blocking: bool) -> bool:
         if blocking:

@@ -23,6 +23,7 @@ from ..records import BatchRecord, TaskRecord
 from ..submitted import Submitted
 from ..task import Task
 from ..twins import blocking
+from ..unawaited import sent_if_unawaited
 from ..workflow.needs import Sealing
 from .checks import check_spec
 from .local import LocalTask
@@ -114,10 +115,12 @@ class LocalClient(Client):
             self._check_not_dead(call.options.get("unique_key"))
         return [self.add(call) for call in calls]
 
+    @sent_if_unawaited
     async def submit(self, call: Call[R], **_: Any) -> Submitted[R]:
         """Records a task, and runs it if the client is inline."""
         return (await self.submit_many([call]))[0]
 
+    @sent_if_unawaited
     async def submit_many(self, calls: Sequence[Call[R]], **_: Any) -> list[Submitted[R]]:
         """Records tasks, and runs them if the client is inline."""
         tasks = await around_submit(to_calls(calls, "calls"), self._accept)
@@ -145,6 +148,7 @@ class LocalClient(Client):
     def _started(self, call: Call[R], response: dict[str, Any]) -> Submitted[R]:
         return self.task(response["id"])
 
+    @sent_if_unawaited
     async def batch(
         self,
         calls: Sequence[Call[R]],

@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable, ItemsView, Iterable, KeysView, Mapping, Sequence, ValuesView
 from typing import Any
 
-from .plain import dumps, received
+from .plain import check_key, dumps, received
 from .shape import ANY, Shape, Writing, unexpected, within
 
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
@@ -38,8 +38,10 @@ class Items(Shape):
         data = list(value)
         if self._item is not ANY:
             data = write_items([self._item] * len(data), data, how)
-        elif self._make in (set, frozenset):
-            self.read(received(data))  # a tuple would arrive as a list, which no set can hold
+        else:
+            ANY.write(data, how)
+            if self._make in (set, frozenset):
+                self.read(received(data))  # a tuple would arrive as a list, which no set can hold
         if isinstance(value, (set, frozenset)):
             data.sort(key=dumps)  # an idempotency key needs the same payload from every process
         return data
@@ -113,6 +115,8 @@ class Entries(Shape):
 
     def _write_key(self, key: Any, how: Writing) -> Any:
         if self._key is ANY:  # converted as json would, so that 1 and "1" collide before they are sent
+            if how.argument:
+                check_key(key, "annotate the keys, as in dict[int, str]")
             if type(key) is int:
                 return str(key)
             return dumps(key).decode() if key is None or isinstance(key, (int, float)) else key

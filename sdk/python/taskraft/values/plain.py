@@ -14,6 +14,7 @@ from ..convert import unwrap
 from . import codecs
 
 MASK = "**********"  # what pydantic writes for a secret
+_UNCHANGED = frozenset((str, int, float, bool, type(None)))
 
 
 class EncodeError(TypeError, ValueError):
@@ -91,6 +92,44 @@ def dumps(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> bytes:
 def received(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> Any:
     """Returns what json.loads returns at the receiver."""
     return json.loads(dumps(value, encoder))
+
+
+def check_arrives_equal(value: Any, remedy: str = "name its type in an annotation") -> None:
+    """Raises ValueError, with the path, for a part of a value that would arrive as another value.
+
+    A tuple may become a list, and a date or a UUID text. What has no form in JSON is left for dumps to reject.
+    """
+    if isinstance(value, dict):
+        for key, item in value.items():
+            try:
+                if type(key) is not str:
+                    check_key(key, remedy)
+                if type(item) not in _UNCHANGED:
+                    check_arrives_equal(item, remedy)
+            except ValueError as e:
+                raise ValueError(f"key {key!r:.64}: {e}") from None
+    elif isinstance(value, (list, tuple)):
+        for index, item in enumerate(value):
+            try:
+                if type(item) not in _UNCHANGED:
+                    check_arrives_equal(item, remedy)
+            except ValueError as e:
+                raise ValueError(f"item {index}: {e}") from None
+    elif not isinstance(value, (str, int, float)) and _is_converted(value):
+        raise ValueError(f"this {type(value).__name__} would arrive as plain JSON: {remedy}")
+
+
+def check_key(key: Any, remedy: str) -> None:
+    """Raises ValueError for a key that JSON would turn into a string."""
+    if not isinstance(key, str) and (key is None or isinstance(key, (int, float))):
+        raise ValueError(f"it would arrive as a string: {remedy}")
+
+
+def _is_converted(value: Any) -> bool:
+    """Reports whether _simplify turns a value into a list, a dict or a scalar that is not equal to it."""
+    if isinstance(value, (set, frozenset, bytes, bytearray, memoryview, enum.Enum)):
+        return True
+    return not isinstance(value, type) and (dataclasses.is_dataclass(value) or hasattr(value, "model_dump"))
 
 
 def loosened(value: Any) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
-from .plain import EncodeError, dumps, received
+from .plain import EncodeError, check_arrives_equal, dumps, received
 
 
 class Writing(NamedTuple):
@@ -24,6 +24,8 @@ class Shape:
 
     def write(self, value: Any, how: Writing) -> Any:
         """Returns data for plain.dumps. Raises ValueError if the value would not arrive equal."""
+        if how.argument:  # a result is converted instead, because its work is done
+            check_arrives_equal(value)
         return value
 
     def read(self, data: Any) -> Any:

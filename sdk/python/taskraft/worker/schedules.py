@@ -12,10 +12,11 @@ from ..call import Call
 from ..client import Client
 from ..errors import NoMaster, Refused, TaskraftError
 from ..feature import APP_SCHEDULES, lacks
+from ..frameworks import django_settings
 from ..masters import Masters
 from ..notices import warn_once
 from ..records import ScheduleRecord
-from ..schedules import create_schedule, revision_of, schedule_spec
+from ..schedules import create_schedule, names_zone, revision_of, schedule_spec
 from ..twins import block
 from .link import Link
 
@@ -47,7 +48,10 @@ class Declaration:
     def __init__(self, schedule: Periodic) -> None:
         self.name, self.cron = schedule.name, schedule.cron
         self._call = schedule.call()
-        self._spec = schedule_spec(schedule.cron, self._call, **schedule.options)
+        options = dict(schedule.options)
+        if options["time_zone"] is None:
+            options["time_zone"] = _django_zone(schedule.cron)
+        self._spec = schedule_spec(schedule.cron, self._call, **options)
         self.revision = revision_of(self._spec)
 
     def masters(self, client: Client) -> Masters:
@@ -60,6 +64,15 @@ class Declaration:
         if app:
             body |= {"app": app, "revision": self.revision}
         return block(create_schedule(self.masters(client), body))
+
+
+def _django_zone(cron: str) -> str | None:
+    """Returns Django's TIME_ZONE, or None without Django and for an expression that needs no zone."""
+    settings = django_settings()
+    if settings is None or names_zone(cron) or cron.lstrip().startswith("@every"):
+        return None
+    zone: str | None = settings.TIME_ZONE
+    return zone
 
 
 def supports_apps(masters: Masters) -> bool:

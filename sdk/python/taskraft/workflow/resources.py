@@ -26,6 +26,10 @@ class Library:
         """Surrounds one try of a step, on the thread that has called it."""
         return contextlib.nullcontext()
 
+    def inline_step(self) -> contextlib.AbstractContextManager[None]:
+        """Takes the place of step in a test mode, where the step runs in the transaction of a test."""
+        return contextlib.nullcontext()
+
     async def release(self, steps: Steps, blocking: bool) -> bool:
         """Frees the connections of a handler that is to be kept alive. False: it needs them, so it has to unwind."""
         return True
@@ -43,9 +47,11 @@ def on_borrowed_thread(steps: Steps, do: Callable[[], R]) -> R:
 
 
 def around_step(steps: Steps, name: str) -> contextlib.AbstractContextManager[None]:
-    """Lets the libraries watch one try of a step, unless it runs inline, in the transaction of a test."""
-    if not libraries or steps.attempt.inline:
+    """Lets the libraries watch one try of a step."""
+    if not libraries:
         return contextlib.nullcontext()
+    if steps.attempt.inline:
+        return _nested(library.inline_step() for library in libraries)
     return _nested(library.step(steps, name) for library in libraries)
 
 

@@ -223,18 +223,17 @@ def test_lazy_translation_is_an_option(taskraft_master):
 
 
 @pytest.mark.parametrize(
-    ("setting", "cron", "options", "warnings"),
+    ("cron", "options", "zone"),
     [
-        ("America/New_York", "0 9 * * *", {}, 1),
-        ("America/New_York", "0 9 * * *", {"time_zone": datetime.timezone.utc}, 0),
-        ("America/New_York", "@every 1h", {}, 0),
-        ("UTC", "0 9 * * *", {}, 0),
+        ("0 9 * * *", {}, "America/New_York"),
+        ("0 9 * * *", {"time_zone": datetime.timezone.utc}, "UTC"),
+        ("@every 1h", {}, "UTC"),
+        ("CRON_TZ=Asia/Tokyo 0 9 * * *", {}, "Asia/Tokyo"),
     ],
 )
-def test_periodic_stays_in_utc_and_warns(setting, cron, options, warnings, taskraft_master, warned):
-    with not_applied(), override_settings(TIME_ZONE=setting):
+def test_periodic_follows_the_time_zone_setting(cron, options, zone, taskraft_master):
+    with not_applied(), override_settings(TIME_ZONE="America/New_York"):
         taskraft.periodic(cron, name="report", **options)(tasks.count_rows)
         taskraft.apply_schedules_sync()
         declared.clear()
-    assert taskraft_master.client.get_schedule_sync("report").spec.time_zone == "UTC"
-    assert len(warned("time_zone=settings.TIME_ZONE")) == warnings
+    assert taskraft_master.client.get_schedule_sync("report").spec.time_zone == zone

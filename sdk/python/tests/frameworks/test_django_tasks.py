@@ -19,6 +19,7 @@ from django.test import override_settings
 from django.utils import timezone
 from services import relay_of_store, running
 from store import tasks
+from transactions import like_a_test_case
 from workers import until
 
 import taskraft
@@ -167,8 +168,8 @@ def test_payload_from_another_language(taskraft_master):
         submit(taskraft.call("store.tasks.echo", {"to": "Ada"})).result_sync(60)
 
 
-def test_on_commit(sql, taskraft_master):
-    task = tasks.echo.using(backend="on_commit")
+def test_enqueue_waits_for_the_commit_by_default(sql, taskraft_master):
+    task = tasks.echo
     with transaction.atomic():
         with transaction.atomic():
             dropped = task.enqueue("dropped")
@@ -227,7 +228,7 @@ def test_outbox_row_that_mentions_a_result_is_not_that_result(sql, master):
 def test_rejected_task_does_not_lose_the_others(master, caplog):
     task = tasks.echo.using(backend="on_commit")
     too_late = task.using(run_after=timezone.now() + timedelta(days=40_000))
-    with transaction.atomic():
+    with pytest.raises(taskraft.Refused, match="run_at"), transaction.atomic():
         with pytest.raises(taskraft.Refused, match="at most 16777216"):
             task.enqueue("x" * (16 << 20))
         too_late.enqueue()
@@ -273,7 +274,7 @@ def test_outbox(sql, taskraft_master, tmp_path):
 
 
 def test_test_backend_runs_on_demand_in_the_transaction(sql):
-    with override_settings(TASKS={"default": {"BACKEND": TEST_BACKEND}}), transaction.atomic():
+    with override_settings(TASKS={"default": {"BACKEND": TEST_BACKEND}}), like_a_test_case():
         sql("INSERT INTO items VALUES ('tea')")
         result = tasks.count_async.enqueue()
         assert default_task_backend.results == [result]

@@ -5,6 +5,7 @@ import os
 SECRET_KEY = "test"
 INSTALLED_APPS = ["store", "taskraft.django"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["STORE_DATABASE"], "CONN_MAX_AGE": None}}
+DATABASES["other"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["STORE_DATABASE"] + "-other"}
 
 BACKEND = "taskraft.django.backend.TaskraftBackend"
 TASKS = {

@@ -1,0 +1,202 @@
+"""Submits that wait until the transactions of their thread have committed.
+
+Some atomic blocks outlast the code that submits, and a submit must not wait for them: those of a
+TestCase never commit, and those around a workflow step or an inline handler belong to its caller.
+Inside such a block, the release of the outermost savepoint stands for the commit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import dataclasses
+import functools
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+from django.conf import settings
+from django.db import connections
+
+from .. import limits, timeouts
+from ..call import Call
+from ..client import Client
+from ..errors import TaskraftError
+from ..middleware import may_change_calls
+from ..submitted import Submitted
+
+log = logging.getLogger("taskraft")
+
+R = TypeVar("R")
+
+# For each connection, how many of its atomic blocks were entered before the current step or inline handler.
+_outer_depths: contextvars.ContextVar[dict[Any, int] | None] = contextvars.ContextVar("taskraft_outer_depths", default=None)
+
+
+class Transaction(NamedTuple):
+    """An open transaction that a submit waits for."""
+
+    connection: Any
+    savepoint: str | None  # the savepoint whose release stands for the commit, or None for a real commit
+
+
+def default_mode() -> str:
+    """Returns the key SUBMIT of the setting TASKRAFT."""
+    return str((getattr(settings, "TASKRAFT", None) or {}).get("SUBMIT", "on_commit"))
+
+
+def open_transactions() -> list[Transaction]:
+    """Returns the transactions that a submit on this thread waits for."""
+    found = []
+    for connection in connections.all(initialized_only=True):
+        if not connection.in_atomic_block:
+            continue
+        blocks = connection.atomic_blocks
+        test_depth = sum(block._from_testcase for block in blocks)
+        outer_depth = max(test_depth, (_outer_depths.get() or {}).get(connection, 0))
+        own_depth = len(blocks) - outer_depth
+        if own_depth <= 0:
+            continue
+        if outer_depth == 0 and connection.commit_on_exit:
+            found.append(Transaction(connection, None))
+        elif savepoint := next(filter(None, connection.savepoint_ids[-own_depth:]), None):
+            found.append(Transaction(connection, savepoint))
+    return found
+
+
+@contextlib.contextmanager
+def ignoring_open_transactions() -> Iterator[None]:
+    """Keeps the submits inside the block from waiting for the transactions that are open now."""
+    depths = {connection: len(connection.atomic_blocks) for connection in connections.all(initialized_only=True)}
+    before = _outer_depths.set(depths)
+    try:
+        yield
+    finally:
+        _outer_depths.reset(before)
+
+
+def submit(to: Client, call: Call[R]) -> Submitted[R]:
+    """Submits a task when all open transactions have committed, or immediately if there is none."""
+    transactions = open_transactions()
+    if not transactions or default_mode() == "immediately":
+        return to.submit_sync(call)
+    handle: _Uncommitted[R] = _Uncommitted(call.kind)
+    after_commits(transactions, postponed(to, call, lambda: handle._become(to.submit_sync(call))))
+    return handle
+
+
+def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callable[[], None]:
+    """Returns a callback that calls send after a commit. It raises now what is known to be wrong with the call."""
+    options = call.options.copy()
+    options.pop("after", None)  # a dependency from the same transaction has no id yet
+    dataclasses.replace(call, options=options).encoded()
+    size = len(call.payload)
+    if not may_change_calls():
+        limits.check_size(size, call.content_type)
+        if size > limits.DEFAULT_SIZE and not to.local:
+            masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
+            limits.check_payload(masters, size)
+
+    # Middleware needs the submit's context variables, such as its trace. Its time limit counts from
+    # the commit, or a slow transaction would lose the task although the cluster is healthy.
+    context = contextvars.copy_context()
+    seconds = timeouts.enclosing_timeout()
+
+    def send_in_time() -> None:
+        timeouts.lift_all()
+        try:
+            with timeouts.timeout(seconds):
+                send()
+        except TaskraftError as e:  # without DEBUG, Django sends its own record only to ADMINS
+            log.error("the submit of a task of kind %s failed after its transaction had committed: %s", call.kind, e)
+            raise
+
+    return lambda: context.run(send_in_time)
+
+
+def after_commits(transactions: Sequence[Transaction], send: Callable[[], None]) -> None:
+    """Calls send after the last of the commits. A rollback of any of the transactions drops the call."""
+    uncommitted = set(transactions)
+
+    def committed(transaction: Transaction) -> None:
+        uncommitted.discard(transaction)
+        if not uncommitted:
+            send()
+
+    for transaction in transactions:
+        connection = transaction.connection
+        hooks = vars(connection).get("_taskraft_hooks") or _ConnectionHooks(connection)
+        connection.on_commit(_Callback(hooks, transaction.savepoint, functools.partial(committed, transaction)))
+
+
+class _ConnectionHooks:
+    """Wraps two methods of a connection, because Django has no hook after its callbacks or after a savepoint."""
+
+    def __init__(self, connection: Any) -> None:
+        self.errors: list[Exception] | None = None  # a list while the connection runs its callbacks
+        self._connection = connection
+        self._release_savepoint = connection.savepoint_commit
+        connection.savepoint_commit = self._savepoint_commit
+        connection.run_and_clear_commit_hooks = functools.partial(self._run_all, [connection.run_and_clear_commit_hooks])
+        connection._taskraft_hooks = self
+
+    def _run_all(self, callbacks: Sequence[Callable[[], None]]) -> None:
+        """Raises the first failed submit only at the end, because Django skips the callbacks after an exception."""
+        outer_errors = self.errors
+        errors: list[Exception] = []
+        self.errors = errors
+        try:
+            for callback in callbacks:
+                callback()
+        finally:
+            self.errors = outer_errors
+        if errors:
+            raise errors[0]
+
+    def _savepoint_commit(self, savepoint: str) -> None:
+        self._release_savepoint(savepoint)
+        entries = self._connection.run_on_commit
+        due = [entry[1] for entry in entries if isinstance(entry[1], _Callback) and entry[1].savepoint == savepoint]
+        if due:
+            entries[:] = [entry for entry in entries if entry[1] not in due]
+            self._run_all(due)
+
+
+class _Callback:
+    """One submit's entry in a connection's on_commit list."""
+
+    def __init__(self, hooks: _ConnectionHooks, savepoint: str | None, committed: Callable[[], None]) -> None:
+        self.savepoint = savepoint
+        self._hooks = hooks
+        self._committed = committed
+
+    def __call__(self) -> None:
+        try:
+            self._committed()
+        except Exception as e:
+            if self._hooks.errors is None:  # captureOnCommitCallbacks calls it directly
+                raise
+            self._hooks.errors.append(e)
+
+
+class _Uncommitted(Submitted[R]):
+    """The handle of a task that waits for a commit."""
+
+    def __init__(self, kind: str) -> None:
+        self._kind = kind
+
+    def _become(self, task: Submitted[R]) -> None:
+        """Turns this object into the handle that the submit has returned, which a test mode subclasses."""
+        self.__dict__ = task.__dict__
+        self.__class__ = type(task)  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return f"<task of kind {self._kind}, not submitted>"
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        raise TaskraftError(
+            f"the task of kind {self._kind} is submitted only when its transaction commits: use the handle after the atomic "
+            "block, or submit immediately with taskraft.client().submit_sync(task.call(…))"
+        )

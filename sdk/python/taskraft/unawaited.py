@@ -1,0 +1,105 @@
+"""Submits that nobody awaits, which are sent as their blocking twins would send them.
+
+Python would drop such a coroutine. It must still stay lazy while the caller holds it, because the
+caller may pass it to asyncio.run, gather, wait_for or create_task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import dis
+import functools
+import inspect
+import logging
+import os
+import sys
+import types
+from collections.abc import Callable, Coroutine, Generator
+from typing import Any, TypeVar, cast
+
+log = logging.getLogger("taskraft")
+
+R = TypeVar("R")
+F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
+
+_POP_TOP = dis.opmap["POP_TOP"]
+_CACHE = dis.opmap.get("CACHE")  # follows a call from Python 3.11 on
+
+
+def sent_if_unawaited(method: F) -> F:
+    """Decorates an `async def` method, so that its twin NAME_sync runs if the caller discards the coroutine."""
+    twin = f"{method.__name__}_sync"
+
+    @functools.wraps(method)
+    def call(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if _discards_result(sys._getframe().f_back):  # then a failure can still reach the caller
+            return _Submit(_returning(getattr(self, twin)(*args, **kwargs)), lambda: None)
+        return _Submit(method(self, *args, **kwargs), lambda: getattr(self, twin)(*args, **kwargs))
+
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(call)
+    else:
+        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return cast(F, call)
+
+
+def _discards_result(caller: types.FrameType | None) -> bool:
+    """Reports whether the call that a frame is making is a statement of its own."""
+    if caller is None:
+        return False
+    code = caller.f_code.co_code
+    position = caller.f_lasti + 2
+    while code[position] == _CACHE:
+        position += 2
+    return code[position] == _POP_TOP
+
+
+async def _returning(value: R) -> R:
+    return value
+
+
+class _Submit(Coroutine[Any, Any, R]):
+    """A coroutine that calls its fallback when it is garbage collected without having been started or closed."""
+
+    __slots__ = ("_context", "_coroutine", "_fallback", "_pid")
+
+    def __init__(self, coroutine: Coroutine[Any, Any, R], fallback: Callable[[], object]) -> None:
+        self._coroutine = coroutine
+        self._fallback: Callable[[], object] | None = fallback  # None once the caller has used the coroutine
+        self._context = contextvars.copy_context()
+        self._pid = os.getpid()
+
+    def __await__(self) -> Generator[Any, None, R]:
+        self._fallback = None
+        return self._coroutine.__await__()
+
+    def send(self, value: Any, /) -> Any:
+        self._fallback = None
+        return self._coroutine.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        self._fallback = None
+        return self._coroutine.throw(*error)
+
+    def close(self) -> None:
+        self._fallback = None
+        self._coroutine.close()
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """Satisfies inspect.iscoroutine, which libraries such as AnyIO ask."""
+        return types.CoroutineType
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._coroutine, name)  # such as cr_frame, for debuggers
+
+    def __del__(self) -> None:
+        if self._fallback is None:
+            return
+        self._coroutine.close()
+        try:
+            if self._pid == os.getpid():  # the parent of a fork has its own copy
+                self._context.run(self._fallback)
+        except Exception:
+            log.exception("a submit that nobody has awaited has failed: await it, or use the method that ends in _sync")

@@ -1,0 +1,129 @@
+"""In a transaction of Django, submit_sync waits for the commit."""
+
+import contextlib
+import contextvars
+
+import pytest
+from asgiref.sync import async_to_sync
+from django.db import transaction
+from django.test import override_settings
+from transactions import like_a_test_case
+
+import taskraft
+
+tenant = contextvars.ContextVar("tenant", default="")
+
+
+@taskraft.task
+def mail_receipt(to: str) -> str:
+    return to
+
+
+@taskraft.task
+def mail_in_a_step() -> None:
+    with transaction.atomic():
+        taskraft.step_sync("mail", lambda: mail_receipt.submit_sync("step").id)
+        mail_receipt.submit_sync("rolled back")
+        transaction.set_rollback(True)
+
+
+@taskraft.task
+def mail_from_a_handler() -> int:
+    return mail_receipt.submit_sync("handler").id
+
+
+@pytest.fixture(params=["real commits", "TestCase"])
+def recipients(request, taskraft_recorder):
+    with like_a_test_case() if request.param == "TestCase" else contextlib.nullcontext():
+        yield lambda: [task.arguments["to"] for task in taskraft_recorder.of(mail_receipt)]
+
+
+def test_only_committed_submits_happen(recipients):
+    assert mail_receipt.submit_sync("outside").id
+    with transaction.atomic():
+        kept = mail_receipt.submit_sync("kept")
+        with transaction.atomic():
+            mail_receipt.submit_sync("released")
+        with transaction.atomic():
+            dropped = mail_receipt.submit_sync("savepoint")
+            transaction.set_rollback(True)
+        assert recipients() == ["outside"]
+        with pytest.raises(taskraft.TaskraftError, match="only when its transaction commits"):
+            kept.result_sync()
+    with contextlib.suppress(KeyError), transaction.atomic():
+        mail_receipt.submit_sync("declined")
+        raise KeyError
+    assert recipients() == ["outside", "kept", "released"]
+    taskraft.client().drain_sync()
+    assert kept.result_sync() == "kept"
+    with pytest.raises(taskraft.TaskraftError, match="only when its transaction commits"):
+        dropped.cancel_sync()
+
+
+@pytest.mark.parametrize("rolled_back", [None, "default", "other"])
+def test_every_database_must_commit(recipients, rolled_back):
+    with transaction.atomic():
+        with transaction.atomic("other"):
+            mail_receipt.submit_sync("both")
+            transaction.set_rollback(rolled_back == "other", "other")
+        assert recipients() == []
+        transaction.set_rollback(rolled_back == "default")
+    assert recipients() == ([] if rolled_back else ["both"])
+
+
+def test_failed_submit_raises_after_the_others(recipients):
+    with pytest.raises(taskraft.Refused, match="priority"), transaction.atomic():
+        mail_receipt.using(priority=1000).submit_sync("invalid")
+        mail_receipt.submit_sync("valid")
+    assert recipients() == ["valid"]
+
+
+def test_failed_submit_skips_no_callback_of_the_application(taskraft_recorder):
+    called = []
+    with pytest.raises(taskraft.Refused), transaction.atomic():
+        mail_receipt.using(priority=1000).submit_sync("invalid")
+        transaction.on_commit(lambda: called.append(True))
+    assert called == [True]
+
+
+def test_submits_that_do_not_wait(recipients):
+    with transaction.atomic():
+        taskraft.client().submit_sync(mail_receipt.call("client"))
+        async_to_sync(mail_receipt.submit)("awaited")
+        with override_settings(TASKRAFT={"SUBMIT": "immediately"}):
+            mail_receipt.submit_sync("setting")
+        assert recipients() == ["client", "awaited", "setting"]
+
+
+def test_middleware_sees_the_context_of_the_submit(recipients):
+    seen = []
+
+    class Tenants(taskraft.Middleware):
+        def submit(self, call):
+            seen.append(tenant.get())
+            yield call
+
+    middleware = Tenants()
+    taskraft.add_middleware(middleware)
+    try:
+        with transaction.atomic():
+            before = tenant.set("acme")
+            mail_receipt.submit_sync("ada")
+            tenant.reset(before)
+    finally:
+        taskraft.remove_middleware(middleware)
+    assert seen == ["acme"]
+
+
+def test_dependency_from_the_same_transaction(taskraft_master):
+    with transaction.atomic():
+        first = mail_receipt.submit_sync("first")
+        second = mail_receipt.using(after=[first]).submit_sync("second")
+    assert list(second.record_sync().spec.after) == [first.id]
+
+
+def test_step_and_inline_handler_ignore_the_transaction_around_them(taskraft_inline):
+    mail_in_a_step.run_sync()
+    with transaction.atomic():
+        assert mail_from_a_handler.run_sync()
+    assert [task.arguments["to"] for task in taskraft_inline.of(mail_receipt)] == ["step", "handler"]
