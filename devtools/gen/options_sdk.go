@@ -11,7 +11,7 @@ import (
 )
 
 // notSDKOptions are the fields that the Python and TypeScript SDKs fill in from other arguments.
-var notSDKOptions = []string{"kind", "payload", "payload_blob", "attachments", "content_type", "cmd", "broadcast", "traceparent", "tracestate"}
+var notSDKOptions = []string{"kind", "payload", "payload_blob", "attachments", "content_type", "cmd", "broadcast", "traceparent", "tracestate", "submitted_by"}
 
 // sdkType is the type of an option in each SDK.
 type sdkType struct{ python, typeScript string }

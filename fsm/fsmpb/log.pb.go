@@ -1226,7 +1226,7 @@ type TaskSpec struct {
 	// At most QueueSettings.max_running_per_key tasks with this key run concurrently, unless the key
 	// has a limit of its own.
 	ConcurrencyKey   string         `protobuf:"bytes,17,opt,name=concurrency_key,json=concurrencyKey,proto3" json:"concurrency_key,omitempty"`
-	UniqueKey        string         `protobuf:"bytes,18,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`                         // at most one unfinished task holds this key
+	UniqueKey        string         `protobuf:"bytes,18,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`                         // at most one task of a queue and kind holds this key
 	UniqueUntilStart bool           `protobuf:"varint,19,opt,name=unique_until_start,json=uniqueUntilStart,proto3" json:"unique_until_start,omitempty"` // the task releases unique_key when it starts
 	Labels           []*Label       `protobuf:"bytes,20,rep,name=labels,proto3" json:"labels,omitempty"`                                                // labels by which a search can find the task
 	Broadcast        *BroadcastSpec `protobuf:"bytes,40,opt,name=broadcast,proto3" json:"broadcast,omitempty"`                                          // if set, every matching worker runs the task
@@ -1259,8 +1259,11 @@ type TaskSpec struct {
 	// The task keeps unique_key while it is DEAD, and retention does not remove it then. It is
 	// ignored for a broadcast, and together with unique_until_start.
 	UniqueUntilResolved bool `protobuf:"varint,68,opt,name=unique_until_resolved,json=uniqueUntilResolved,proto3" json:"unique_until_resolved,omitempty"` // feature.ResolvedKeys
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The task whose handler submits this spec. If that task has started and holds unique_key, the
+	// new task takes the key and waits for it. Only a Submit without a batch uses it.
+	SubmittedBy   uint64 `protobuf:"varint,69,opt,name=submitted_by,json=submittedBy,proto3" json:"submitted_by,omitempty"` // feature.Successors
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1550,6 +1553,13 @@ func (x *TaskSpec) GetUniqueUntilResolved() bool {
 		return x.UniqueUntilResolved
 	}
 	return false
+}
+
+func (x *TaskSpec) GetSubmittedBy() uint64 {
+	if x != nil {
+		return x.SubmittedBy
+	}
+	return 0
 }
 
 // BatchSpec holds the settings that apply to a batch as a whole.
@@ -3383,8 +3393,11 @@ type Signal struct {
 	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	UniqueKey   string                 `protobuf:"bytes,5,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // feature.Workflows: identifies the recipient, instead of task
 	// A task accepts only one signal with the same name and request id.
-	RequestId     string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // feature.Workflows
-	Ask           bool   `protobuf:"varint,7,opt,name=ask,proto3" json:"ask,omitempty"`                             // feature.Values: the sender waits for an answer
+	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // feature.Workflows
+	Ask       bool   `protobuf:"varint,7,opt,name=ask,proto3" json:"ask,omitempty"`                             // feature.Values: the sender waits for an answer
+	// With unique_key: the queue and the kind that the key belongs to. An unset field matches all.
+	Queue         string  `protobuf:"bytes,8,opt,name=queue,proto3" json:"queue,omitempty"`     // feature.KeyScopes
+	Kind          *string `protobuf:"bytes,9,opt,name=kind,proto3,oneof" json:"kind,omitempty"` // feature.KeyScopes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3466,6 +3479,20 @@ func (x *Signal) GetAsk() bool {
 		return x.Ask
 	}
 	return false
+}
+
+func (x *Signal) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Signal) GetKind() string {
+	if x != nil && x.Kind != nil {
+		return *x.Kind
+	}
+	return ""
 }
 
 // Release returns the tasks of unfinished attempts to their queues. The attempts do not count as
@@ -3878,7 +3905,7 @@ type Change struct {
 	Program     string                 `protobuf:"bytes,9,opt,name=program,proto3" json:"program,omitempty"`                             // used only with payload; see TaskSpec.program
 	PayloadBlob string                 `protobuf:"bytes,10,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // feature.Blobs: used only with payload, and only in a Retry
 	// For a retry, instead of delay: a task that has had no attempt keeps its start time, if that
-	// time is in the future.
+	// time is in the future. From level 8 on, every retry does that.
 	KeepStart     bool `protobuf:"varint,11,opt,name=keep_start,json=keepStart,proto3" json:"keep_start,omitempty"` // feature.KeptStarts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4454,8 +4481,12 @@ type OpenSession struct {
 	// The worker can run tasks whose payload, attachments or steps have blobs.
 	Blobs bool `protobuf:"varint,65,opt,name=blobs,proto3" json:"blobs,omitempty"` // feature.Blobs
 	// The worker's application, and the revision of each schedule that its code declares, by name.
-	App           string            `protobuf:"bytes,66,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // feature.AppSchedules
-	Schedules     map[string]string `protobuf:"bytes,67,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // feature.AppSchedules
+	// From level 8 on, a key can also be a fsm.DeclarationKey, and app can be fsm.CodeOwner.
+	App       string            `protobuf:"bytes,66,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // feature.AppSchedules
+	Schedules map[string]string `protobuf:"bytes,67,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // feature.AppSchedules
+	// The worker fails the attempts of handlers that hang after a stop, and completes only those
+	// whose handlers have not noticed one.
+	Supervises    bool `protobuf:"varint,68,opt,name=supervises,proto3" json:"supervises,omitempty"` // feature.Supervision
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4637,6 +4668,13 @@ func (x *OpenSession) GetSchedules() map[string]string {
 	return nil
 }
 
+func (x *OpenSession) GetSupervises() bool {
+	if x != nil {
+		return x.Supervises
+	}
+	return false
+}
+
 // UpdateSession changes the fields that it sets. queues, labels and slots change unless they are
 // empty or 0. draining and beats can only be turned on. The process's next OpenSession turns
 // draining off.
@@ -4657,8 +4695,10 @@ type UpdateSession struct {
 	PollHeld *PollHeld `protobuf:"bytes,9,opt,name=poll_held,json=pollHeld,proto3" json:"poll_held,omitempty"`
 	// The fences of attempts that have timed out, and whose assignments the worker has not
 	// acknowledged. Unless the worker reports on such an attempt, it counts as a crash instead of a failure.
-	Unconfirmed   []uint64    `protobuf:"varint,10,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"` // feature.LostAssignments
-	Stuck         *StuckSlots `protobuf:"bytes,60,opt,name=stuck,proto3" json:"stuck,omitempty"`                     // feature.TaskMatching
+	Unconfirmed []uint64 `protobuf:"varint,10,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"` // feature.LostAssignments
+	// The fences of attempts that the worker has not received, and will not start. They end at once.
+	Unreceived    []uint64    `protobuf:"varint,11,rep,packed,name=unreceived,proto3" json:"unreceived,omitempty"` // feature.Supervision
+	Stuck         *StuckSlots `protobuf:"bytes,60,opt,name=stuck,proto3" json:"stuck,omitempty"`                   // feature.TaskMatching
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4759,6 +4799,13 @@ func (x *UpdateSession) GetPollHeld() *PollHeld {
 func (x *UpdateSession) GetUnconfirmed() []uint64 {
 	if x != nil {
 		return x.Unconfirmed
+	}
+	return nil
+}
+
+func (x *UpdateSession) GetUnreceived() []uint64 {
+	if x != nil {
+		return x.Unreceived
 	}
 	return nil
 }
@@ -6753,13 +6800,18 @@ type SetSchedule struct {
 	Paused      bool                   `protobuf:"varint,9,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Each fire time's task is delayed by less than this many nanoseconds.
 	Jitter int64 `protobuf:"varint,10,opt,name=jitter,proto3" json:"jitter,omitempty"` // feature.ScheduleRuns
-	// The application that declares the schedule, and its digest of the declaration.
+	// The application that declares the schedule, and its digest of the declaration. From level 8
+	// on, a revision without app marks a declaration that takes no ownership.
 	App      string `protobuf:"bytes,11,opt,name=app,proto3" json:"app,omitempty"`           // feature.AppSchedules
 	Revision string `protobuf:"bytes,12,opt,name=revision,proto3" json:"revision,omitempty"` // feature.AppSchedules
 	// Fire times are at or after start_at, and before end_at. 0 means no limit.
-	StartAt       int64 `protobuf:"varint,13,opt,name=start_at,json=startAt,proto3" json:"start_at,omitempty"`               // feature.ScheduleSpans
-	EndAt         int64 `protobuf:"varint,14,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`                     // feature.ScheduleSpans
-	RunAtCreate   bool  `protobuf:"varint,15,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"` // feature.ScheduleSpans
+	StartAt     int64 `protobuf:"varint,13,opt,name=start_at,json=startAt,proto3" json:"start_at,omitempty"`               // feature.ScheduleSpans
+	EndAt       int64 `protobuf:"varint,14,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`                     // feature.ScheduleSpans
+	RunAtCreate bool  `protobuf:"varint,15,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"` // feature.ScheduleSpans
+	// Instead of overlap: the state machine chooses the policy (see fsm.DefaultOverlap).
+	DefaultOverlap bool `protobuf:"varint,16,opt,name=default_overlap,json=defaultOverlap,proto3" json:"default_overlap,omitempty"` // feature.LatestRuns
+	// An application's schedule keeps its application, revision and token. Ignored with app.
+	KeepOwner     bool `protobuf:"varint,17,opt,name=keep_owner,json=keepOwner,proto3" json:"keep_owner,omitempty"` // feature.CodeOwners
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6895,6 +6947,20 @@ func (x *SetSchedule) GetEndAt() int64 {
 func (x *SetSchedule) GetRunAtCreate() bool {
 	if x != nil {
 		return x.RunAtCreate
+	}
+	return false
+}
+
+func (x *SetSchedule) GetDefaultOverlap() bool {
+	if x != nil {
+		return x.DefaultOverlap
+	}
+	return false
+}
+
+func (x *SetSchedule) GetKeepOwner() bool {
+	if x != nil {
+		return x.KeepOwner
 	}
 	return false
 }
@@ -7719,8 +7785,7 @@ const file_log_proto_rawDesc = "" +
 	"\vFanOutPlace\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x04R\x06caller\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xf2\n" +
-	"\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x95\v\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -7767,7 +7832,8 @@ const file_log_proto_rawDesc = "" +
 	"\x0fcomplete_output\x18A \x01(\bR\x0ecompleteOutput\x12!\n" +
 	"\fpayload_blob\x18B \x01(\tR\vpayloadBlob\x12 \n" +
 	"\vattachments\x18C \x03(\tR\vattachments\x122\n" +
-	"\x15unique_until_resolved\x18D \x01(\bR\x13uniqueUntilResolvedB\v\n" +
+	"\x15unique_until_resolved\x18D \x01(\bR\x13uniqueUntilResolved\x12!\n" +
+	"\fsubmitted_by\x18E \x01(\x04R\vsubmittedByB\v\n" +
 	"\t_priorityB\n" +
 	"\n" +
 	"\b_timeoutB\x0f\n" +
@@ -7929,7 +7995,7 @@ const file_log_proto_rawDesc = "" +
 	"\aanswers\x18\x0f \x01(\tR\aanswers\x12\x16\n" +
 	"\x06nested\x18\x10 \x01(\bR\x06nested\x12\x18\n" +
 	"\aelapsed\x18\x11 \x01(\x03R\aelapsed\x12\x18\n" +
-	"\abinding\x18\x12 \x01(\bR\abinding\"\xbd\x01\n" +
+	"\abinding\x18\x12 \x01(\bR\abinding\"\xf5\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7939,7 +8005,10 @@ const file_log_proto_rawDesc = "" +
 	"unique_key\x18\x05 \x01(\tR\tuniqueKey\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x06 \x01(\tR\trequestId\x12\x10\n" +
-	"\x03ask\x18\a \x01(\bR\x03ask\"c\n" +
+	"\x03ask\x18\a \x01(\bR\x03ask\x12\x14\n" +
+	"\x05queue\x18\b \x01(\tR\x05queue\x12\x17\n" +
+	"\x04kind\x18\t \x01(\tH\x00R\x04kind\x88\x01\x01B\a\n" +
+	"\x05_kind\"c\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
@@ -8031,7 +8100,7 @@ const file_log_proto_rawDesc = "" +
 	"\rscheduled_for\x18\x0e \x01(\rR\fscheduledFor\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xda\x05\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xfa\x05\n" +
 	"\vOpenSession\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x121\n" +
@@ -8054,13 +8123,16 @@ const file_log_proto_rawDesc = "" +
 	"\x03has\x18@ \x03(\v2\x14.taskraft.fsm.AmountR\x03has\x12\x14\n" +
 	"\x05blobs\x18A \x01(\bR\x05blobs\x12\x10\n" +
 	"\x03app\x18B \x01(\tR\x03app\x12F\n" +
-	"\tschedules\x18C \x03(\v2(.taskraft.fsm.OpenSession.SchedulesEntryR\tschedules\x1a9\n" +
+	"\tschedules\x18C \x03(\v2(.taskraft.fsm.OpenSession.SchedulesEntryR\tschedules\x12\x1e\n" +
+	"\n" +
+	"supervises\x18D \x01(\bR\n" +
+	"supervises\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eSchedulesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x03\n" +
 	"\rUpdateSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x121\n" +
 	"\x06queues\x18\x02 \x03(\v2\x19.taskraft.fsm.QueueWeightR\x06queues\x12?\n" +
@@ -8072,7 +8144,10 @@ const file_log_proto_rawDesc = "" +
 	"\x05beats\x18\b \x01(\bR\x05beats\x123\n" +
 	"\tpoll_held\x18\t \x01(\v2\x16.taskraft.fsm.PollHeldR\bpollHeld\x12 \n" +
 	"\vunconfirmed\x18\n" +
-	" \x03(\x04R\vunconfirmed\x12.\n" +
+	" \x03(\x04R\vunconfirmed\x12\x1e\n" +
+	"\n" +
+	"unreceived\x18\v \x03(\x04R\n" +
+	"unreceived\x12.\n" +
 	"\x05stuck\x18< \x01(\v2\x18.taskraft.fsm.StuckSlotsR\x05stuck\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -8274,7 +8349,7 @@ const file_log_proto_rawDesc = "" +
 	"\taddresses\x18\a \x03(\tR\taddresses\x12)\n" +
 	"\x10unverified_email\x18\b \x01(\bR\x0funverifiedEmail\"%\n" +
 	"\x06Logout\x12\x1b\n" +
-	"\tsecret_id\x18\x01 \x01(\fR\bsecretId\"\xab\x03\n" +
+	"\tsecret_id\x18\x01 \x01(\fR\bsecretId\"\xf3\x03\n" +
 	"\vSetSchedule\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -8291,7 +8366,10 @@ const file_log_proto_rawDesc = "" +
 	"\brevision\x18\f \x01(\tR\brevision\x12\x19\n" +
 	"\bstart_at\x18\r \x01(\x03R\astartAt\x12\x15\n" +
 	"\x06end_at\x18\x0e \x01(\x03R\x05endAt\x12\"\n" +
-	"\rrun_at_create\x18\x0f \x01(\bR\vrunAtCreate\"C\n" +
+	"\rrun_at_create\x18\x0f \x01(\bR\vrunAtCreate\x12'\n" +
+	"\x0fdefault_overlap\x18\x10 \x01(\bR\x0edefaultOverlap\x12\x1d\n" +
+	"\n" +
+	"keep_owner\x18\x11 \x01(\bR\tkeepOwner\"C\n" +
 	"\rPauseSchedule\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\",\n" +
@@ -8616,6 +8694,7 @@ func file_log_proto_init() {
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
 	file_log_proto_msgTypes[11].OneofWrappers = []any{}
+	file_log_proto_msgTypes[29].OneofWrappers = []any{}
 	file_log_proto_msgTypes[36].OneofWrappers = []any{}
 	file_log_proto_msgTypes[49].OneofWrappers = []any{}
 	file_log_proto_msgTypes[51].OneofWrappers = []any{}

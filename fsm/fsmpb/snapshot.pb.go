@@ -1927,6 +1927,10 @@ type TaskRecord struct {
 	LastProgress        *AttemptProgress `protobuf:"bytes,54,opt,name=last_progress,json=lastProgress,proto3" json:"last_progress,omitempty"`                         // level 7
 	UniqueUntilResolved bool             `protobuf:"varint,64,opt,name=unique_until_resolved,json=uniqueUntilResolved,proto3" json:"unique_until_resolved,omitempty"` // level 7
 	Unconfirmed         bool             `protobuf:"varint,127,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                                             // level 7: the worker may never have received the attempt that has timed out
+	KeyQueue            string           `protobuf:"bytes,65,opt,name=key_queue,json=keyQueue,proto3" json:"key_queue,omitempty"`                                     // level 8: the queue of unique_key, if the task has left that queue
+	HasSuccessor        bool             `protobuf:"varint,66,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`                        // level 8: a later task has taken unique_key
+	Defaults            uint32           `protobuf:"varint,117,opt,name=defaults,proto3" json:"defaults,omitempty"`                                                   // level 8: the fsm.Defaults bits of the options that the submit left unset
+	Supervised          bool             `protobuf:"varint,128,opt,name=supervised,proto3" json:"supervised,omitempty"`                                               // level 8: the attempt's worker supervises its handlers
 	// If set, the task has the id after that of the previous record, and takes its omitted fields
 	// from that record.
 	Next          bool `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`
@@ -2597,6 +2601,34 @@ func (x *TaskRecord) GetUniqueUntilResolved() bool {
 func (x *TaskRecord) GetUnconfirmed() bool {
 	if x != nil {
 		return x.Unconfirmed
+	}
+	return false
+}
+
+func (x *TaskRecord) GetKeyQueue() string {
+	if x != nil {
+		return x.KeyQueue
+	}
+	return ""
+}
+
+func (x *TaskRecord) GetHasSuccessor() bool {
+	if x != nil {
+		return x.HasSuccessor
+	}
+	return false
+}
+
+func (x *TaskRecord) GetDefaults() uint32 {
+	if x != nil {
+		return x.Defaults
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetSupervised() bool {
+	if x != nil {
+		return x.Supervised
 	}
 	return false
 }
@@ -4072,6 +4104,7 @@ type SessionRecord struct {
 	StuckHandlers  []*StuckHandlerRecord `protobuf:"bytes,91,rep,name=stuck_handlers,json=stuckHandlers,proto3" json:"stuck_handlers,omitempty"`                                              // level 7
 	App            string                `protobuf:"bytes,92,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // level 7
 	Schedules      map[string]string     `protobuf:"bytes,93,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // level 7
+	Supervises     bool                  `protobuf:"varint,94,opt,name=supervises,proto3" json:"supervises,omitempty"`                                                                        // level 8
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4372,6 +4405,13 @@ func (x *SessionRecord) GetSchedules() map[string]string {
 	return nil
 }
 
+func (x *SessionRecord) GetSupervises() bool {
+	if x != nil {
+		return x.Supervises
+	}
+	return false
+}
+
 // StuckHandlerRecord names the task of a handler that has not returned.
 type StuckHandlerRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4594,7 +4634,9 @@ type RequestRecord struct {
 	CreatedAt     int64                  `protobuf:"varint,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	Maker         uint64                 `protobuf:"varint,5,opt,name=maker,proto3" json:"maker,omitempty"` // the number of the token that submitted the request
 	// Level 6: the queue whose idempotency window applies. If it is empty, the window is 24 hours.
-	Queue         string `protobuf:"bytes,6,opt,name=queue,proto3" json:"queue,omitempty"`
+	Queue string `protobuf:"bytes,6,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Level 8: a hash of the queue and kind that the request id belongs to. 0 means all of them.
+	Scope         uint64 `protobuf:"fixed64,7,opt,name=scope,proto3" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4669,6 +4711,13 @@ func (x *RequestRecord) GetQueue() string {
 		return x.Queue
 	}
 	return ""
+}
+
+func (x *RequestRecord) GetScope() uint64 {
+	if x != nil {
+		return x.Scope
+	}
+	return 0
 }
 
 type CallRecord struct {
@@ -4950,12 +4999,16 @@ type ScheduleRecord struct {
 	History []*RunRecord `protobuf:"bytes,26,rep,name=history,proto3" json:"history,omitempty"` // oldest first
 	LastRun *RunRecord   `protobuf:"bytes,27,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
 	// The following fields require level 7.
-	App           string `protobuf:"bytes,28,opt,name=app,proto3" json:"app,omitempty"`
-	Revision      string `protobuf:"bytes,29,opt,name=revision,proto3" json:"revision,omitempty"`
-	DormantSince  int64  `protobuf:"varint,30,opt,name=dormant_since,json=dormantSince,proto3" json:"dormant_since,omitempty"`
-	StartAt       int64  `protobuf:"varint,31,opt,name=start_at,json=startAt,proto3" json:"start_at,omitempty"`
-	EndAt         int64  `protobuf:"varint,32,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`
-	RunAtCreate   bool   `protobuf:"varint,33,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
+	App          string `protobuf:"bytes,28,opt,name=app,proto3" json:"app,omitempty"`
+	Revision     string `protobuf:"bytes,29,opt,name=revision,proto3" json:"revision,omitempty"`
+	DormantSince int64  `protobuf:"varint,30,opt,name=dormant_since,json=dormantSince,proto3" json:"dormant_since,omitempty"`
+	StartAt      int64  `protobuf:"varint,31,opt,name=start_at,json=startAt,proto3" json:"start_at,omitempty"`
+	EndAt        int64  `protobuf:"varint,32,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`
+	RunAtCreate  bool   `protobuf:"varint,33,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
+	// The following fields require level 8.
+	DeclaredName  string   `protobuf:"bytes,34,opt,name=declared_name,json=declaredName,proto3" json:"declared_name,omitempty"`      // the name in the code, if another schedule had that name
+	InNewestCode  bool     `protobuf:"varint,35,opt,name=in_newest_code,json=inNewestCode,proto3" json:"in_newest_code,omitempty"`   // the latest session or declaration has had the schedule
+	RegularRuns   []uint64 `protobuf:"varint,36,rep,packed,name=regular_runs,json=regularRuns,proto3" json:"regular_runs,omitempty"` // the tasks that the overlap policy latest may supersede
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5219,6 +5272,27 @@ func (x *ScheduleRecord) GetRunAtCreate() bool {
 		return x.RunAtCreate
 	}
 	return false
+}
+
+func (x *ScheduleRecord) GetDeclaredName() string {
+	if x != nil {
+		return x.DeclaredName
+	}
+	return ""
+}
+
+func (x *ScheduleRecord) GetInNewestCode() bool {
+	if x != nil {
+		return x.InNewestCode
+	}
+	return false
+}
+
+func (x *ScheduleRecord) GetRegularRuns() []uint64 {
+	if x != nil {
+		return x.RegularRuns
+	}
+	return nil
 }
 
 // RunRecord is an entry in a schedule's history: either a finished task, or consecutive fire times
@@ -6737,7 +6811,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\x96\x18\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\x95\x19\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -6854,7 +6928,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12B\n" +
 	"\rlast_progress\x186 \x01(\v2\x1d.taskraft.fsm.AttemptProgressR\flastProgress\x122\n" +
 	"\x15unique_until_resolved\x18@ \x01(\bR\x13uniqueUntilResolved\x12 \n" +
-	"\vunconfirmed\x18\x7f \x01(\bR\vunconfirmed\x12\x12\n" +
+	"\vunconfirmed\x18\x7f \x01(\bR\vunconfirmed\x12\x1b\n" +
+	"\tkey_queue\x18A \x01(\tR\bkeyQueue\x12#\n" +
+	"\rhas_successor\x18B \x01(\bR\fhasSuccessor\x12\x1a\n" +
+	"\bdefaults\x18u \x01(\rR\bdefaults\x12\x1f\n" +
+	"\n" +
+	"supervised\x18\x80\x01 \x01(\bR\n" +
+	"supervised\x12\x12\n" +
 	"\x04next\x18o \x01(\bR\x04next\"\xb9\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
@@ -7008,7 +7088,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"1\n" +
 	"\rKeyTimeRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x03R\x02at\"\xa8\n" +
+	"\x02at\x18\x02 \x01(\x03R\x02at\"\xc8\n" +
 	"\n" +
 	"\rSessionRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
@@ -7053,7 +7133,10 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05blobs\x18Z \x01(\bR\x05blobs\x12G\n" +
 	"\x0estuck_handlers\x18[ \x03(\v2 .taskraft.fsm.StuckHandlerRecordR\rstuckHandlers\x12\x10\n" +
 	"\x03app\x18\\ \x01(\tR\x03app\x12H\n" +
-	"\tschedules\x18] \x03(\v2*.taskraft.fsm.SessionRecord.SchedulesEntryR\tschedules\x1a9\n" +
+	"\tschedules\x18] \x03(\v2*.taskraft.fsm.SessionRecord.SchedulesEntryR\tschedules\x12\x1e\n" +
+	"\n" +
+	"supervises\x18^ \x01(\bR\n" +
+	"supervises\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7075,7 +7158,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rretired_boots\x18\x03 \x03(\tR\fretiredBoots\x12\x17\n" +
 	"\aseen_at\x18\x04 \x01(\x03R\x06seenAt\x12\x18\n" +
 	"\adrained\x18\x05 \x01(\bR\adrained\x12\x14\n" +
-	"\x05token\x18\x06 \x01(\x04R\x05token\"\xb4\x01\n" +
+	"\x05token\x18\x06 \x01(\x04R\x05token\"\xca\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -7084,7 +7167,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\x04 \x01(\x03R\tcreatedAt\x12\x14\n" +
 	"\x05maker\x18\x05 \x01(\x04R\x05maker\x12\x14\n" +
-	"\x05queue\x18\x06 \x01(\tR\x05queue\"P\n" +
+	"\x05queue\x18\x06 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05scope\x18\a \x01(\x06R\x05scope\"P\n" +
 	"\n" +
 	"CallRecord\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x18\n" +
@@ -7104,7 +7188,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\badded_at\x18\x04 \x01(\x03R\aaddedAt\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x04R\x05token\"?\n" +
 	"\fMemberRecord\x12/\n" +
-	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\x8b\b\n" +
+	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\xf9\b\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -7142,7 +7226,10 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rdormant_since\x18\x1e \x01(\x03R\fdormantSince\x12\x19\n" +
 	"\bstart_at\x18\x1f \x01(\x03R\astartAt\x12\x15\n" +
 	"\x06end_at\x18  \x01(\x03R\x05endAt\x12\"\n" +
-	"\rrun_at_create\x18! \x01(\bR\vrunAtCreate\"\xa8\x01\n" +
+	"\rrun_at_create\x18! \x01(\bR\vrunAtCreate\x12#\n" +
+	"\rdeclared_name\x18\" \x01(\tR\fdeclaredName\x12$\n" +
+	"\x0ein_newest_code\x18# \x01(\bR\finNewestCode\x12!\n" +
+	"\fregular_runs\x18$ \x03(\x04R\vregularRuns\"\xa8\x01\n" +
 	"\tRunRecord\x12\x1b\n" +
 	"\tfire_time\x18\x01 \x01(\x03R\bfireTime\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +

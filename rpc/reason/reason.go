@@ -258,6 +258,12 @@ const (
 	// their targets cannot be changed, a suspended workflow cannot get a new start time, and a task with
 	// an encrypted payload cannot move to another queue.
 	NotChangeable = "NOT_CHANGEABLE"
+	// NeverRuns: FAILED_PRECONDITION. The task would expire, or reach its deadline, before the new
+	// start time. Choose an earlier time, or submit a new task.
+	NeverRuns = "NEVER_RUNS"
+	// KeyAmbiguous: FAILED_PRECONDITION. Tasks of several queues or kinds have the unique key. Name
+	// the queue or the kind as well.
+	KeyAmbiguous = "KEY_AMBIGUOUS"
 	// StepNotFound: NOT_FOUND. The task has no step with the name that a retry should start from.
 	// `taskraft task get` lists its steps.
 	StepNotFound = "STEP_NOT_FOUND"

@@ -84,11 +84,16 @@ func (MisfirePolicy) EnumDescriptor() ([]byte, []int) {
 type OverlapPolicy int32
 
 const (
-	OverlapPolicy_OVERLAP_POLICY_UNSPECIFIED OverlapPolicy = 0 // Same as OVERLAP_ALLOW.
+	// OVERLAP_LATEST, or OVERLAP_QUEUE with MISFIRE_ALL and no unique key. It keeps a stored OVERLAP_ALLOW, and means
+	// OVERLAP_ALLOW below feature level 8.
+	OverlapPolicy_OVERLAP_POLICY_UNSPECIFIED OverlapPolicy = 0
 	OverlapPolicy_OVERLAP_ALLOW              OverlapPolicy = 1 // Submit the new task anyway.
 	OverlapPolicy_OVERLAP_SKIP               OverlapPolicy = 2 // Skip this fire time. Times that MISFIRE_ALL catches up are queued instead.
 	OverlapPolicy_OVERLAP_CANCEL_OLD         OverlapPolicy = 3 // Cancel the earlier tasks, and start the new one when they have stopped.
 	OverlapPolicy_OVERLAP_QUEUE              OverlapPolicy = 4 // Submit the new task, and start it when the earlier ones have finished.
+	// Like OVERLAP_QUEUE, but a regular run that has not started takes this fire time instead, and one that waits for a
+	// retry becomes DEAD. Needs feature level 8.
+	OverlapPolicy_OVERLAP_LATEST OverlapPolicy = 5
 )
 
 // Enum value maps for OverlapPolicy.
@@ -99,6 +104,7 @@ var (
 		2: "OVERLAP_SKIP",
 		3: "OVERLAP_CANCEL_OLD",
 		4: "OVERLAP_QUEUE",
+		5: "OVERLAP_LATEST",
 	}
 	OverlapPolicy_value = map[string]int32{
 		"OVERLAP_POLICY_UNSPECIFIED": 0,
@@ -106,6 +112,7 @@ var (
 		"OVERLAP_SKIP":               2,
 		"OVERLAP_CANCEL_OLD":         3,
 		"OVERLAP_QUEUE":              4,
+		"OVERLAP_LATEST":             5,
 	}
 )
 
@@ -382,7 +389,7 @@ type Schedule struct {
 	// The token that created or last changed the schedule, whose roles its runs need. Empty if it had none, or is gone.
 	Owner        string `protobuf:"bytes,19,opt,name=owner,proto3" json:"owner,omitempty"`
 	OwnerRemoved bool   `protobuf:"varint,20,opt,name=owner_removed,json=ownerRemoved,proto3" json:"owner_removed,omitempty"` // That token was revoked or has expired.
-	App          string `protobuf:"bytes,21,opt,name=app,proto3" json:"app,omitempty"`                                        // The application whose code declares the schedule, if any.
+	App          string `protobuf:"bytes,21,opt,name=app,proto3" json:"app,omitempty"`                                        // The application whose code declares the schedule, if any. * stands for workers that name none.
 	Revision     string `protobuf:"bytes,22,opt,name=revision,proto3" json:"revision,omitempty"`                              // With app: the revision of the stored definition.
 	// Set while the schedule is dormant: workers of the application have served its queue since this time, and none of
 	// them declares it. A dormant schedule does not fire, and is deleted after 7 days.
@@ -590,14 +597,17 @@ type CreateScheduleRequest struct {
 	Replace bool          `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"` // Update the schedule if it already exists.
 	Paused  bool          `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`   // Create the schedule paused.
 	Call    *Call         `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
-	// Declares the schedule for an application, which then owns it: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. A schedule of
-	// another application or queue is never changed. Otherwise the definition is updated, unless replace is unset and a
-	// worker still declares the stored revision. A request without app leaves the schedule without an application.
-	// Needs feature level 7.
+	// Declares the schedule for an application, which then owns it: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}, or * for a worker that
+	// names none. Another application's schedule is never changed. Otherwise the definition is updated, unless replace is unset
+	// and a worker still declares the stored revision. A request without app and keep_owner leaves the schedule without an
+	// application. Needs feature level 7, and * needs level 8.
 	App string `protobuf:"bytes,6,opt,name=app,proto3" json:"app,omitempty"`
-	// With app: a digest of the declaration, of up to 64 bytes. Repeat the request later if the response has another
-	// revision.
-	Revision      string `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`
+	// A digest of a declaration in code, of up to 64 bytes. A declared schedule is stored under a longer name if another queue
+	// has its name. Repeat a request with app later if the response has another revision. Needs app below feature level 8.
+	Revision string `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`
+	// An operator's edit: the schedule keeps its application, revision and token, so the edit lasts until its declaration
+	// changes. It cannot change the queue or kind of an application's schedule. Ignored below feature level 8.
+	KeepOwner     bool `protobuf:"varint,8,opt,name=keep_owner,json=keepOwner,proto3" json:"keep_owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -679,6 +689,13 @@ func (x *CreateScheduleRequest) GetRevision() string {
 		return x.Revision
 	}
 	return ""
+}
+
+func (x *CreateScheduleRequest) GetKeepOwner() bool {
+	if x != nil {
+		return x.KeepOwner
+	}
+	return false
 }
 
 type CreateScheduleResponse struct {
@@ -1615,7 +1632,7 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\rowner_removed\x18\x14 \x01(\bR\fownerRemoved\x12\x10\n" +
 	"\x03app\x18\x15 \x01(\tR\x03app\x12\x1a\n" +
 	"\brevision\x18\x16 \x01(\tR\brevision\x12?\n" +
-	"\rdormant_since\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\fdormantSince\"\xe1\x01\n" +
+	"\rdormant_since\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\fdormantSince\"\x80\x02\n" +
 	"\x15CreateScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x04spec\x18\x02 \x01(\v2\x19.taskraft.v1.ScheduleSpecR\x04spec\x12\x18\n" +
@@ -1623,7 +1640,9 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\x06paused\x18\x04 \x01(\bR\x06paused\x12%\n" +
 	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x10\n" +
 	"\x03app\x18\x06 \x01(\tR\x03app\x12\x1a\n" +
-	"\brevision\x18\a \x01(\tR\brevision\"\xd0\x01\n" +
+	"\brevision\x18\a \x01(\tR\brevision\x12\x1d\n" +
+	"\n" +
+	"keep_owner\x18\b \x01(\bR\tkeepOwner\"\xd0\x01\n" +
 	"\x16CreateScheduleResponse\x121\n" +
 	"\bschedule\x18\x01 \x01(\v2\x15.taskraft.v1.ScheduleR\bschedule\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x18\n" +
@@ -1688,13 +1707,14 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\x1aMISFIRE_POLICY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMISFIRE_LAST\x10\x01\x12\x10\n" +
 	"\fMISFIRE_SKIP\x10\x02\x12\x0f\n" +
-	"\vMISFIRE_ALL\x10\x03*\x7f\n" +
+	"\vMISFIRE_ALL\x10\x03*\x93\x01\n" +
 	"\rOverlapPolicy\x12\x1e\n" +
 	"\x1aOVERLAP_POLICY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rOVERLAP_ALLOW\x10\x01\x12\x10\n" +
 	"\fOVERLAP_SKIP\x10\x02\x12\x16\n" +
 	"\x12OVERLAP_CANCEL_OLD\x10\x03\x12\x11\n" +
-	"\rOVERLAP_QUEUE\x10\x042\xe3\x05\n" +
+	"\rOVERLAP_QUEUE\x10\x04\x12\x12\n" +
+	"\x0eOVERLAP_LATEST\x10\x052\xe3\x05\n" +
 	"\x0fScheduleService\x12Y\n" +
 	"\x0eCreateSchedule\x12\".taskraft.v1.CreateScheduleRequest\x1a#.taskraft.v1.CreateScheduleResponse\x12P\n" +
 	"\vGetSchedule\x12\x1f.taskraft.v1.GetScheduleRequest\x1a .taskraft.v1.GetScheduleResponse\x12V\n" +

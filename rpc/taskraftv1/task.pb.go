@@ -838,25 +838,25 @@ type TaskSpec struct {
 	//	*TaskSpec_RunAt
 	Start isTaskSpec_Start `protobuf_oneof:"start"`
 	// The time limit of one attempt, from 1 ms to 30 days.
-	// Default: the queue's setting, or 5 minutes.
+	// Default: the queue's setting, or 1 hour (5 minutes for a broadcast).
 	// See docs/guides/retries.md.
 	Timeout *durationpb.Duration `protobuf:"bytes,8,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// How many attempts may fail or time out before the task is DEAD, from 1 to 100. An attempt that
 	// is lost with its worker does not count. In a workflow, the count starts again after each step.
-	// Default: the queue's setting, or 3.
+	// Default: the queue's setting when each attempt starts, or 3.
 	// See docs/guides/retries.md.
 	MaxAttempts *int32 `protobuf:"varint,9,opt,name=max_attempts,json=maxAttempts,proto3,oneof" json:"max_attempts,omitempty"`
 	// Exponential backoff between attempts: the first delay and the longest delay. The delay doubles
 	// after each failure, with up to 20 % jitter. Both are from 1 ms to 30 days.
-	// Default: the queue's setting, or 1 second and 10 minutes.
+	// Default: the queue's setting when each attempt starts, or 1 second and 10 minutes.
 	// See docs/guides/retries.md.
 	Backoff *Backoff `protobuf:"bytes,10,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	// The task is CANCELLED with the reason `expired` if it has not started this long after it was
-	// submitted, which includes its delay. From 1 ms to 100 years.
+	// submitted. That includes its delay, so it must be longer. From 1 ms to 100 years.
 	// Default: never.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,11,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
-	// An idempotency key, which makes a submit safe to retry: the same id with the same content returns
-	// the existing task. At most 128 bytes.
+	// An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id with the
+	// same content returns the existing task. At most 128 bytes.
 	// Default: none.
 	// See docs/guides/idempotency.md.
 	RequestId string `protobuf:"bytes,12,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -874,8 +874,8 @@ type TaskSpec struct {
 	// Default: none.
 	// See docs/guides/rate-limits.md.
 	ConcurrencyKey string `protobuf:"bytes,21,opt,name=concurrency_key,json=concurrencyKey,proto3" json:"concurrency_key,omitempty"`
-	// Deduplication: at most one unfinished task in the cluster has this key. Submitting another returns
-	// the id of the existing task, and a batch that contains one is rejected. At most 128 bytes.
+	// Deduplication: at most one unfinished task of a queue and kind holds this key. Submitting another
+	// returns the id of the existing task, and a batch that contains one is rejected. At most 128 bytes.
 	// Default: none.
 	// See docs/guides/idempotency.md.
 	UniqueKey string `protobuf:"bytes,22,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
@@ -965,7 +965,13 @@ type TaskSpec struct {
 	// schedule, broadcast or callback.
 	// Default: none.
 	// See docs/guides/large-values.md.
-	Attachments   []string `protobuf:"bytes,76,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	Attachments []string `protobuf:"bytes,76,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	// The id of the task whose handler makes this submit. If that task holds `unique_key`, the new task is its successor:
+	// it takes the key, and starts when that task has finished. The SDKs and the CLI set it by themselves. It is not part
+	// of the content that `request_id` compares.
+	// Default: none.
+	// See docs/guides/idempotency.md.
+	SubmittedBy   uint64 `protobuf:"varint,77,opt,name=submitted_by,json=submittedBy,proto3" json:"submitted_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1247,6 +1253,13 @@ func (x *TaskSpec) GetAttachments() []string {
 		return x.Attachments
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetSubmittedBy() uint64 {
+	if x != nil {
+		return x.SubmittedBy
+	}
+	return 0
 }
 
 type isTaskSpec_Start interface {
@@ -3308,11 +3321,15 @@ func (x *SubmitTasksResponse) GetWarnings() []string {
 }
 
 type GetTaskRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Consistency   Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=taskraft.v1.Consistency" json:"consistency,omitempty"`
-	MinIndex      uint64                 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`   // Respond from at least this log index, to read your own writes on any master.
-	UniqueKey     string                 `protobuf:"bytes,4,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Consistency Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=taskraft.v1.Consistency" json:"consistency,omitempty"`
+	MinIndex    uint64                 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`   // Respond from at least this log index, to read your own writes on any master.
+	UniqueKey   string                 `protobuf:"bytes,4,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
+	// With unique_key: only a task that was submitted to this queue, or with this kind. Without them, a key that
+	// several queues or kinds use is rejected with KEY_AMBIGUOUS.
+	Queue         string  `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
+	Kind          *string `protobuf:"bytes,6,opt,name=kind,proto3,oneof" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3371,6 +3388,20 @@ func (x *GetTaskRequest) GetMinIndex() uint64 {
 func (x *GetTaskRequest) GetUniqueKey() string {
 	if x != nil {
 		return x.UniqueKey
+	}
+	return ""
+}
+
+func (x *GetTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetTaskRequest) GetKind() string {
+	if x != nil && x.Kind != nil {
+		return *x.Kind
 	}
 	return ""
 }
@@ -3603,9 +3634,11 @@ type SignalTaskRequest struct {
 	UniqueKey   string                 `protobuf:"bytes,6,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
 	// An idempotency key of at most 128 bytes: a task takes one signal with this name and request id.
 	RequestId string `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Signal-with-start: if no unfinished task holds unique_key, submit this task with that key and signal it, atomically.
+	// Signal-with-start: if no task of its queue and kind holds unique_key, submit this task with that key and signal it, atomically.
 	// It cannot be a broadcast, or have dependencies or other settings for its unique key. Needs feature level 5.
 	Start         *TaskSpec `protobuf:"bytes,8,opt,name=start,proto3" json:"start,omitempty"`
+	Queue         string    `protobuf:"bytes,9,opt,name=queue,proto3" json:"queue,omitempty"`      // With unique_key: as in GetTaskRequest. With start, its queue applies.
+	Kind          *string   `protobuf:"bytes,10,opt,name=kind,proto3,oneof" json:"kind,omitempty"` // Like queue.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3696,6 +3729,20 @@ func (x *SignalTaskRequest) GetStart() *TaskSpec {
 	return nil
 }
 
+func (x *SignalTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *SignalTaskRequest) GetKind() string {
+	if x != nil && x.Kind != nil {
+		return *x.Kind
+	}
+	return ""
+}
+
 type SignalTaskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Outcome       Outcome                `protobuf:"varint,1,opt,name=outcome,proto3,enum=taskraft.v1.Outcome" json:"outcome,omitempty"` // ACCEPTED, or DUPLICATE if the task already has a signal with this request id.
@@ -3775,8 +3822,10 @@ type AskTaskRequest struct {
 	// An idempotency key of at most 128 bytes, which is generated if it is empty. With unique_key, a repeat within the
 	// queue's idempotency window reaches no other task, even if this one has finished or is archived.
 	RequestId     string               `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Start         *TaskSpec            `protobuf:"bytes,8,opt,name=start,proto3" json:"start,omitempty"`     // As in SignalTaskRequest.
-	Timeout       *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"` // How long to wait for the answer. Default 30 s, at most 60 s.
+	Start         *TaskSpec            `protobuf:"bytes,8,opt,name=start,proto3" json:"start,omitempty"`      // As in SignalTaskRequest.
+	Timeout       *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"`  // How long to wait for the answer. Default 30 s, at most 60 s.
+	Queue         string               `protobuf:"bytes,10,opt,name=queue,proto3" json:"queue,omitempty"`     // With unique_key: as in GetTaskRequest. With start, its queue applies.
+	Kind          *string              `protobuf:"bytes,11,opt,name=kind,proto3,oneof" json:"kind,omitempty"` // Like queue.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3872,6 +3921,20 @@ func (x *AskTaskRequest) GetTimeout() *durationpb.Duration {
 		return x.Timeout
 	}
 	return nil
+}
+
+func (x *AskTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *AskTaskRequest) GetKind() string {
+	if x != nil && x.Kind != nil {
+		return *x.Kind
+	}
+	return ""
 }
 
 type AskTaskResponse struct {
@@ -3985,7 +4048,9 @@ type GetValueRequest struct {
 	// How long to wait for such a value, unless the task finishes. By default the call does not wait. At most 60 s.
 	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Return the answer to the signal with this name and request id instead, with the errors of AskTask.
-	RequestId     string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId     string  `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Queue         string  `protobuf:"bytes,7,opt,name=queue,proto3" json:"queue,omitempty"`     // With unique_key: as in GetTaskRequest.
+	Kind          *string `protobuf:"bytes,8,opt,name=kind,proto3,oneof" json:"kind,omitempty"` // Like queue.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4058,6 +4123,20 @@ func (x *GetValueRequest) GetTimeout() *durationpb.Duration {
 func (x *GetValueRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *GetValueRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetValueRequest) GetKind() string {
+	if x != nil && x.Kind != nil {
+		return *x.Kind
 	}
 	return ""
 }
@@ -5222,7 +5301,7 @@ type RetryTaskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
-	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // For example, that the task starts before its original time.
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // As in UpdateTaskResponse.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5547,8 +5626,8 @@ type TaskChanges_RunAt struct {
 }
 
 type TaskChanges_KeepStart struct {
-	// Only in a retry: a task that has never started keeps its start time, if that is still ahead. This undoes a
-	// cancellation. Without it, a retried task starts now. Needs feature level 7.
+	// Only in a retry. True is the default: a task that has never started keeps its start time and its expiry, if they
+	// are still ahead. False means run now.
 	KeepStart bool `protobuf:"varint,7,opt,name=keep_start,json=keepStart,proto3,oneof"`
 }
 
@@ -5622,7 +5701,7 @@ type UpdateTaskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
-	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // For example, that the task now expires before it is due.
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // For example, that the new delay is unusually long.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6955,7 +7034,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x06R\x05nonce\"e\n" +
 	"\aBackoff\x12-\n" +
 	"\x04base\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04base\x12+\n" +
-	"\x03max\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\xa0\r\n" +
+	"\x03max\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\xc3\r\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -6999,7 +7078,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bdeadline\x18I \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12'\n" +
 	"\x0fcomplete_output\x18J \x01(\bR\x0ecompleteOutput\x12!\n" +
 	"\fpayload_blob\x18K \x01(\tR\vpayloadBlob\x12 \n" +
-	"\vattachments\x18L \x03(\tR\vattachments\x1a:\n" +
+	"\vattachments\x18L \x03(\tR\vattachments\x12!\n" +
+	"\fsubmitted_by\x18M \x01(\x04R\vsubmittedBy\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -7225,13 +7305,16 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bexisting\x18\x02 \x03(\bR\bexisting\x121\n" +
 	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
 	"\breplaced\x18F \x03(\bR\breplaced\x12\x1a\n" +
-	"\bwarnings\x18G \x03(\tR\bwarnings\"\x98\x01\n" +
+	"\bwarnings\x18G \x03(\tR\bwarnings\"\xd0\x01\n" +
 	"\x0eGetTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12:\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
 	"\tmin_index\x18\x03 \x01(\x04R\bminIndex\x12\x1d\n" +
 	"\n" +
-	"unique_key\x18\x04 \x01(\tR\tuniqueKey\"k\n" +
+	"unique_key\x18\x04 \x01(\tR\tuniqueKey\x12\x14\n" +
+	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x17\n" +
+	"\x04kind\x18\x06 \x01(\tH\x00R\x04kind\x88\x01\x01B\a\n" +
+	"\x05_kind\"k\n" +
 	"\x0fGetTaskResponse\x12%\n" +
 	"\x04task\x18\x01 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xd3\x01\n" +
@@ -7249,7 +7332,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1f\n" +
 	"\vsearched_to\x18\x04 \x01(\x04R\n" +
 	"searchedTo\x12\x18\n" +
-	"\awarning\x18\x05 \x01(\tR\awarning\"\x86\x02\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\"\xbe\x02\n" +
 	"\x11SignalTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7260,12 +7343,16 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"unique_key\x18\x06 \x01(\tR\tuniqueKey\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\a \x01(\tR\trequestId\x12+\n" +
-	"\x05start\x18\b \x01(\v2\x15.taskraft.v1.TaskSpecR\x05start\"\xa1\x01\n" +
+	"\x05start\x18\b \x01(\v2\x15.taskraft.v1.TaskSpecR\x05start\x12\x14\n" +
+	"\x05queue\x18\t \x01(\tR\x05queue\x12\x17\n" +
+	"\x04kind\x18\n" +
+	" \x01(\tH\x00R\x04kind\x88\x01\x01B\a\n" +
+	"\x05_kind\"\xa1\x01\n" +
 	"\x12SignalTaskResponse\x12.\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x14.taskraft.v1.OutcomeR\aoutcome\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\x04R\x02id\x12\x18\n" +
-	"\astarted\x18\x04 \x01(\bR\astarted\"\xb8\x02\n" +
+	"\astarted\x18\x04 \x01(\bR\astarted\"\xf0\x02\n" +
 	"\x0eAskTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7277,7 +7364,11 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\a \x01(\tR\trequestId\x12+\n" +
 	"\x05start\x18\b \x01(\v2\x15.taskraft.v1.TaskSpecR\x05start\x123\n" +
-	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x90\x02\n" +
+	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x14\n" +
+	"\x05queue\x18\n" +
+	" \x01(\tR\x05queue\x12\x17\n" +
+	"\x04kind\x18\v \x01(\tH\x00R\x04kind\x88\x01\x01B\a\n" +
+	"\x05_kind\"\x90\x02\n" +
 	"\x0fAskTaskResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x06answer\x18\x02 \x01(\v2\x11.taskraft.v1.StepR\x06answer\x12\x1d\n" +
@@ -7287,7 +7378,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x06 \x01(\tR\x04kind\x121\n" +
 	"\bposition\x18\a \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12,\n" +
-	"\x05state\x18\b \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\"\xbe\x01\n" +
+	"\x05state\x18\b \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\"\xf6\x01\n" +
 	"\x0fGetValueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -7296,7 +7387,10 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05after\x18\x04 \x01(\rR\x05after\x123\n" +
 	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"\xd6\x01\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05queue\x18\a \x01(\tR\x05queue\x12\x17\n" +
+	"\x04kind\x18\b \x01(\tH\x00R\x04kind\x88\x01\x01B\a\n" +
+	"\x05_kind\"\xd6\x01\n" +
 	"\x10GetValueResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x05value\x18\x02 \x01(\v2\x11.taskraft.v1.StepR\x05value\x12,\n" +
@@ -7962,6 +8056,10 @@ func file_taskraft_v1_task_proto_init() {
 		(*TaskSpec_Delay)(nil),
 		(*TaskSpec_RunAt)(nil),
 	}
+	file_taskraft_v1_task_proto_msgTypes[23].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[27].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[29].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[31].OneofWrappers = []any{}
 	file_taskraft_v1_task_proto_msgTypes[46].OneofWrappers = []any{}
 	file_taskraft_v1_task_proto_msgTypes[50].OneofWrappers = []any{
 		(*TaskChanges_Delay)(nil),

@@ -79,8 +79,8 @@ type TaskServiceClient interface {
 	// loaded back under its id. Below feature level 6 it is copied instead, and the copy has a new id.
 	RetryTask(ctx context.Context, in *RetryTaskRequest, opts ...grpc.CallOption) (*RetryTaskResponse, error)
 	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
-	// the order of their ids. It proceeds in the background, and GetSweep reports its progress. Needs
-	// feature level 4.
+	// the order of their ids. It skips a task that has expired, or whose unique key a later task has had.
+	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
 	RetryTasks(ctx context.Context, in *RetryTasksRequest, opts ...grpc.CallOption) (*RetryTasksResponse, error)
 	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
 	// task. Needs feature level 4.
@@ -418,8 +418,8 @@ type TaskServiceServer interface {
 	// loaded back under its id. Below feature level 6 it is copied instead, and the copy has a new id.
 	RetryTask(context.Context, *RetryTaskRequest) (*RetryTaskResponse, error)
 	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
-	// the order of their ids. It proceeds in the background, and GetSweep reports its progress. Needs
-	// feature level 4.
+	// the order of their ids. It skips a task that has expired, or whose unique key a later task has had.
+	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
 	RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error)
 	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
 	// task. Needs feature level 4.

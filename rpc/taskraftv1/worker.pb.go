@@ -31,7 +31,7 @@ type HoldScope int32
 const (
 	HoldScope_HOLD_SCOPE_UNSPECIFIED HoldScope = 0 // None.
 	HoldScope_HOLD_QUEUE             HoldScope = 1 // The tasks of the same queue.
-	HoldScope_HOLD_KEY               HoldScope = 2 // The tasks of the same queue and concurrency key. None if the task has no key.
+	HoldScope_HOLD_KEY               HoldScope = 2 // The tasks of the same queue and concurrency key. Like HOLD_QUEUE if the task has no key.
 )
 
 // Enum value maps for HoldScope.
@@ -325,9 +325,16 @@ type Attach struct {
 	Blobs bool              `protobuf:"varint,72,opt,name=blobs,proto3" json:"blobs,omitempty"` // Like the header Taskraft-Blobs, for a worker that cannot send it.
 	// The application that the worker belongs to: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. Ignored below feature level 7.
 	App string `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`
-	// With app: the revision of each schedule that the worker's code declares, by name; at most 1,000. The worker also
+	// With app: the revision of each schedule that the worker's code declares, by name; at most 10,000. The worker also
 	// calls CreateSchedule for each of them, once it has a session. See docs/guides/schedules.md.
-	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Schedules map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The schedules in the worker's code. It replaces schedules, and needs no app: a worker that sends it without one, even
+	// empty, belongs to the application *. See docs/reference/schedules.md. Ignored below feature level 8.
+	Declarations *Declarations `protobuf:"bytes,82,opt,name=declarations,proto3" json:"declarations,omitempty"`
+	// The worker supervises handlers that go on after a timeout or a cancellation. It fails the attempt of a handler that
+	// hangs, and completes only attempts whose handlers have not noticed a stop. In return, an attempt may stay STOPPING for an
+	// hour instead of 10 s, and can be completed after its timeout. Ignored below feature level 8.
+	Supervises    bool `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -502,6 +509,134 @@ func (x *Attach) GetSchedules() map[string]string {
 	return nil
 }
 
+func (x *Attach) GetDeclarations() *Declarations {
+	if x != nil {
+		return x.Declarations
+	}
+	return nil
+}
+
+func (x *Attach) GetSupervises() bool {
+	if x != nil {
+		return x.Supervises
+	}
+	return false
+}
+
+// Declarations lists the schedules that a worker's code declares.
+type Declarations struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedules     []*Declaration         `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"` // At most 10,000.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Declarations) Reset() {
+	*x = Declarations{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Declarations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Declarations) ProtoMessage() {}
+
+func (x *Declarations) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Declarations.ProtoReflect.Descriptor instead.
+func (*Declarations) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Declarations) GetSchedules() []*Declaration {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+// Declaration identifies a schedule in a worker's code, and the version of its definition.
+type Declaration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // As declared. The masters may store the schedule under a longer name.
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`       // The queue of the schedule's task.
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`         // The kind of the schedule's task.
+	Revision      string                 `protobuf:"bytes,4,opt,name=revision,proto3" json:"revision,omitempty"` // As in CreateScheduleRequest.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Declaration) Reset() {
+	*x = Declaration{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Declaration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Declaration) ProtoMessage() {}
+
+func (x *Declaration) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Declaration.ProtoReflect.Descriptor instead.
+func (*Declaration) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Declaration) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Declaration) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Declaration) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Declaration) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
 // Completion reports a successful attempt.
 type Completion struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -522,7 +657,7 @@ type Completion struct {
 
 func (x *Completion) Reset() {
 	*x = Completion{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +669,7 @@ func (x *Completion) String() string {
 func (*Completion) ProtoMessage() {}
 
 func (x *Completion) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +682,7 @@ func (x *Completion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Completion.ProtoReflect.Descriptor instead.
 func (*Completion) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{2}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Completion) GetTask() uint64 {
@@ -619,7 +754,7 @@ type ReceivedSignals struct {
 
 func (x *ReceivedSignals) Reset() {
 	*x = ReceivedSignals{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +766,7 @@ func (x *ReceivedSignals) String() string {
 func (*ReceivedSignals) ProtoMessage() {}
 
 func (x *ReceivedSignals) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +779,7 @@ func (x *ReceivedSignals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedSignals.ProtoReflect.Descriptor instead.
 func (*ReceivedSignals) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{3}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReceivedSignals) GetName() string {
@@ -700,7 +835,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +847,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +860,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{4}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Failure) GetTask() uint64 {
@@ -857,7 +992,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +1004,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +1017,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Suspend) GetStart() []*Park {
@@ -927,7 +1062,7 @@ type SuspendedHandler struct {
 
 func (x *SuspendedHandler) Reset() {
 	*x = SuspendedHandler{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1074,7 @@ func (x *SuspendedHandler) String() string {
 func (*SuspendedHandler) ProtoMessage() {}
 
 func (x *SuspendedHandler) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1087,7 @@ func (x *SuspendedHandler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspendedHandler.ProtoReflect.Descriptor instead.
 func (*SuspendedHandler) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SuspendedHandler) GetKept() bool {
@@ -991,7 +1126,7 @@ type HandlerReport struct {
 
 func (x *HandlerReport) Reset() {
 	*x = HandlerReport{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1138,7 @@ func (x *HandlerReport) String() string {
 func (*HandlerReport) ProtoMessage() {}
 
 func (x *HandlerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1151,7 @@ func (x *HandlerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandlerReport.ProtoReflect.Descriptor instead.
 func (*HandlerReport) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HandlerReport) GetTask() uint64 {
@@ -1073,7 +1208,7 @@ type ReportHandlersRequest struct {
 
 func (x *ReportHandlersRequest) Reset() {
 	*x = ReportHandlersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1220,7 @@ func (x *ReportHandlersRequest) String() string {
 func (*ReportHandlersRequest) ProtoMessage() {}
 
 func (x *ReportHandlersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1233,7 @@ func (x *ReportHandlersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHandlersRequest.ProtoReflect.Descriptor instead.
 func (*ReportHandlersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReportHandlersRequest) GetWorkerId() string {
@@ -1139,7 +1274,7 @@ type ReportHandlersResponse struct {
 
 func (x *ReportHandlersResponse) Reset() {
 	*x = ReportHandlersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1286,7 @@ func (x *ReportHandlersResponse) String() string {
 func (*ReportHandlersResponse) ProtoMessage() {}
 
 func (x *ReportHandlersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1299,7 @@ func (x *ReportHandlersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHandlersResponse.ProtoReflect.Descriptor instead.
 func (*ReportHandlersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportHandlersResponse) GetGone() []uint64 {
@@ -1195,7 +1330,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1342,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1355,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Restart) GetPayload() []byte {
@@ -1280,7 +1415,7 @@ type Park struct {
 
 func (x *Park) Reset() {
 	*x = Park{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1427,7 @@ func (x *Park) String() string {
 func (*Park) ProtoMessage() {}
 
 func (x *Park) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1440,7 @@ func (x *Park) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Park.ProtoReflect.Descriptor instead.
 func (*Park) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Park) GetKind() StepKind {
@@ -1394,7 +1529,7 @@ type StartWaitsRequest struct {
 
 func (x *StartWaitsRequest) Reset() {
 	*x = StartWaitsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1541,7 @@ func (x *StartWaitsRequest) String() string {
 func (*StartWaitsRequest) ProtoMessage() {}
 
 func (x *StartWaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1554,7 @@ func (x *StartWaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWaitsRequest.ProtoReflect.Descriptor instead.
 func (*StartWaitsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StartWaitsRequest) GetWorkerId() string {
@@ -1478,7 +1613,7 @@ type StartWaitsResponse struct {
 
 func (x *StartWaitsResponse) Reset() {
 	*x = StartWaitsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1625,7 @@ func (x *StartWaitsResponse) String() string {
 func (*StartWaitsResponse) ProtoMessage() {}
 
 func (x *StartWaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1638,7 @@ func (x *StartWaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWaitsResponse.ProtoReflect.Descriptor instead.
 func (*StartWaitsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StartWaitsResponse) GetOutcome() StepOutcome {
@@ -1561,7 +1696,7 @@ type StepDone struct {
 
 func (x *StepDone) Reset() {
 	*x = StepDone{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1573,7 +1708,7 @@ func (x *StepDone) String() string {
 func (*StepDone) ProtoMessage() {}
 
 func (x *StepDone) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1586,7 +1721,7 @@ func (x *StepDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDone.ProtoReflect.Descriptor instead.
 func (*StepDone) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StepDone) GetTask() uint64 {
@@ -1700,7 +1835,7 @@ type Published struct {
 
 func (x *Published) Reset() {
 	*x = Published{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1847,7 @@ func (x *Published) String() string {
 func (*Published) ProtoMessage() {}
 
 func (x *Published) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1860,7 @@ func (x *Published) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Published.ProtoReflect.Descriptor instead.
 func (*Published) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Published) GetName() string {
@@ -1759,7 +1894,7 @@ type RunningSteps struct {
 
 func (x *RunningSteps) Reset() {
 	*x = RunningSteps{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1906,7 @@ func (x *RunningSteps) String() string {
 func (*RunningSteps) ProtoMessage() {}
 
 func (x *RunningSteps) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +1919,7 @@ func (x *RunningSteps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningSteps.ProtoReflect.Descriptor instead.
 func (*RunningSteps) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RunningSteps) GetSteps() []*StepInProgress {
@@ -1807,7 +1942,7 @@ type StepInProgress struct {
 
 func (x *StepInProgress) Reset() {
 	*x = StepInProgress{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1954,7 @@ func (x *StepInProgress) String() string {
 func (*StepInProgress) ProtoMessage() {}
 
 func (x *StepInProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1967,7 @@ func (x *StepInProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepInProgress.ProtoReflect.Descriptor instead.
 func (*StepInProgress) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StepInProgress) GetTask() uint64 {
@@ -1874,7 +2009,7 @@ type RecordStepsRequest struct {
 
 func (x *RecordStepsRequest) Reset() {
 	*x = RecordStepsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +2021,7 @@ func (x *RecordStepsRequest) String() string {
 func (*RecordStepsRequest) ProtoMessage() {}
 
 func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +2034,7 @@ func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsRequest.ProtoReflect.Descriptor instead.
 func (*RecordStepsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RecordStepsRequest) GetWorkerId() string {
@@ -1933,7 +2068,7 @@ type RecordStepsResponse struct {
 
 func (x *RecordStepsResponse) Reset() {
 	*x = RecordStepsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2080,7 @@ func (x *RecordStepsResponse) String() string {
 func (*RecordStepsResponse) ProtoMessage() {}
 
 func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2093,7 @@ func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsResponse.ProtoReflect.Descriptor instead.
 func (*RecordStepsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordStepsResponse) GetOutcomes() []StepOutcome {
@@ -1986,7 +2121,7 @@ type WriteOutputRequest struct {
 
 func (x *WriteOutputRequest) Reset() {
 	*x = WriteOutputRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2133,7 @@ func (x *WriteOutputRequest) String() string {
 func (*WriteOutputRequest) ProtoMessage() {}
 
 func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2146,7 @@ func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputRequest.ProtoReflect.Descriptor instead.
 func (*WriteOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WriteOutputRequest) GetWorkerId() string {
@@ -2046,7 +2181,7 @@ type WriteOutputResponse struct {
 
 func (x *WriteOutputResponse) Reset() {
 	*x = WriteOutputResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2193,7 @@ func (x *WriteOutputResponse) String() string {
 func (*WriteOutputResponse) ProtoMessage() {}
 
 func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2206,7 @@ func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputResponse.ProtoReflect.Descriptor instead.
 func (*WriteOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WriteOutputResponse) GetLimits() []*OutputLimit {
@@ -2101,7 +2236,7 @@ type OutputLimit struct {
 
 func (x *OutputLimit) Reset() {
 	*x = OutputLimit{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2248,7 @@ func (x *OutputLimit) String() string {
 func (*OutputLimit) ProtoMessage() {}
 
 func (x *OutputLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2261,7 @@ func (x *OutputLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLimit.ProtoReflect.Descriptor instead.
 func (*OutputLimit) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OutputLimit) GetFence() uint64 {
@@ -2156,7 +2291,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2303,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2316,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -2223,7 +2358,7 @@ type StreamHeartbeat struct {
 
 func (x *StreamHeartbeat) Reset() {
 	*x = StreamHeartbeat{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2370,7 @@ func (x *StreamHeartbeat) String() string {
 func (*StreamHeartbeat) ProtoMessage() {}
 
 func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2383,7 @@ func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHeartbeat.ProtoReflect.Descriptor instead.
 func (*StreamHeartbeat) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StreamHeartbeat) GetSeq() uint64 {
@@ -2301,7 +2436,7 @@ type WorkerMessage struct {
 
 func (x *WorkerMessage) Reset() {
 	*x = WorkerMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2448,7 @@ func (x *WorkerMessage) String() string {
 func (*WorkerMessage) ProtoMessage() {}
 
 func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2461,7 @@ func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMessage.ProtoReflect.Descriptor instead.
 func (*WorkerMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WorkerMessage) GetAttach() *Attach {
@@ -2422,7 +2557,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2569,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2582,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -2511,15 +2646,16 @@ type Assignment struct {
 	// code may reach those late, or never.
 	Retried bool `protobuf:"varint,77,opt,name=retried,proto3" json:"retried,omitempty"`
 	// The queue's stop_grace, if it is set. Keep the session alive for this long after the timeout while the handler is
-	// running, or the task is retried beside it.
-	StopGrace     *durationpb.Duration `protobuf:"bytes,78,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// running, or the task is retried beside it. Do not report the handler as hung before then.
+	StopGrace        *durationpb.Duration `protobuf:"bytes,78,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
+	TimeoutIsDefault bool                 `protobuf:"varint,79,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"` // Neither the task nor its queue has set the timeout. Always false below feature level 8.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2667,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2680,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Assignment) GetTask() uint64 {
@@ -2778,6 +2914,13 @@ func (x *Assignment) GetStopGrace() *durationpb.Duration {
 	return nil
 }
 
+func (x *Assignment) GetTimeoutIsDefault() bool {
+	if x != nil {
+		return x.TimeoutIsDefault
+	}
+	return false
+}
+
 type OutcomeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -2789,7 +2932,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2801,7 +2944,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2814,7 +2957,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OutcomeReply) GetTask() uint64 {
@@ -2850,7 +2993,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +3005,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2875,7 +3018,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Abort) GetTask() uint64 {
@@ -2911,7 +3054,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3066,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3079,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Attached) GetSession() uint64 {
@@ -2978,7 +3121,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3133,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3146,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -3042,7 +3185,7 @@ type LeaderInfo struct {
 
 func (x *LeaderInfo) Reset() {
 	*x = LeaderInfo{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3197,7 @@ func (x *LeaderInfo) String() string {
 func (*LeaderInfo) ProtoMessage() {}
 
 func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3210,7 @@ func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderInfo.ProtoReflect.Descriptor instead.
 func (*LeaderInfo) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LeaderInfo) GetName() string {
@@ -3127,7 +3270,7 @@ type MasterMessage struct {
 
 func (x *MasterMessage) Reset() {
 	*x = MasterMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3139,7 +3282,7 @@ func (x *MasterMessage) String() string {
 func (*MasterMessage) ProtoMessage() {}
 
 func (x *MasterMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3152,7 +3295,7 @@ func (x *MasterMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MasterMessage.ProtoReflect.Descriptor instead.
 func (*MasterMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MasterMessage) GetAttached() *Attached {
@@ -3232,13 +3375,15 @@ type RequestTaskRequest struct {
 	Acknowledges  bool              `protobuf:"varint,79,opt,name=acknowledges,proto3" json:"acknowledges,omitempty"`
 	App           string            `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // As in Attach.
 	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // As in Attach.
+	Declarations  *Declarations     `protobuf:"bytes,82,opt,name=declarations,proto3" json:"declarations,omitempty"`                                                                     // As in Attach.
+	Supervises    bool              `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`                                                                        // As in Attach.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestTaskRequest) Reset() {
 	*x = RequestTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3395,7 @@ func (x *RequestTaskRequest) String() string {
 func (*RequestTaskRequest) ProtoMessage() {}
 
 func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3408,7 @@ func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskRequest.ProtoReflect.Descriptor instead.
 func (*RequestTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RequestTaskRequest) GetWorkerId() string {
@@ -3392,6 +3537,20 @@ func (x *RequestTaskRequest) GetSchedules() map[string]string {
 	return nil
 }
 
+func (x *RequestTaskRequest) GetDeclarations() *Declarations {
+	if x != nil {
+		return x.Declarations
+	}
+	return nil
+}
+
+func (x *RequestTaskRequest) GetSupervises() bool {
+	if x != nil {
+		return x.Supervises
+	}
+	return false
+}
+
 type RequestTaskResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Assignments []*Assignment          `protobuf:"bytes,1,rep,name=assignments,proto3" json:"assignments,omitempty"`
@@ -3400,14 +3559,14 @@ type RequestTaskResponse struct {
 	NoMoreTasks   bool                 `protobuf:"varint,2,opt,name=no_more_tasks,json=noMoreTasks,proto3" json:"no_more_tasks,omitempty"`
 	Ttl           *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Position      *Position            `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
-	Session       uint64               `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"` // Only for a request with app: the id of the worker's session.
+	Session       uint64               `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"` // Only for a request with app or declarations: the id of the worker's session.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestTaskResponse) Reset() {
 	*x = RequestTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3578,7 @@ func (x *RequestTaskResponse) String() string {
 func (*RequestTaskResponse) ProtoMessage() {}
 
 func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3432,7 +3591,7 @@ func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskResponse.ProtoReflect.Descriptor instead.
 func (*RequestTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RequestTaskResponse) GetAssignments() []*Assignment {
@@ -3481,7 +3640,7 @@ type CompleteTaskRequest struct {
 
 func (x *CompleteTaskRequest) Reset() {
 	*x = CompleteTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3652,7 @@ func (x *CompleteTaskRequest) String() string {
 func (*CompleteTaskRequest) ProtoMessage() {}
 
 func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3665,7 @@ func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*CompleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CompleteTaskRequest) GetWorkerId() string {
@@ -3540,7 +3699,7 @@ type CompleteTaskResponse struct {
 
 func (x *CompleteTaskResponse) Reset() {
 	*x = CompleteTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3711,7 @@ func (x *CompleteTaskResponse) String() string {
 func (*CompleteTaskResponse) ProtoMessage() {}
 
 func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3724,7 @@ func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*CompleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CompleteTaskResponse) GetOutcome() Outcome {
@@ -3593,7 +3752,7 @@ type FailTaskRequest struct {
 
 func (x *FailTaskRequest) Reset() {
 	*x = FailTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3605,7 +3764,7 @@ func (x *FailTaskRequest) String() string {
 func (*FailTaskRequest) ProtoMessage() {}
 
 func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3618,7 +3777,7 @@ func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskRequest.ProtoReflect.Descriptor instead.
 func (*FailTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FailTaskRequest) GetWorkerId() string {
@@ -3652,7 +3811,7 @@ type FailTaskResponse struct {
 
 func (x *FailTaskResponse) Reset() {
 	*x = FailTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3664,7 +3823,7 @@ func (x *FailTaskResponse) String() string {
 func (*FailTaskResponse) ProtoMessage() {}
 
 func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3677,7 +3836,7 @@ func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskResponse.ProtoReflect.Descriptor instead.
 func (*FailTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FailTaskResponse) GetOutcome() Outcome {
@@ -3708,7 +3867,7 @@ type ReportTasksRequest struct {
 
 func (x *ReportTasksRequest) Reset() {
 	*x = ReportTasksRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3879,7 @@ func (x *ReportTasksRequest) String() string {
 func (*ReportTasksRequest) ProtoMessage() {}
 
 func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3892,7 @@ func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ReportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReportTasksRequest) GetWorkerId() string {
@@ -3788,7 +3947,7 @@ type ReportTasksResponse struct {
 
 func (x *ReportTasksResponse) Reset() {
 	*x = ReportTasksResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +3959,7 @@ func (x *ReportTasksResponse) String() string {
 func (*ReportTasksResponse) ProtoMessage() {}
 
 func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +3972,7 @@ func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ReportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportTasksResponse) GetOutcomes() []*OutcomeReply {
@@ -3831,20 +3990,23 @@ func (x *ReportTasksResponse) GetPosition() *Position {
 }
 
 type HeartbeatRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	WorkerId      string                 `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	BootId        string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	Held          []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"`
-	Progress      []*Progress            `protobuf:"bytes,45,rep,name=progress,proto3" json:"progress,omitempty"` // As in WorkerMessage.
-	Output        []*OutputChunk         `protobuf:"bytes,46,rep,name=output,proto3" json:"output,omitempty"`     // As in WorkerMessage.
-	Running       *RunningSteps          `protobuf:"bytes,62,opt,name=running,proto3" json:"running,omitempty"`   // As in WorkerMessage.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	WorkerId string                 `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	BootId   string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
+	Held     []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"`
+	Progress []*Progress            `protobuf:"bytes,45,rep,name=progress,proto3" json:"progress,omitempty"` // As in WorkerMessage.
+	Output   []*OutputChunk         `protobuf:"bytes,46,rep,name=output,proto3" json:"output,omitempty"`     // As in WorkerMessage.
+	Running  *RunningSteps          `protobuf:"bytes,62,opt,name=running,proto3" json:"running,omitempty"`   // As in WorkerMessage.
+	// The process is blocked, and cannot receive assignments. Its stream or poll ends, and its attempts that held omits return
+	// to their queues. The worker must drop the assignments that it has not read yet. Ignored below feature level 8.
+	Blocked       bool `protobuf:"varint,83,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3856,7 +4018,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3869,7 +4031,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HeartbeatRequest) GetWorkerId() string {
@@ -3914,6 +4076,13 @@ func (x *HeartbeatRequest) GetRunning() *RunningSteps {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
 type HeartbeatResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Aborts        []*Abort               `protobuf:"bytes,1,rep,name=aborts,proto3" json:"aborts,omitempty"` // Attempts in held whose fencing tokens are no longer valid.
@@ -3925,7 +4094,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3937,7 +4106,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3950,7 +4119,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeartbeatResponse) GetAborts() []*Abort {
@@ -4019,7 +4188,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4200,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4213,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Worker) GetWorkerId() string {
@@ -4299,7 +4468,7 @@ type StuckHandler struct {
 
 func (x *StuckHandler) Reset() {
 	*x = StuckHandler{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4480,7 @@ func (x *StuckHandler) String() string {
 func (*StuckHandler) ProtoMessage() {}
 
 func (x *StuckHandler) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4493,7 @@ func (x *StuckHandler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckHandler.ProtoReflect.Descriptor instead.
 func (*StuckHandler) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StuckHandler) GetFence() uint64 {
@@ -4378,7 +4547,7 @@ type HeldTask struct {
 
 func (x *HeldTask) Reset() {
 	*x = HeldTask{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4559,7 @@ func (x *HeldTask) String() string {
 func (*HeldTask) ProtoMessage() {}
 
 func (x *HeldTask) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4572,7 @@ func (x *HeldTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTask.ProtoReflect.Descriptor instead.
 func (*HeldTask) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HeldTask) GetTask() uint64 {
@@ -4468,7 +4637,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4480,7 +4649,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4493,7 +4662,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListWorkersRequest) GetPageSize() int32 {
@@ -4542,7 +4711,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4723,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4736,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -4602,7 +4771,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4614,7 +4783,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4627,7 +4796,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetWorkerRequest) GetWorkerId() string {
@@ -4661,7 +4830,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4842,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4855,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -4714,7 +4883,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4895,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4908,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainWorkerRequest) GetWorkerId() string {
@@ -4774,7 +4943,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4786,7 +4955,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4799,7 +4968,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DrainWorkerResponse) GetOutcome() Outcome {
@@ -4834,7 +5003,7 @@ type AddWorkerRequest struct {
 
 func (x *AddWorkerRequest) Reset() {
 	*x = AddWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4846,7 +5015,7 @@ func (x *AddWorkerRequest) String() string {
 func (*AddWorkerRequest) ProtoMessage() {}
 
 func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4859,7 +5028,7 @@ func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerRequest.ProtoReflect.Descriptor instead.
 func (*AddWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AddWorkerRequest) GetPush() string {
@@ -4893,7 +5062,7 @@ type AddWorkerResponse struct {
 
 func (x *AddWorkerResponse) Reset() {
 	*x = AddWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +5074,7 @@ func (x *AddWorkerResponse) String() string {
 func (*AddWorkerResponse) ProtoMessage() {}
 
 func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +5087,7 @@ func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerResponse.ProtoReflect.Descriptor instead.
 func (*AddWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddWorkerResponse) GetOutcome() Outcome {
@@ -4946,7 +5115,7 @@ type RemoveWorkerRequest struct {
 
 func (x *RemoveWorkerRequest) Reset() {
 	*x = RemoveWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4958,7 +5127,7 @@ func (x *RemoveWorkerRequest) String() string {
 func (*RemoveWorkerRequest) ProtoMessage() {}
 
 func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4971,7 +5140,7 @@ func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RemoveWorkerRequest) GetWorkerId() string {
@@ -5004,7 +5173,7 @@ type RemoveWorkerResponse struct {
 
 func (x *RemoveWorkerResponse) Reset() {
 	*x = RemoveWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5016,7 +5185,7 @@ func (x *RemoveWorkerResponse) String() string {
 func (*RemoveWorkerResponse) ProtoMessage() {}
 
 func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5029,7 +5198,7 @@ func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{56}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveWorkerResponse) GetPosition() *Position {
@@ -5046,7 +5215,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x18taskraft/v1/worker.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xab\x06\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x8a\a\n" +
 	"\x06Attach\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5068,7 +5237,11 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Attach.HasEntryR\x03has\x12\x14\n" +
 	"\x05blobs\x18H \x01(\bR\x05blobs\x12\x10\n" +
 	"\x03app\x18P \x01(\tR\x03app\x12@\n" +
-	"\tschedules\x18Q \x03(\v2\".taskraft.v1.Attach.SchedulesEntryR\tschedules\x1a9\n" +
+	"\tschedules\x18Q \x03(\v2\".taskraft.v1.Attach.SchedulesEntryR\tschedules\x12=\n" +
+	"\fdeclarations\x18R \x01(\v2\x19.taskraft.v1.DeclarationsR\fdeclarations\x12\x1e\n" +
+	"\n" +
+	"supervises\x18S \x01(\bR\n" +
+	"supervises\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5077,7 +5250,14 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a<\n" +
 	"\x0eSchedulesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"F\n" +
+	"\fDeclarations\x126\n" +
+	"\tschedules\x18\x01 \x03(\v2\x18.taskraft.v1.DeclarationR\tschedules\"g\n" +
+	"\vDeclaration\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\tR\brevision\"\xa0\x02\n" +
 	"\n" +
 	"Completion\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -5240,7 +5420,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xd1\t\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xff\t\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -5282,7 +5462,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\tpublished\x18L \x03(\v2\x16.taskraft.v1.PublishedR\tpublished\x12\x18\n" +
 	"\aretried\x18M \x01(\bR\aretried\x128\n" +
 	"\n" +
-	"stop_grace\x18N \x01(\v2\x19.google.protobuf.DurationR\tstopGrace\x1a9\n" +
+	"stop_grace\x18N \x01(\v2\x19.google.protobuf.DurationR\tstopGrace\x12,\n" +
+	"\x12timeout_is_default\x18O \x01(\bR\x10timeoutIsDefault\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -5319,7 +5500,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x06aborts\x18\x04 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x127\n" +
 	"\theartbeat\x18\x05 \x01(\v2\x19.taskraft.v1.HeartbeatAckR\theartbeat\x12-\n" +
 	"\x05moved\x18\x06 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x05moved\x12\"\n" +
-	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xc3\x06\n" +
+	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xa2\a\n" +
 	"\x12RequestTaskRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5338,7 +5519,11 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x03has\x18G \x03(\v2(.taskraft.v1.RequestTaskRequest.HasEntryR\x03has\x12\"\n" +
 	"\facknowledges\x18O \x01(\bR\facknowledges\x12\x10\n" +
 	"\x03app\x18P \x01(\tR\x03app\x12L\n" +
-	"\tschedules\x18Q \x03(\v2..taskraft.v1.RequestTaskRequest.SchedulesEntryR\tschedules\x1a9\n" +
+	"\tschedules\x18Q \x03(\v2..taskraft.v1.RequestTaskRequest.SchedulesEntryR\tschedules\x12=\n" +
+	"\fdeclarations\x18R \x01(\v2\x19.taskraft.v1.DeclarationsR\fdeclarations\x12\x1e\n" +
+	"\n" +
+	"supervises\x18S \x01(\bR\n" +
+	"supervises\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5379,14 +5564,15 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\agoodbye\x18\x06 \x01(\bR\agoodbye\"\x7f\n" +
 	"\x13ReportTasksResponse\x125\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x19.taskraft.v1.OutcomeReplyR\boutcomes\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xf6\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x90\x02\n" +
 	"\x10HeartbeatRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
 	"\x04held\x18\x03 \x03(\x04R\x04held\x121\n" +
 	"\bprogress\x18- \x03(\v2\x15.taskraft.v1.ProgressR\bprogress\x120\n" +
 	"\x06output\x18. \x03(\v2\x18.taskraft.v1.OutputChunkR\x06output\x123\n" +
-	"\arunning\x18> \x01(\v2\x19.taskraft.v1.RunningStepsR\arunning\"\x9f\x01\n" +
+	"\arunning\x18> \x01(\v2\x19.taskraft.v1.RunningStepsR\arunning\x12\x18\n" +
+	"\ablocked\x18S \x01(\bR\ablocked\"\x9f\x01\n" +
 	"\x11HeartbeatResponse\x12*\n" +
 	"\x06aborts\x18\x01 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x121\n" +
@@ -5554,7 +5740,7 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_taskraft_v1_worker_proto_goTypes = []any{
 	(HoldScope)(0),                 // 0: taskraft.v1.HoldScope
 	(StepOutcome)(0),               // 1: taskraft.v1.StepOutcome
@@ -5562,245 +5748,250 @@ var file_taskraft_v1_worker_proto_goTypes = []any{
 	(WorkerState)(0),               // 3: taskraft.v1.WorkerState
 	(*QueueWeight)(nil),            // 4: taskraft.v1.QueueWeight
 	(*Attach)(nil),                 // 5: taskraft.v1.Attach
-	(*Completion)(nil),             // 6: taskraft.v1.Completion
-	(*ReceivedSignals)(nil),        // 7: taskraft.v1.ReceivedSignals
-	(*Failure)(nil),                // 8: taskraft.v1.Failure
-	(*Suspend)(nil),                // 9: taskraft.v1.Suspend
-	(*SuspendedHandler)(nil),       // 10: taskraft.v1.SuspendedHandler
-	(*HandlerReport)(nil),          // 11: taskraft.v1.HandlerReport
-	(*ReportHandlersRequest)(nil),  // 12: taskraft.v1.ReportHandlersRequest
-	(*ReportHandlersResponse)(nil), // 13: taskraft.v1.ReportHandlersResponse
-	(*Restart)(nil),                // 14: taskraft.v1.Restart
-	(*Park)(nil),                   // 15: taskraft.v1.Park
-	(*StartWaitsRequest)(nil),      // 16: taskraft.v1.StartWaitsRequest
-	(*StartWaitsResponse)(nil),     // 17: taskraft.v1.StartWaitsResponse
-	(*StepDone)(nil),               // 18: taskraft.v1.StepDone
-	(*Published)(nil),              // 19: taskraft.v1.Published
-	(*RunningSteps)(nil),           // 20: taskraft.v1.RunningSteps
-	(*StepInProgress)(nil),         // 21: taskraft.v1.StepInProgress
-	(*RecordStepsRequest)(nil),     // 22: taskraft.v1.RecordStepsRequest
-	(*RecordStepsResponse)(nil),    // 23: taskraft.v1.RecordStepsResponse
-	(*WriteOutputRequest)(nil),     // 24: taskraft.v1.WriteOutputRequest
-	(*WriteOutputResponse)(nil),    // 25: taskraft.v1.WriteOutputResponse
-	(*OutputLimit)(nil),            // 26: taskraft.v1.OutputLimit
-	(*Handback)(nil),               // 27: taskraft.v1.Handback
-	(*StreamHeartbeat)(nil),        // 28: taskraft.v1.StreamHeartbeat
-	(*WorkerMessage)(nil),          // 29: taskraft.v1.WorkerMessage
-	(*StuckSlots)(nil),             // 30: taskraft.v1.StuckSlots
-	(*Assignment)(nil),             // 31: taskraft.v1.Assignment
-	(*OutcomeReply)(nil),           // 32: taskraft.v1.OutcomeReply
-	(*Abort)(nil),                  // 33: taskraft.v1.Abort
-	(*Attached)(nil),               // 34: taskraft.v1.Attached
-	(*HeartbeatAck)(nil),           // 35: taskraft.v1.HeartbeatAck
-	(*LeaderInfo)(nil),             // 36: taskraft.v1.LeaderInfo
-	(*MasterMessage)(nil),          // 37: taskraft.v1.MasterMessage
-	(*RequestTaskRequest)(nil),     // 38: taskraft.v1.RequestTaskRequest
-	(*RequestTaskResponse)(nil),    // 39: taskraft.v1.RequestTaskResponse
-	(*CompleteTaskRequest)(nil),    // 40: taskraft.v1.CompleteTaskRequest
-	(*CompleteTaskResponse)(nil),   // 41: taskraft.v1.CompleteTaskResponse
-	(*FailTaskRequest)(nil),        // 42: taskraft.v1.FailTaskRequest
-	(*FailTaskResponse)(nil),       // 43: taskraft.v1.FailTaskResponse
-	(*ReportTasksRequest)(nil),     // 44: taskraft.v1.ReportTasksRequest
-	(*ReportTasksResponse)(nil),    // 45: taskraft.v1.ReportTasksResponse
-	(*HeartbeatRequest)(nil),       // 46: taskraft.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 47: taskraft.v1.HeartbeatResponse
-	(*Worker)(nil),                 // 48: taskraft.v1.Worker
-	(*StuckHandler)(nil),           // 49: taskraft.v1.StuckHandler
-	(*HeldTask)(nil),               // 50: taskraft.v1.HeldTask
-	(*ListWorkersRequest)(nil),     // 51: taskraft.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),    // 52: taskraft.v1.ListWorkersResponse
-	(*GetWorkerRequest)(nil),       // 53: taskraft.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),      // 54: taskraft.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),     // 55: taskraft.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),    // 56: taskraft.v1.DrainWorkerResponse
-	(*AddWorkerRequest)(nil),       // 57: taskraft.v1.AddWorkerRequest
-	(*AddWorkerResponse)(nil),      // 58: taskraft.v1.AddWorkerResponse
-	(*RemoveWorkerRequest)(nil),    // 59: taskraft.v1.RemoveWorkerRequest
-	(*RemoveWorkerResponse)(nil),   // 60: taskraft.v1.RemoveWorkerResponse
-	nil,                            // 61: taskraft.v1.Attach.LabelsEntry
-	nil,                            // 62: taskraft.v1.Attach.HasEntry
-	nil,                            // 63: taskraft.v1.Attach.SchedulesEntry
-	nil,                            // 64: taskraft.v1.Restart.ReceivedEntry
-	nil,                            // 65: taskraft.v1.Assignment.LabelsEntry
-	nil,                            // 66: taskraft.v1.RequestTaskRequest.LabelsEntry
-	nil,                            // 67: taskraft.v1.RequestTaskRequest.HasEntry
-	nil,                            // 68: taskraft.v1.RequestTaskRequest.SchedulesEntry
-	nil,                            // 69: taskraft.v1.Worker.LabelsEntry
-	nil,                            // 70: taskraft.v1.Worker.HasEntry
-	nil,                            // 71: taskraft.v1.Worker.TakenEntry
-	nil,                            // 72: taskraft.v1.Worker.SchedulesEntry
-	(*durationpb.Duration)(nil),    // 73: google.protobuf.Duration
-	(*TaskSpec)(nil),               // 74: taskraft.v1.TaskSpec
-	(*Position)(nil),               // 75: taskraft.v1.Position
-	(StepKind)(0),                  // 76: taskraft.v1.StepKind
-	(*OutputChunk)(nil),            // 77: taskraft.v1.OutputChunk
-	(*Progress)(nil),               // 78: taskraft.v1.Progress
-	(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
-	(*Step)(nil),                   // 80: taskraft.v1.Step
-	(*StepWait)(nil),               // 81: taskraft.v1.StepWait
-	(Outcome)(0),                   // 82: taskraft.v1.Outcome
-	(TaskState)(0),                 // 83: taskraft.v1.TaskState
-	(Consistency)(0),               // 84: taskraft.v1.Consistency
-	(*Call)(nil),                   // 85: taskraft.v1.Call
+	(*Declarations)(nil),           // 6: taskraft.v1.Declarations
+	(*Declaration)(nil),            // 7: taskraft.v1.Declaration
+	(*Completion)(nil),             // 8: taskraft.v1.Completion
+	(*ReceivedSignals)(nil),        // 9: taskraft.v1.ReceivedSignals
+	(*Failure)(nil),                // 10: taskraft.v1.Failure
+	(*Suspend)(nil),                // 11: taskraft.v1.Suspend
+	(*SuspendedHandler)(nil),       // 12: taskraft.v1.SuspendedHandler
+	(*HandlerReport)(nil),          // 13: taskraft.v1.HandlerReport
+	(*ReportHandlersRequest)(nil),  // 14: taskraft.v1.ReportHandlersRequest
+	(*ReportHandlersResponse)(nil), // 15: taskraft.v1.ReportHandlersResponse
+	(*Restart)(nil),                // 16: taskraft.v1.Restart
+	(*Park)(nil),                   // 17: taskraft.v1.Park
+	(*StartWaitsRequest)(nil),      // 18: taskraft.v1.StartWaitsRequest
+	(*StartWaitsResponse)(nil),     // 19: taskraft.v1.StartWaitsResponse
+	(*StepDone)(nil),               // 20: taskraft.v1.StepDone
+	(*Published)(nil),              // 21: taskraft.v1.Published
+	(*RunningSteps)(nil),           // 22: taskraft.v1.RunningSteps
+	(*StepInProgress)(nil),         // 23: taskraft.v1.StepInProgress
+	(*RecordStepsRequest)(nil),     // 24: taskraft.v1.RecordStepsRequest
+	(*RecordStepsResponse)(nil),    // 25: taskraft.v1.RecordStepsResponse
+	(*WriteOutputRequest)(nil),     // 26: taskraft.v1.WriteOutputRequest
+	(*WriteOutputResponse)(nil),    // 27: taskraft.v1.WriteOutputResponse
+	(*OutputLimit)(nil),            // 28: taskraft.v1.OutputLimit
+	(*Handback)(nil),               // 29: taskraft.v1.Handback
+	(*StreamHeartbeat)(nil),        // 30: taskraft.v1.StreamHeartbeat
+	(*WorkerMessage)(nil),          // 31: taskraft.v1.WorkerMessage
+	(*StuckSlots)(nil),             // 32: taskraft.v1.StuckSlots
+	(*Assignment)(nil),             // 33: taskraft.v1.Assignment
+	(*OutcomeReply)(nil),           // 34: taskraft.v1.OutcomeReply
+	(*Abort)(nil),                  // 35: taskraft.v1.Abort
+	(*Attached)(nil),               // 36: taskraft.v1.Attached
+	(*HeartbeatAck)(nil),           // 37: taskraft.v1.HeartbeatAck
+	(*LeaderInfo)(nil),             // 38: taskraft.v1.LeaderInfo
+	(*MasterMessage)(nil),          // 39: taskraft.v1.MasterMessage
+	(*RequestTaskRequest)(nil),     // 40: taskraft.v1.RequestTaskRequest
+	(*RequestTaskResponse)(nil),    // 41: taskraft.v1.RequestTaskResponse
+	(*CompleteTaskRequest)(nil),    // 42: taskraft.v1.CompleteTaskRequest
+	(*CompleteTaskResponse)(nil),   // 43: taskraft.v1.CompleteTaskResponse
+	(*FailTaskRequest)(nil),        // 44: taskraft.v1.FailTaskRequest
+	(*FailTaskResponse)(nil),       // 45: taskraft.v1.FailTaskResponse
+	(*ReportTasksRequest)(nil),     // 46: taskraft.v1.ReportTasksRequest
+	(*ReportTasksResponse)(nil),    // 47: taskraft.v1.ReportTasksResponse
+	(*HeartbeatRequest)(nil),       // 48: taskraft.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 49: taskraft.v1.HeartbeatResponse
+	(*Worker)(nil),                 // 50: taskraft.v1.Worker
+	(*StuckHandler)(nil),           // 51: taskraft.v1.StuckHandler
+	(*HeldTask)(nil),               // 52: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),     // 53: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),    // 54: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),       // 55: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),      // 56: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),     // 57: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),    // 58: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),       // 59: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),      // 60: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),    // 61: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),   // 62: taskraft.v1.RemoveWorkerResponse
+	nil,                            // 63: taskraft.v1.Attach.LabelsEntry
+	nil,                            // 64: taskraft.v1.Attach.HasEntry
+	nil,                            // 65: taskraft.v1.Attach.SchedulesEntry
+	nil,                            // 66: taskraft.v1.Restart.ReceivedEntry
+	nil,                            // 67: taskraft.v1.Assignment.LabelsEntry
+	nil,                            // 68: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                            // 69: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                            // 70: taskraft.v1.RequestTaskRequest.SchedulesEntry
+	nil,                            // 71: taskraft.v1.Worker.LabelsEntry
+	nil,                            // 72: taskraft.v1.Worker.HasEntry
+	nil,                            // 73: taskraft.v1.Worker.TakenEntry
+	nil,                            // 74: taskraft.v1.Worker.SchedulesEntry
+	(*durationpb.Duration)(nil),    // 75: google.protobuf.Duration
+	(*TaskSpec)(nil),               // 76: taskraft.v1.TaskSpec
+	(*Position)(nil),               // 77: taskraft.v1.Position
+	(StepKind)(0),                  // 78: taskraft.v1.StepKind
+	(*OutputChunk)(nil),            // 79: taskraft.v1.OutputChunk
+	(*Progress)(nil),               // 80: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil),  // 81: google.protobuf.Timestamp
+	(*Step)(nil),                   // 82: taskraft.v1.Step
+	(*StepWait)(nil),               // 83: taskraft.v1.StepWait
+	(Outcome)(0),                   // 84: taskraft.v1.Outcome
+	(TaskState)(0),                 // 85: taskraft.v1.TaskState
+	(Consistency)(0),               // 86: taskraft.v1.Consistency
+	(*Call)(nil),                   // 87: taskraft.v1.Call
 }
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
 	4,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
-	61,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
-	73,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	62,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
-	63,  // 4: taskraft.v1.Attach.schedules:type_name -> taskraft.v1.Attach.SchedulesEntry
-	74,  // 5: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
-	7,   // 6: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
-	73,  // 7: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
-	15,  // 8: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
-	9,   // 9: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
-	14,  // 10: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
-	73,  // 11: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
-	0,   // 12: taskraft.v1.Failure.hold:type_name -> taskraft.v1.HoldScope
-	15,  // 13: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
-	15,  // 14: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	73,  // 15: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
-	10,  // 16: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
-	73,  // 17: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
-	11,  // 18: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
-	75,  // 19: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
-	64,  // 20: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	76,  // 21: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	73,  // 22: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	74,  // 23: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
-	15,  // 24: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
-	1,   // 25: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	75,  // 26: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	73,  // 27: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
-	21,  // 28: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
-	73,  // 29: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
-	18,  // 30: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
-	1,   // 31: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	75,  // 32: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	77,  // 33: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
-	26,  // 34: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	75,  // 35: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
-	2,   // 36: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
-	5,   // 37: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
-	6,   // 38: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
-	8,   // 39: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
-	27,  // 40: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
-	28,  // 41: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	78,  // 42: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	77,  // 43: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
-	30,  // 44: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
-	20,  // 45: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
-	73,  // 46: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	79,  // 47: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	79,  // 48: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	80,  // 49: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	81,  // 50: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	65,  // 51: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	73,  // 52: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
-	19,  // 53: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
-	73,  // 54: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
-	82,  // 55: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	73,  // 56: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	73,  // 57: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	75,  // 58: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	75,  // 59: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	34,  // 60: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	31,  // 61: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	32,  // 62: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	33,  // 63: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	35,  // 64: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	36,  // 65: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	4,   // 66: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	66,  // 67: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	73,  // 68: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	73,  // 69: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	67,  // 70: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	68,  // 71: taskraft.v1.RequestTaskRequest.schedules:type_name -> taskraft.v1.RequestTaskRequest.SchedulesEntry
-	31,  // 72: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	73,  // 73: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	75,  // 74: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	6,   // 75: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	82,  // 76: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	75,  // 77: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 78: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	82,  // 79: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	75,  // 80: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	6,   // 81: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	8,   // 82: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	27,  // 83: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	32,  // 84: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	75,  // 85: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	78,  // 86: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	77,  // 87: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	20,  // 88: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
-	33,  // 89: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	73,  // 90: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	75,  // 91: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	3,   // 92: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	79,  // 93: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	4,   // 94: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	69,  // 95: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	73,  // 96: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	73,  // 97: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	79,  // 98: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	50,  // 99: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	49,  // 100: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
-	70,  // 101: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	71,  // 102: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	72,  // 103: taskraft.v1.Worker.schedules:type_name -> taskraft.v1.Worker.SchedulesEntry
-	83,  // 104: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	79,  // 105: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	79,  // 106: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	84,  // 107: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	48,  // 108: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	75,  // 109: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	84,  // 110: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	48,  // 111: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	75,  // 112: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	85,  // 113: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	82,  // 114: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	48,  // 115: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	75,  // 116: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	85,  // 117: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	82,  // 118: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	75,  // 119: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	85,  // 120: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	75,  // 121: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	29,  // 122: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	38,  // 123: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	40,  // 124: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	42,  // 125: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	46,  // 126: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	22,  // 127: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	24,  // 128: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	16,  // 129: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	12,  // 130: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
-	44,  // 131: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	51,  // 132: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	53,  // 133: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	55,  // 134: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	57,  // 135: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	59,  // 136: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	37,  // 137: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	39,  // 138: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	41,  // 139: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	43,  // 140: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	47,  // 141: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	23,  // 142: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	25,  // 143: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	17,  // 144: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	13,  // 145: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
-	45,  // 146: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	52,  // 147: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	54,  // 148: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	56,  // 149: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	58,  // 150: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	60,  // 151: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	137, // [137:152] is the sub-list for method output_type
-	122, // [122:137] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	63,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
+	75,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	64,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
+	65,  // 4: taskraft.v1.Attach.schedules:type_name -> taskraft.v1.Attach.SchedulesEntry
+	6,   // 5: taskraft.v1.Attach.declarations:type_name -> taskraft.v1.Declarations
+	7,   // 6: taskraft.v1.Declarations.schedules:type_name -> taskraft.v1.Declaration
+	76,  // 7: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
+	9,   // 8: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
+	75,  // 9: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
+	17,  // 10: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
+	11,  // 11: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
+	16,  // 12: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
+	75,  // 13: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
+	0,   // 14: taskraft.v1.Failure.hold:type_name -> taskraft.v1.HoldScope
+	17,  // 15: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
+	17,  // 16: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
+	75,  // 17: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	12,  // 18: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
+	75,  // 19: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	13,  // 20: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
+	77,  // 21: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	66,  // 22: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	78,  // 23: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	75,  // 24: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	76,  // 25: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	17,  // 26: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
+	1,   // 27: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
+	77,  // 28: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	75,  // 29: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
+	23,  // 30: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
+	75,  // 31: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
+	20,  // 32: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
+	1,   // 33: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
+	77,  // 34: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	79,  // 35: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	28,  // 36: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
+	77,  // 37: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	2,   // 38: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
+	5,   // 39: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
+	8,   // 40: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
+	10,  // 41: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
+	29,  // 42: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
+	30,  // 43: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
+	80,  // 44: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	79,  // 45: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	32,  // 46: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
+	22,  // 47: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
+	75,  // 48: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	81,  // 49: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	81,  // 50: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	82,  // 51: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	83,  // 52: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	67,  // 53: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	75,  // 54: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	21,  // 55: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
+	75,  // 56: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
+	84,  // 57: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	75,  // 58: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	75,  // 59: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	77,  // 60: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	77,  // 61: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	36,  // 62: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	33,  // 63: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	34,  // 64: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	35,  // 65: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	37,  // 66: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	38,  // 67: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	4,   // 68: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	68,  // 69: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	75,  // 70: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	75,  // 71: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	69,  // 72: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	70,  // 73: taskraft.v1.RequestTaskRequest.schedules:type_name -> taskraft.v1.RequestTaskRequest.SchedulesEntry
+	6,   // 74: taskraft.v1.RequestTaskRequest.declarations:type_name -> taskraft.v1.Declarations
+	33,  // 75: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	75,  // 76: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	77,  // 77: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 78: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	84,  // 79: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	77,  // 80: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 81: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	84,  // 82: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	77,  // 83: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 84: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	10,  // 85: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	29,  // 86: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	34,  // 87: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	77,  // 88: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	80,  // 89: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	79,  // 90: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	22,  // 91: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
+	35,  // 92: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	75,  // 93: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	77,  // 94: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	3,   // 95: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	81,  // 96: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	4,   // 97: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	71,  // 98: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	75,  // 99: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	75,  // 100: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	81,  // 101: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	52,  // 102: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	51,  // 103: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
+	72,  // 104: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	73,  // 105: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	74,  // 106: taskraft.v1.Worker.schedules:type_name -> taskraft.v1.Worker.SchedulesEntry
+	85,  // 107: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	81,  // 108: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	81,  // 109: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	86,  // 110: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	50,  // 111: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	77,  // 112: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	86,  // 113: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	50,  // 114: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	77,  // 115: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	87,  // 116: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	84,  // 117: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	50,  // 118: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	77,  // 119: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	87,  // 120: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	84,  // 121: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	77,  // 122: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	87,  // 123: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	77,  // 124: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	31,  // 125: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	40,  // 126: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	42,  // 127: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	44,  // 128: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	48,  // 129: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	24,  // 130: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	26,  // 131: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	18,  // 132: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	14,  // 133: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	46,  // 134: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	53,  // 135: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	55,  // 136: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	57,  // 137: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	59,  // 138: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	61,  // 139: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	39,  // 140: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	41,  // 141: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	43,  // 142: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	45,  // 143: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	49,  // 144: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	25,  // 145: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	27,  // 146: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	19,  // 147: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	15,  // 148: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	47,  // 149: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	54,  // 150: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	56,  // 151: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	58,  // 152: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	60,  // 153: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	62,  // 154: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	140, // [140:155] is the sub-list for method output_type
+	125, // [125:140] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }
@@ -5809,14 +6000,14 @@ func file_taskraft_v1_worker_proto_init() {
 		return
 	}
 	file_taskraft_v1_task_proto_init()
-	file_taskraft_v1_worker_proto_msgTypes[25].OneofWrappers = []any{}
+	file_taskraft_v1_worker_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_worker_proto_rawDesc), len(file_taskraft_v1_worker_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   69,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -381,6 +381,8 @@ func (d *Decoder) readTaskSpec(b []byte, m, last *fsmpb.TaskSpec) bool {
 			m.PayloadBlob = f.Text(last.GetPayloadBlob())
 		case 68:
 			m.UniqueUntilResolved = f.Number() != 0
+		case 69:
+			m.SubmittedBy = f.Number()
 		default:
 			return false
 		}
@@ -451,6 +453,7 @@ func (e *encoder) writeTaskSpec(m *fsmpb.TaskSpec) bool {
 	e.Bool(65, m.CompleteOutput)
 	e.Text(66, m.PayloadBlob)
 	e.Bool(68, m.UniqueUntilResolved)
+	e.Number(69, m.SubmittedBy)
 	return true
 }
 
@@ -564,6 +567,9 @@ func sizeTaskSpec(m *fsmpb.TaskSpec) (n int) {
 	}
 	if m.UniqueUntilResolved {
 		n += 2 + 1
+	}
+	if m.SubmittedBy != 0 {
+		n += 2 + protowire.SizeVarint(m.SubmittedBy)
 	}
 	return n
 }

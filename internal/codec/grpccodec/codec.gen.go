@@ -180,6 +180,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.Retried = f.Number() != 0
 		case 78:
 			m.StopGrace = r.assignmentStopGrace.read(&f, duration)
+		case 79:
+			m.TimeoutIsDefault = f.Number() != 0
 		default:
 			return false
 		}
@@ -227,6 +229,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Bool(75, m.SecondRun)
 	w.Bool(77, m.Retried)
 	w.duration(78, m.StopGrace)
+	w.Bool(79, m.TimeoutIsDefault)
 	return true
 }
 
@@ -259,7 +262,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 300
+	return n + 303
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.
@@ -599,6 +602,8 @@ func (r *reader) readTaskSpec(b []byte, m, last *taskraftv1.TaskSpec) bool {
 			m.CompleteOutput = f.Number() != 0
 		case 75:
 			m.PayloadBlob = f.Text(last.GetPayloadBlob())
+		case 77:
+			m.SubmittedBy = f.Number()
 		default:
 			return false
 		}
@@ -650,6 +655,7 @@ func (w *writer) writeTaskSpec(m *taskraftv1.TaskSpec) bool {
 	w.duration(73, m.Deadline)
 	w.Bool(74, m.CompleteOutput)
 	w.Text(75, m.PayloadBlob)
+	w.Number(77, m.SubmittedBy)
 	return true
 }
 
@@ -693,7 +699,7 @@ func maxSizeTaskSpec(m *taskraftv1.TaskSpec) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 260
+	return n + 272
 }
 
 // readCall decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -246,6 +246,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"stop_grace":`)
 		w.duration(m.StopGrace)
 	}
+	if m.TimeoutIsDefault {
+		w.key(`"timeout_is_default":`)
+		w.flag(m.TimeoutIsDefault)
+	}
 	w.close('}')
 }
 
@@ -917,6 +921,10 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"attachments":`)
 		writeList(w, m.Attachments, w.text)
 	}
+	if m.SubmittedBy != 0 {
+		w.key(`"submitted_by":`)
+		w.uint64(m.SubmittedBy)
+	}
 	w.close('}')
 }
 
@@ -1370,6 +1378,9 @@ func (r *reader) messageTaskSpec(m *taskraftv1.TaskSpec) *taskraftv1.TaskSpec {
 		case "attachments":
 			r.once(&seen, 33)
 			m.Attachments = readList(r, r.text)
+		case "submitted_by", "submittedBy":
+			r.once(&seen, 34)
+			m.SubmittedBy = r.uint64()
 		default:
 			r.fail()
 		}
@@ -1681,6 +1692,12 @@ func (r *reader) messageRequestTaskRequest(m *taskraftv1.RequestTaskRequest) *ta
 		case "schedules":
 			r.once(&seen, 17)
 			m.Schedules = readMap(r, r.text)
+		case "declarations":
+			r.once(&seen, 18)
+			m.Declarations = r.messageDeclarations(new(taskraftv1.Declarations))
+		case "supervises":
+			r.once(&seen, 19)
+			m.Supervises = r.flag()
 		default:
 			r.fail()
 		}
@@ -1698,6 +1715,43 @@ func (r *reader) messageQueueWeight(m *taskraftv1.QueueWeight) *taskraftv1.Queue
 		case "weight":
 			r.once(&seen, 1)
 			m.Weight = r.uint32()
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageDeclarations(m *taskraftv1.Declarations) *taskraftv1.Declarations {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "schedules":
+			r.once(&seen, 0)
+			m.Schedules = readMessages(r, r.messageDeclaration)
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageDeclaration(m *taskraftv1.Declaration) *taskraftv1.Declaration {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "name":
+			r.once(&seen, 0)
+			m.Name = r.text()
+		case "queue":
+			r.once(&seen, 1)
+			m.Queue = r.text()
+		case "kind":
+			r.once(&seen, 2)
+			m.Kind = r.text()
+		case "revision":
+			r.once(&seen, 3)
+			m.Revision = r.text()
 		default:
 			r.fail()
 		}
@@ -1873,6 +1927,12 @@ func (r *reader) messageAttach(m *taskraftv1.Attach) *taskraftv1.Attach {
 		case "schedules":
 			r.once(&seen, 19)
 			m.Schedules = readMap(r, r.text)
+		case "declarations":
+			r.once(&seen, 20)
+			m.Declarations = r.messageDeclarations(new(taskraftv1.Declarations))
+		case "supervises":
+			r.once(&seen, 21)
+			m.Supervises = r.flag()
 		default:
 			r.fail()
 		}

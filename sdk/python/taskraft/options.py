@@ -40,26 +40,27 @@ class Options(TypedDict, total=False):
     means now. Cannot be combined with `delay`. Default: now."""
 
     timeout: Duration
-    """The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 5
-    minutes."""
+    """The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 1
+    hour (5 minutes for a broadcast)."""
 
     max_attempts: int
     """How many attempts may fail or time out before the task is DEAD, from 1 to 100. An attempt
     that is lost with its worker does not count. In a workflow, the count starts again after
-    each step. Default: the queue's setting, or 3."""
+    each step. Default: the queue's setting when each attempt starts, or 3."""
 
     backoff: tuple[Duration, Duration]
     """Exponential backoff between attempts: the first delay and the longest delay. The delay
     doubles after each failure, with up to 20 % jitter. Both are from 1 ms to 30 days.
-    Default: the queue's setting, or 1 second and 10 minutes."""
+    Default: the queue's setting when each attempt starts, or 1 second and 10 minutes."""
 
     expires_in: Duration
     """The task is CANCELLED with the reason `expired` if it has not started this long after it
-    was submitted, which includes its delay. From 1 ms to 100 years. Default: never."""
+    was submitted. That includes its delay, so it must be longer. From 1 ms to 100 years.
+    Default: never."""
 
     request_id: str
-    """An idempotency key, which makes a submit safe to retry: the same id with the same content
-    returns the existing task. At most 128 bytes. Default: none."""
+    """An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id
+    with the same content returns the existing task. At most 128 bytes. Default: none."""
 
     retain: Duration
     """How long the task record is kept after the task has finished, from 1 second to a year. The
@@ -75,9 +76,9 @@ class Options(TypedDict, total=False):
     key such as `limit=8:import` carries its own concurrency limit. Default: none."""
 
     unique_key: str
-    """Deduplication: at most one unfinished task in the cluster has this key. Submitting another
-    returns the id of the existing task, and a batch that contains one is rejected. At most
-    128 bytes. Default: none."""
+    """Deduplication: at most one unfinished task of a queue and kind holds this key. Submitting
+    another returns the id of the existing task, and a batch that contains one is rejected. At
+    most 128 bytes. Default: none."""
 
     unique_until: str
     """When `unique_key` is released: `terminal` when the task has finished, `start` as soon as

@@ -44,7 +44,7 @@ MisfirePolicy = Literal[
 ]
 OverlapPolicy = Literal[
     "OVERLAP_POLICY_UNSPECIFIED", "OVERLAP_ALLOW", "OVERLAP_SKIP", "OVERLAP_CANCEL_OLD",
-    "OVERLAP_QUEUE",
+    "OVERLAP_QUEUE", "OVERLAP_LATEST",
 ]
 WorkerState = Literal[
     "WORKER_STATE_UNSPECIFIED", "WORKER_ONLINE", "WORKER_AWAY", "WORKER_DRAINING", "WORKER_DRAINED",
@@ -111,6 +111,7 @@ class TaskSpec(Record):
     complete_output: Field[bool] = Field(bool, False)
     payload_blob: Field[str] = Field(str, "")
     attachments: Field[list[str]] = repeated(str)
+    submitted_by: Field[int] = Field(int, 0)
 
 
 class AttemptRecord(Record):
@@ -749,7 +750,8 @@ class ScheduleRecord(Record):
     owner_removed: Field[bool] = Field(bool, False)
     """That token was revoked or has expired."""
     app: Field[str] = Field(str, "")
-    """The application whose code declares the schedule, if any."""
+    """The application whose code declares the schedule, if any. * stands for workers that name
+    none."""
     revision: Field[str] = Field(str, "")
     """With app: the revision of the stored definition."""
     dormant_since: Field[datetime | None] = optional(read_time)

@@ -163,30 +163,30 @@ export interface TaskSpecRecord {
    */
   runAt: Date | undefined;
   /**
-   * The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 5 minutes. See
-   * docs/guides/retries.md.
+   * The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 1 hour (5 minutes for a
+   * broadcast). See docs/guides/retries.md.
    */
   timeout: number | undefined;
   /**
    * How many attempts may fail or time out before the task is DEAD, from 1 to 100. An attempt that is lost with
-   * its worker does not count. In a workflow, the count starts again after each step. Default: the queue's
-   * setting, or 3. See docs/guides/retries.md.
+   * its worker does not count. In a workflow, the count starts again after each step. Default: the queue's setting
+   * when each attempt starts, or 3. See docs/guides/retries.md.
    */
   maxAttempts: number | undefined;
   /**
    * Exponential backoff between attempts: the first delay and the longest delay. The delay doubles after each
-   * failure, with up to 20 % jitter. Both are from 1 ms to 30 days. Default: the queue's setting, or 1 second and
-   * 10 minutes. See docs/guides/retries.md.
+   * failure, with up to 20 % jitter. Both are from 1 ms to 30 days. Default: the queue's setting when each attempt
+   * starts, or 1 second and 10 minutes. See docs/guides/retries.md.
    */
   backoff: BackoffRecord | undefined;
   /**
-   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted, which
-   * includes its delay. From 1 ms to 100 years. Default: never.
+   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted. That
+   * includes its delay, so it must be longer. From 1 ms to 100 years. Default: never.
    */
   expiresIn: number | undefined;
   /**
-   * An idempotency key, which makes a submit safe to retry: the same id with the same content returns the existing
-   * task. At most 128 bytes. Default: none. See docs/guides/idempotency.md.
+   * An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id with the same
+   * content returns the existing task. At most 128 bytes. Default: none. See docs/guides/idempotency.md.
    */
   requestId: string;
   /**
@@ -203,8 +203,8 @@ export interface TaskSpecRecord {
    */
   concurrencyKey: string;
   /**
-   * Deduplication: at most one unfinished task in the cluster has this key. Submitting another returns the id of
-   * the existing task, and a batch that contains one is rejected. At most 128 bytes. Default: none. See
+   * Deduplication: at most one unfinished task of a queue and kind holds this key. Submitting another returns the
+   * id of the existing task, and a batch that contains one is rejected. At most 128 bytes. Default: none. See
    * docs/guides/idempotency.md.
    */
   uniqueKey: string;
@@ -304,6 +304,13 @@ export interface TaskSpecRecord {
    * schedule, broadcast or callback. Default: none. See docs/guides/large-values.md.
    */
   attachments: Array<string>;
+  /**
+   * The id of the task whose handler makes this submit. If that task holds `unique_key`, the new task is its
+   * successor: it takes the key, and starts when that task has finished. The SDKs and the CLI set it by
+   * themselves. It is not part of the content that `request_id` compares. Default: none. See
+   * docs/guides/idempotency.md.
+   */
+  submittedBy: number;
 }
 
 /** Backoff configures the exponential backoff between attempts. */
@@ -834,7 +841,7 @@ export interface ScheduleRecord {
   owner: string;
   /** That token was revoked or has expired. */
   ownerRemoved: boolean;
-  /** The application whose code declares the schedule, if any. */
+  /** The application whose code declares the schedule, if any. * stands for workers that name none. */
   app: string;
   /** With app: the revision of the stored definition. */
   revision: string;
@@ -856,7 +863,7 @@ export interface ScheduleSpecRecord {
   misfire: "MISFIRE_LAST" | "MISFIRE_SKIP" | "MISFIRE_ALL" | undefined;
   /** With MISFIRE_ALL: 1 to 1,000, default 10. */
   maxMisfires: number;
-  overlap: "OVERLAP_ALLOW" | "OVERLAP_SKIP" | "OVERLAP_CANCEL_OLD" | "OVERLAP_QUEUE" | undefined;
+  overlap: "OVERLAP_ALLOW" | "OVERLAP_SKIP" | "OVERLAP_CANCEL_OLD" | "OVERLAP_QUEUE" | "OVERLAP_LATEST" | undefined;
   /** Delays the task of each fire time by a random duration below this one, at most 24 hours. */
   jitter: number | undefined;
   /** No fire time is earlier. The intervals of @every count from this time. Needs feature level 7. */
@@ -1383,6 +1390,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     complete_output: "boolean",
     payload_blob: "string",
     attachments: "string[]",
+    submitted_by: "number",
   },
   Backoff: {
     base: "duration?",

@@ -31,28 +31,31 @@ export interface Options {
    * combined with `delay`. Default: now.
    */
   runAt?: Date;
-  /** The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 5 minutes. */
+  /**
+   * The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 1 hour (5 minutes for a
+   * broadcast).
+   */
   timeout?: Duration;
   /**
    * How many attempts may fail or time out before the task is DEAD, from 1 to 100. An attempt that is lost with
-   * its worker does not count. In a workflow, the count starts again after each step. Default: the queue's
-   * setting, or 3.
+   * its worker does not count. In a workflow, the count starts again after each step. Default: the queue's setting
+   * when each attempt starts, or 3.
    */
   maxAttempts?: number;
   /**
    * Exponential backoff between attempts: the first delay and the longest delay. The delay doubles after each
-   * failure, with up to 20 % jitter. Both are from 1 ms to 30 days. Default: the queue's setting, or 1 second and
-   * 10 minutes.
+   * failure, with up to 20 % jitter. Both are from 1 ms to 30 days. Default: the queue's setting when each attempt
+   * starts, or 1 second and 10 minutes.
    */
   backoff?: readonly [Duration, Duration];
   /**
-   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted, which
-   * includes its delay. From 1 ms to 100 years. Default: never.
+   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted. That
+   * includes its delay, so it must be longer. From 1 ms to 100 years. Default: never.
    */
   expiresIn?: Duration;
   /**
-   * An idempotency key, which makes a submit safe to retry: the same id with the same content returns the existing
-   * task. At most 128 bytes. Default: none.
+   * An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id with the same
+   * content returns the existing task. At most 128 bytes. Default: none.
    */
   requestId?: string;
   /**
@@ -69,8 +72,8 @@ export interface Options {
    */
   concurrencyKey?: string;
   /**
-   * Deduplication: at most one unfinished task in the cluster has this key. Submitting another returns the id of
-   * the existing task, and a batch that contains one is rejected. At most 128 bytes. Default: none.
+   * Deduplication: at most one unfinished task of a queue and kind holds this key. Submitting another returns the
+   * id of the existing task, and a batch that contains one is rejected. At most 128 bytes. Default: none.
    */
   uniqueKey?: string;
   /**
