@@ -148,7 +148,7 @@ func TestWorkerWithGroupsKilled(t *testing.T) {
 // controllers.
 func TestControlGroupLimits(t *testing.T) {
 	r := newCgroupRunnerOrSkip(t, Config{Limits: Limits{Processes: 8, Memory: 64 << 20}})
-	if got, err := runPayload(t, t.Context(), r, sh(`for i in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done`)); err == nil {
+	if got, err := runPayload(t, t.Context(), r, sh(`for i in 1 2 3 4 5 6 7 8 9; do sleep 2 & done`)); err == nil {
 		t.Errorf("it has started them all: %+v", got)
 	}
 	script := `for i in 1 2 3; do head -c 40m /dev/zero | tail & done; wait`

@@ -45,10 +45,9 @@
 //
 // Each command has its own process group. When the attempt times out or becomes invalid, the group
 // receives SIGTERM, and SIGKILL after a grace period. When the worker self-fences, the group
-// receives SIGKILL immediately. When the command exits, the rest of its group is killed. On Linux,
-// so are descendants that have left the group, which are found by their TASKRAFT_RUN. For a task
-// submitted by `taskraft run`, the worker instead waits for the rest of the group, within the
-// task's timeout.
+// receives SIGKILL immediately. When the command exits, the worker waits for its background jobs,
+// within the task's timeout. On Linux, it then kills the command's daemons: the descendants that
+// have their own session and have closed the command's output. They are found by their TASKRAFT_RUN.
 //
 // On Linux, [New] starts a guard process that does the same cleanup however the worker exits. The
 // guard is the worker's own executable. This package's init function takes over in that process,
@@ -77,7 +76,7 @@ package command
 //	allow.go                   the allowlist of programs
 //	environment.go             the variables that commands inherit
 //	supervise.go               running and stopping one process group
-//	leftovers.go               processes that outlive their command
+//	leftovers*.go              background jobs that outlive their command
 //	pipes.go                   reading a command's output
 //	output.go                  the tail of the output, and the JSON result
 //	launch.go                  the thread that starts commands

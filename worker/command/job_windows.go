@@ -132,14 +132,11 @@ func signalGroup(pid int, sig syscall.Signal) {
 	}
 }
 
-// awaitExit waits until the command has exited, and reports whether the wait succeeded.
-func awaitExit(pid int) bool {
-	j, ok := lookupJob(pid)
-	if !ok {
-		return false
+// awaitExit waits until the command has exited.
+func awaitExit(pid int) {
+	if j, ok := lookupJob(pid); ok {
+		_, _ = windows.WaitForSingleObject(j.process, windows.INFINITE) // the caller's Wait reports any error
 	}
-	_, err := windows.WaitForSingleObject(j.process, windows.INFINITE)
-	return err == nil
 }
 
 // isGroupRunning reports whether a command's job still has processes.

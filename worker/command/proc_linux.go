@@ -13,19 +13,18 @@ func processAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitExit waits until the child has exited, without reaping it. It reports whether the wait
-// succeeded.
-func awaitExit(pid int) bool {
+// awaitExit waits until the child has exited, without reaping it.
+func awaitExit(pid int) {
 	// Waiting on a pidfd uses the network poller, and so does not block a thread.
 	const sysPidfdOpen = 434 // the same on every architecture
 	if fd, _, errno := syscall.Syscall(sysPidfdOpen, uintptr(pid), syscall.O_NONBLOCK, 0); errno == 0 {
 		f := os.NewFile(fd, "program")
 		defer f.Close()
 		if conn, err := f.SyscallConn(); err == nil && conn.Read(func(uintptr) bool { return hasExited(pid, wNoHang) }) == nil {
-			return true
+			return
 		}
 	}
-	return hasExited(pid, 0)
+	hasExited(pid, 0)
 }
 
 const wNoHang = 1

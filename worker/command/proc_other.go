@@ -9,8 +9,8 @@ import (
 
 func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitExit always returns false, because waiting without reaping needs waitid with WNOWAIT.
-func awaitExit(int) bool { return false }
+// awaitExit does nothing, because waiting without reaping needs waitid with WNOWAIT.
+func awaitExit(int) {}
 
 func killByRunID(string, func(string) bool) int { return 0 }
 

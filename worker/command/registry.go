@@ -98,6 +98,18 @@ func (c *commandRegistry) setProcessGroup(runID string, pgid int) {
 	}
 }
 
+// hasProcessGroup reports whether a running command was started in the process group pgid.
+func (c *commandRegistry) hasProcessGroup(pgid int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, group := range c.live {
+		if group == pgid {
+			return true
+		}
+	}
+	return false
+}
+
 // processGroupExited tells the guard that a process group no longer exists.
 func (c *commandRegistry) processGroupExited(pgid int) {
 	c.mu.Lock()

@@ -40,7 +40,7 @@ func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, w
 	go func() {
 		defer close(exited)
 		execErr = awaitExec()
-		r.waitAndCleanUp(ctx, cmd, t, output, ws.runID)
+		r.waitAndCleanUp(ctx, cmd, output, ws.runID)
 	}()
 	e := r.waitForExitOrStop(ctx, exited)
 	if e.cause == nil {
@@ -77,21 +77,14 @@ func (r *runner) startCommand(cmd *exec.Cmd, ws workspace) (awaitExec func() err
 	return awaitExec, nil
 }
 
-// waitAndCleanUp waits for the command to exit, kills the processes that it has left behind, and
-// reads its remaining output. For a task of taskraft run, it first waits for those processes too.
-func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Task, output outputPipes, runID string) {
+// waitAndCleanUp waits for the command and its background jobs to exit, kills the daemons that it
+// has left behind, and reads its remaining output.
+func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, output outputPipes, runID string) {
 	pgid := cmd.Process.Pid
-	tracked := awaitExit(pgid)
+	started := time.Now()
+	awaitExit(pgid)
 	err := cmd.Wait()
-	if isRunTask(t) {
-		r.awaitLeftovers(ctx, pgid, output)
-	}
-	killed := tracked && isGroupRunning(pgid)
-	// Signalling the group is safe although its leader has been reaped. The kernel does not reuse
-	// the id of a group that still has members.
-	if killed {
-		r.signalGroup(pgid, syscall.SIGKILL)
-	}
+	r.awaitBackgroundJobs(ctx, pgid, runID, started, output)
 	registry.killCgroup(runID)
 	registry.processGroupExited(pgid)
 	if ctx.Err() != nil {
@@ -99,10 +92,6 @@ func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Ta
 	}
 	if drained := output.drain(); !drained || errors.Is(err, exec.ErrWaitDelay) {
 		r.killRun(runID)
-		killed = killed || (tracked && !drained)
-	}
-	if killed && ctx.Err() == nil {
-		r.warnAboutKilledLeftovers(ctx, t)
 	}
 	reapGroup(pgid, initialReapDelay)
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -85,29 +86,44 @@ func TestDeadline(t *testing.T) {
 	}
 }
 
-// The command exits, but children inside or outside its process group keep its output open. They
-// are killed.
-func TestChildrenLeftBehind(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
+func TestTaskWaitsForBackgroundJobs(t *testing.T) {
+	const job = `sh -c 'sleep 0.2; echo done > $OUT'`
+	scripts := map[string]string{"in the group": job + ` >/dev/null 2>&1 &`}
+	if runtime.GOOS == "linux" {
+		scripts["in another group"] = `timeout 60 ` + job + ` >/dev/null 2>&1 &`
+		scripts["in another session, with the output"] = `setsid ` + job + ` &`
 	}
-	for name, script := range map[string]string{
-		"in the group":   `sleep 1000 & { echo $!; echo .; } > $PIDS; echo done`,
-		"out of session": `setsid sh -c '{ echo $$; echo .; } > $PIDS; exec sleep 1000' & until [ -s $PIDS ]; do sleep 0.01; done; echo done`,
-	} {
+	for name, script := range scripts {
 		t.Run(name, func(t *testing.T) {
-			r := newTestRunner(t, "*")
-			pids := filepath.Join(t.TempDir(), "pids")
+			out := filepath.Join(t.TempDir(), "out")
 			p := sh(script)
-			p.Env = env{"PIDS": pids}
-			got, err := runPayload(t, t.Context(), r, p)
-			if err != nil || got.Stdout != "done\n" {
-				t.Fatalf("got %+v, %v", got, err)
+			p.Env = env{"OUT": out}
+			if _, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
+				t.Fatal(err)
 			}
-			waitForPIDFile(t, pids)
-			wantDead(t, pids)
+			if got, err := os.ReadFile(out); string(got) != "done\n" {
+				t.Errorf("the job has written %q, %v", got, err)
+			}
 		})
 	}
+}
+
+func TestStoppedBackgroundJobFailsItsTask(t *testing.T) {
+	pids := filepath.Join(t.TempDir(), "pids")
+	p := sh(`sleep 1000 & { echo $!; echo .; } > $PIDS`)
+	p.Env = env{"PIDS": pids}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		_, err := runPayload(t, ctx, newTestRunner(t, "*"), p)
+		ended <- err
+	}()
+	waitForPIDFile(t, pids)
+	cancel(worker.ErrTimedOut)
+	if err := <-ended; !errors.Is(err, worker.ErrTimedOut) {
+		t.Errorf("got %v, want a timeout", err)
+	}
+	wantDead(t, pids)
 }
 
 // A command that survives SIGKILL is logged as stuck, and keeps its slot until it exits.

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 )
 
-// RunContentType is the content type of the tasks that the command "taskraft run" submits. Such a
-// task keeps running until all its processes have exited, and its retries prefer another worker.
+// RunContentType is the content type of the tasks that the command "taskraft run" submits. The
+// retries of such a task prefer another worker.
 //
 // These tasks are marked by their content type for the sake of older workers, which ignore the
 // extra parameter but would reject an unknown field in the payload.
