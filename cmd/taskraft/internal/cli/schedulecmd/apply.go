@@ -47,7 +47,7 @@ func scheduleApplyCommand(a *app.App) *cobra.Command {
 	var prefix string
 	rows := settings.Table{
 		{Flag: "file", Short: "f", Arg: "FILE|-", List: true, Whole: true, Required: true, Value: settings.Paths(&files), Doc: "file of schedules in JSON, YAML, CSV or TSV; may be repeated", Example: "schedules.yaml"},
-		{Flag: "prune", Value: settings.Switch(&prune), Doc: "delete the schedules that are not in the files"},
+		{Flag: "prune", Value: settings.Switch(&prune), Doc: "delete the schedules that are not in the files and belong to no application"},
 		{Flag: "prefix", Arg: "TEXT", Value: settings.Text(&prefix, settings.Match("the start of a schedule's name", app.ScheduleNamePattern)), Doc: "with --prune: delete only schedules whose names start with this text", Example: "billing-"},
 		dryRunRow(&dryRun),
 	}
@@ -64,7 +64,7 @@ start_time, end_time, run_at_create and paused. Put the task's keys next to them
 key task. You can also apply the output of taskraft schedule list -o yaml. An applied schedule
 belongs to no application.
 
---prune deletes all other schedules, including those that applications have created. Limit it
+--prune deletes all other schedules, except those that workers have declared. Limit it
 with --prefix, and preview it with --dry-run.
 
 A paused schedule stays paused until you run taskraft schedule resume.`,
@@ -108,7 +108,9 @@ A paused schedule stays paused until you run taskraft schedule resume.`,
 					if err != nil {
 						return err
 					}
-					change.remove = slices.DeleteFunc(schedulesNotIn(existing, all), func(s *taskraftv1.Schedule) bool { return !strings.HasPrefix(s.GetName(), prefix) })
+					change.remove = slices.DeleteFunc(schedulesNotIn(existing, all), func(s *taskraftv1.Schedule) bool {
+						return s.GetApp() != "" || !strings.HasPrefix(s.GetName(), prefix)
+					})
 				}
 				return changeSchedules(ctx, a, c, change)
 			})

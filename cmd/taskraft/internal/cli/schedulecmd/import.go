@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/user"
@@ -28,6 +29,7 @@ import (
 // crontabFlags are the flags of `import crontab`.
 type crontabFlags struct {
 	crontabFormat, zone, queue, prefix string
+	users                              []string
 	dryRun, keep                       bool
 }
 
@@ -42,7 +44,8 @@ func importCrontabCommand(a *app.App) *cobra.Command {
 		{Flag: "form", Arg: "user|system", Value: settings.Text(&f.crontabFormat, settings.OneOf("user", "system")), Doc: "crontab format; system has a user column, like /etc/crontab (default based on the file's path)"},
 		{Flag: "time-zone", Arg: "ZONE", Value: zoneValue{&f.zone}, Doc: "time zone of the cron expressions (default this machine's)", Example: "Europe/Berlin"},
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.queue, app.CheckQueue), Doc: `queue for the tasks (default "default")`},
-		{Flag: "prefix", Arg: "NAME", Default: "cron", Value: settings.Text(&f.prefix, settings.Match("a name prefix", `[A-Za-z0-9][A-Za-z0-9_.-]{0,30}`)), Doc: "prefix for the schedule names; use a different prefix for each machine"},
+		{Flag: "prefix", Arg: "NAME", Value: settings.Text(&f.prefix, settings.Match("a name prefix", `[A-Za-z0-9][A-Za-z0-9_.-]{0,30}`)), Doc: `prefix for the schedule names, which identifies the crontab (default "cron")`},
+		{Flag: "user", Arg: "USER", List: true, Value: settings.List(&f.users, settings.Match("a user name", `\S+`)), Doc: "import the lines of these users from a system crontab, to run as the worker's user (default your own)", Example: "root,www-data"},
 		{Flag: "keep", Value: settings.Switch(&f.keep), Doc: "keep the schedules of lines that are no longer in the file"},
 		dryRunRow(&f.dryRun),
 	}
@@ -54,13 +57,15 @@ the exit code is then 1.
 Like the crontab command, an import replaces the previous one with the same file name and
 prefix: an edited line updates its schedule, and the schedule of a removed line is deleted.
 An edited line is matched to the schedule with the most similar command, and a paused schedule
-stays paused. Use a different --prefix for each machine and user.
+stays paused. Without --prefix, an import is rejected if it would delete or change the jobs
+of what may be another crontab: one from another user or machine, or one without a command
+in common that was not read from the same path.
 
 Each command runs once, without retries and for at most 30 days, through sh -c or the shell
 named in SHELL. A worker must allow that shell: taskraft worker run --allow-command sh.
 Commands run as the worker's user, with the crontab's environment variables. The working
 directory is HOME, or else that user's home directory. CRON_TZ sets the time zone, and
-RANDOM_DELAY the jitter.`,
+RANDOM_DELAY the jitter. A line that names another user is imported only with --user.`,
 		Example: "  crontab -l | taskraft import crontab - --dry-run\n  taskraft import crontab /etc/crontab --time-zone Europe/Berlin",
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
@@ -92,6 +97,8 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 		return exit.With(exit.Usage, "{same} --form system\n{same} --form user",
 			"%s: every command starts with a user name: does the file have a user column, like /etc/crontab? If so, its form is system, otherwise user", submitcmd.InputName(file))
 	}
+	jobs, foreign := selectUsers(jobs, f.users)
+	skipped = append(skipped, foreign...)
 	zone := f.zone
 	if zone == "" && slices.ContainsFunc(jobs, func(j crontab.Job) bool { return j.Zone == "" }) {
 		if zone, err = localZone("/etc/localtime"); err != nil {
@@ -99,6 +106,10 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 		}
 	}
 	imported := importedCrontab{crontabFlags: f, file: file, localZone: zone, jobs: jobs}
+	if f.prefix == "" {
+		f.prefix = defaultPrefix
+		imported.source = localSource(file)
+	}
 	skippedJobs := 0
 	for _, l := range skipped {
 		a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: l.Line}, l.Why)
@@ -112,9 +123,6 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 			a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: j.Line}, warning)
 		}
 	}
-	if system && len(jobs) > 0 {
-		a.Warn("%s: the user column is ignored: commands run as the worker's user", submitcmd.InputName(file))
-	}
 	reportRequiredShells(a, jobs)
 	if err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return replaceCrontab(ctx, a, c, &imported) }); err != nil {
 		return err
@@ -123,6 +131,23 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 		return exit.With(exit.Error, "", "%s of %s cannot be imported", phrase.Plural(skippedJobs, "line"), submitcmd.InputName(file))
 	}
 	return nil
+}
+
+// selectUsers separates the jobs that may run as the worker's user from those that name a user who
+// is not in users. By default, that list has only the caller.
+func selectUsers(jobs []crontab.Job, users []string) (selected []crontab.Job, skipped []crontab.Skipped) {
+	if len(users) == 0 {
+		users = []string{currentUserName()}
+	}
+	for _, j := range jobs {
+		if j.User == "" || slices.Contains(users, j.User) {
+			selected = append(selected, j)
+			continue
+		}
+		why := fmt.Sprintf("the line is for the user %q, but commands run as the worker's user: add --user %[1]q if that is intended", j.User)
+		skipped = append(skipped, crontab.Skipped{Line: j.Line, Job: true, Why: cmp.Or(j.Warning(), why), Mistake: true})
+	}
+	return selected, skipped
 }
 
 // reportRequiredShells prints each shell that the crontab's SHELL selects, because workers must

@@ -30,7 +30,8 @@ type importedCrontab struct {
 	*crontabFlags
 	file, localZone string
 	jobs            []crontab.Job
-	hasErrors       bool // some lines could not be parsed
+	source          crontabSource // unknown if --prefix identifies the crontab
+	hasErrors       bool          // some lines could not be parsed
 }
 
 // replaceCrontab creates, updates and deletes schedules so that they match a crontab.
@@ -67,6 +68,9 @@ func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *import
 			change.remove = append(change.remove, s)
 		}
 	}
+	if err := t.checkSource(existing, change); err != nil {
+		return err
+	}
 	return changeSchedules(ctx, a, c, change)
 }
 
@@ -101,11 +105,15 @@ func (t *importedCrontab) buildSchedule(j crontab.Job, name string) (fileSchedul
 	if err != nil {
 		return fileSchedule{}, fmt.Errorf("encode the command: %w", err)
 	}
+	labels := map[string]string{crontabLabel: t.importID()}
+	if t.source.account != "" {
+		labels[sourceLabel] = t.source.String()
+	}
 	return fileSchedule{location: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
 		Name: name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
 		Task: client.Task{
 			Queue: t.queue, Kind: taskcmd.ProgramKind, Payload: payload, ContentType: taskcmd.JSONType,
-			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: map[string]string{crontabLabel: t.importID()},
+			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: labels,
 		},
 	}}, nil
 }
