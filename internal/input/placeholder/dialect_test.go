@@ -21,28 +21,49 @@ func TestBashSyntaxRunsInBash(t *testing.T) {
 	}
 }
 
-func TestLostWorkIsReported(t *testing.T) {
-	for script, want := range map[string]string{
-		`x {} &> {}.log`:              "Bash syntax",
-		`curl host/?a={}&b=1`:         "background job",
-		`x {} > out`:                  "overwrites out",
-		`x {} & y &`:                  "",
-		`cd {} && x > out`:            "",
-		`x > {}.out 2> /dev/null`:     "",
-		`x {} >> out 2> "$TMPDIR/$$"`: "",
-	} {
-		warnings, err := Parse(Command{Argv: []string{"sh", "-c", script}}, Options{}).Bind(inputWith("a"))
-		if got := strings.Join(warnings, "\n"); err != nil || !strings.Contains(got, want) || (want == "" && got != "") {
-			t.Errorf("%s: got %q, %v; want %q", script, got, err, want)
-		}
+func TestBashSyntaxInShIsReported(t *testing.T) {
+	warnings, err := Parse(Command{Argv: []string{"sh", "-c", `x {} &> {}.log`}}, Options{}).Bind(inputWith("a"))
+	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "Bash syntax") {
+		t.Errorf("got %q, %v", warnings, err)
 	}
 }
 
-func TestOwnDirectoryIsNotOverwritten(t *testing.T) {
-	for file, want := range map[string]int{"out": 0, "/shared/out": 1} {
-		warnings, err := Parse(Command{Argv: []string{"x {} > " + file}}, Options{Shell: true, OwnDir: true}).Bind(inputWith("a"))
-		if err != nil || len(warnings) != want {
-			t.Errorf("%s: got %q, %v", file, warnings, err)
+func TestLostWorkIsRejected(t *testing.T) {
+	for _, c := range []struct {
+		script  string
+		options Options
+		want    string // a part of the error
+	}{
+		{script: `curl host/?a={}&b=1`, want: "background job"},
+		{script: `x {} > out`, want: "overwrite out, the output of input 1"},
+		{script: `x {} 2> "my log"`, want: "overwrite my log"},
+		{script: `x {} > 'out/{/.}'.txt`, want: "overwrite out/a.txt"},
+		{script: `cd sub && x {} > out`, want: "overwrite out"},
+		{script: `cd {//} && x > /shared/out`, want: "overwrite /shared/out"},
+		{script: `x {} > /shared/out`, options: Options{OwnDir: true}, want: "overwrite /shared/out"},
+		{script: `x {} > out`, options: Options{Serial: true}, want: "overwrite out"},
+		{script: `x {} > tmp; mv tmp {}`, want: "overwrite tmp"},
+		{script: `x {} > tmp; mv tmp {}`, options: Options{Serial: true}},
+		{script: `x {} > out`, options: Options{OwnDir: true}},
+		{script: `x {} & y &`},
+		{script: `x {} >| out`},
+		{script: `x {} > {#}.out`},
+		{script: `cd {//} && x > out`},
+		{script: `x > {}.out 2> /dev/null`},
+		{script: `x {} >> out 2> "$TMPDIR/$$"`},
+		{script: `(flock 9; x {}) 9> lock`},
+		{script: `if x {}; then y > one; else y > other; fi`},
+	} {
+		c.options.Shell = true
+		template := Parse(Command{Argv: []string{c.script}}, c.options)
+		_, err := template.Bind(inputWith("1/a.in"))
+		for i, value := range []string{"1/a.in", "2/a.in"} {
+			if err == nil {
+				err = template.ClaimOutputs(inputWith(value), i+1, "")
+			}
+		}
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%s with %+v: got %v, want %q", c.script, c.options, err, c.want)
 		}
 	}
 }

@@ -35,6 +35,9 @@ type Template struct {
 	// with a function or shift. The script therefore starts by copying the input's values from
 	// those parameters to variables.
 	copyParams bool
+
+	outputFiles  []word                 // the files that the script overwrites with its output
+	outputClaims map[uint64]outputClaim // by the hash of the file's path
 }
 
 // word is one argument, split into fragments.
@@ -59,6 +62,7 @@ type Options struct {
 	Shell   bool
 	Replace string // the placeholder for the whole input, in place of {}
 	OwnDir  bool   // each task has its own working directory
+	Serial  bool   // the tasks run one at a time, so they can share a scratch file
 }
 
 // Parse finds all candidates for placeholders in c. [Template.Bind] decides which of them are
@@ -217,10 +221,21 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 	if err := t.checkArguments(); err != nil || t.scriptIndex == 0 {
 		return warnings, err
 	}
-	if s, err := parseScript(t.argv[t.scriptIndex], t.shell); t.implicitShell && err == nil && needsBash(s.file) {
-		t.shell, t.argv[0] = "bash", word{{text: "bash"}}
+	if s, err := parseScript(t.argv[t.scriptIndex], t.shell); err == nil { // otherwise bindScript or the shell reports the error
+		if err := s.checkAmpersands(); err != nil {
+			return nil, err
+		}
+		t.outputFiles = t.findOutputFiles(s)
+		t.outputClaims = make(map[uint64]outputClaim)
+		switch {
+		case !needsBash(s.file):
+		case t.implicitShell:
+			t.shell, t.argv[0] = "bash", word{{text: "bash"}}
+		case t.shell == "sh" || t.shell == "dash":
+			warnings = append(warnings, "the script has Bash syntax, which "+t.shell+" may misread without an error: run it with bash -c")
+		}
 	}
-	return append(warnings, t.lostWorkWarnings(len(first.Values) > 0)...), t.argv[t.scriptIndex].bindScript(t.shell)
+	return warnings, t.argv[t.scriptIndex].bindScript(t.shell)
 }
 
 // checkArguments rejects a placeholder in any argument that a shell would run as code, except in

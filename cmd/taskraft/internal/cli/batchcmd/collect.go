@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -50,30 +47,6 @@ func (f *CollectFlags) Rows() settings.Table {
 		{Flag: "results", Arg: "DIR", Value: settings.Path(&f.Results), Doc: "write the output to the files DIR/NUMBER/stdout, stderr, input and status instead of printing it"},
 		{Flag: "quiet", Value: settings.Switch(&f.Quiet), Doc: "show no progress, and no summary unless a task fails"},
 	}
-}
-
-// PrepareResultsDir creates the --results directory for a run with the given number of tasks, so
-// that a bad path is detected before any task runs. It warns about results of an earlier run that
-// will not be overwritten. It does not delete them, because they may be the only copy.
-func PrepareResultsDir(a *app.App, f CollectFlags, tasks uint64) error {
-	if f.Results == "" {
-		return nil
-	}
-	if err := os.MkdirAll(f.Results, 0o777); err != nil {
-		return exit.With(exit.Usage, "", "--results: %w", err)
-	}
-	entries, _ := os.ReadDir(f.Results) // writing results needs no permission to list the directory
-	var stale []uint64
-	for _, entry := range entries {
-		if n, err := strconv.ParseUint(entry.Name(), 10, 64); err == nil && n > tasks && app.AllExist([]string{filepath.Join(f.Results, entry.Name(), "input")}) {
-			stale = append(stale, n)
-		}
-	}
-	if len(stale) > 0 {
-		a.Warn("%s also has the results of %s of an earlier run, numbered from %d: remove them, or choose another directory for --results",
-			f.Results, phrase.Plural(len(stale), "task"), slices.Min(stale))
-	}
-	return nil
 }
 
 // Collect waits for the tasks of a batch, and prints each task's output and then a summary.

@@ -52,7 +52,7 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 			ctx, cancel := app.WithWaitLimit(ctx, waitLimit)
 			defer cancel()
 			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
-				if err := errors.Join(checkCommitted(parts), parts.checkComplete(), PrepareResultsDir(a, flags, parts.Sum().GetTotal())); err != nil {
+				if err := errors.Join(checkCommitted(parts), parts.checkComplete(), PrepareResultsDir(flags, parts.Sum().GetTotal())); err != nil {
 					return err
 				}
 				hasReturnFiles := mayHaveUncollectedFiles(ctx, a, c, parts[0])

@@ -59,7 +59,7 @@ func parseTemplate(a *app.App, f *runFlags) (*placeholder.Template, error) {
 		}
 	}
 	shell := len(f.command) > 0 && (f.shell || app.IsScript(f.command))
-	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.customPlaceholder, OwnDir: f.files.hasFiles()}), nil
+	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.customPlaceholder, OwnDir: f.files.hasFiles(), Serial: f.jobs == 1}), nil
 }
 
 // openInputs returns the inputs of a run. A command that runs only once has one input without
@@ -193,7 +193,11 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 		b.warnOnce("blank lines among the inputs are skipped")
 	}
 	text := strings.Join(in.Values, " ")
-	if t.expanded, err = b.template.Expand(in, b.count); err == nil && b.files != nil {
+	t.expanded, err = b.template.Expand(in, b.count)
+	if err == nil {
+		err = b.template.ClaimOutputs(in, b.count, t.expanded.Dir)
+	}
+	if err == nil && b.files != nil {
 		t.files, t.returned, err = b.files.list(in, b.count)
 		t.sources = b.files.sources
 	}

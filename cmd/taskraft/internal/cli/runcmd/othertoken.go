@@ -2,23 +2,28 @@ package runcmd
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strconv"
 	"time"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // Each token has its own idempotency keys, so a command line attaches only to a run that the same
-// token has started. If another token has started the same commands, a new run starts, with a
-// warning.
+// token has started. If another token has started the same commands, nothing starts.
 //
 // Attaching would not be safe, because the other run may belong to another person. This invocation
 // would take that person's output and let the masters discard it, and Ctrl-C would cancel their
 // tasks.
 
 // findUnfinishedDuplicateRun looks for an unfinished run with the same idempotency key as the new
-// run, and stores it in r.sameKeyRun. It is used for a command without inputs. The result only
-// leads to a warning, so errors are ignored.
+// run, and stores it in r.sameKeyRun. It is used for a command without inputs. Errors are ignored,
+// because such a command needs no permission to list tasks.
 func (r *runner) findUnfinishedDuplicateRun(ctx context.Context) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
@@ -35,26 +40,50 @@ func (r *runner) findUnfinishedDuplicateRun(ctx context.Context) {
 	}
 }
 
-// warnOfOtherToken warns if another token has already started a run of the same commands. first is
-// the batch that this invocation has just created. If the earlier run in r.sameKeyRun has the same
-// idempotency key, it must belong to another token, or the submit would have attached to it.
-func (r *runner) warnOfOtherToken(ctx context.Context, first *taskraftv1.Batch, now time.Time) {
-	if r.sameKeyRun == nil || r.isObsolete(r.sameKeyRun.Sum(), now) {
-		return
+// checkOtherToken rejects the new run if it would repeat the work of r.sameKeyRun, because that run
+// belongs to another token. With --again, it cancels that run instead.
+func (r *runner) checkOtherToken(ctx context.Context, now time.Time) error {
+	if r.sameKeyRun == nil {
+		return nil
 	}
-	ctx, cancel := r.app.CallContext(ctx)
-	defer cancel()
+	all := r.sameKeyRun.Sum()
+	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
+	isOver := (finished && all.GetSucceeded() == 0) || (r.failedButHoldsIdempotencyKey(ctx, all) && !r.flags.resumes())
+	if isOver || r.isObsolete(all, now) {
+		return nil
+	}
+	if own, err := r.findOwnRun(ctx); err != nil || own == all.GetId() {
+		return err
+	}
 	// Read the earlier batch again. If it belongs to this token, it may have given up its
 	// idempotency key since it was found, because its outcome was reported or it was replaced.
-	other, err := r.client.Batch(ctx, r.sameKeyRun[0].GetId())
-	if err != nil || other.GetId() == first.GetId() || other.GetRequestId() != first.GetRequestId() {
-		return
+	other, err := r.client.Batch(ctx, all.GetId())
+	if err != nil || other.GetRequestId() == "" {
+		return err
 	}
-	state := "is unfinished"
-	if r.sameKeyRun.Sum().GetState() == taskraftv1.BatchState_BATCH_FINISHED {
+	if r.flags.again {
+		return r.cancelAndReleaseRun(ctx, r.sameKeyRun)
+	}
+	state, verb := "is unfinished", "results"
+	if finished && batchcmd.IsPartlyDone(all) {
+		verb = "retry"
+	} else if finished {
 		state = "has not been collected"
 	}
-	r.app.Warn("batch %d has the same commands and %s, but another token started it, so batch %d runs them again\n"+
-		"to keep only the first: taskraft batch cancel %[3]d; taskraft batch results %[1]d\n"+
-		"to attach from any machine, use the same token on each", other.GetId(), state, first.GetId())
+	return exit.With(exit.Conflict, fmt.Sprintf("taskraft batch %s %d\nadd --again to start over, or --name NAME to start a separate run", verb, all.GetId()),
+		"nothing was started: batch %d, which another token started, has the same commands and %s", all.GetId(), state)
+}
+
+// findOwnRun returns the batch that has the new run's idempotency key for the caller's token, or 0.
+// A batch does not show its token, so this submits an empty batch with the key, which starts nothing.
+func (r *runner) findOwnRun(ctx context.Context) (uint64, error) {
+	ctx, cancel := r.app.CallContext(context.WithoutCancel(ctx))
+	defer cancel()
+	receipt, err := r.client.SubmitBatch(ctx, client.Batch{Name: "check for an earlier run", RequestID: batchcmd.RunKeyPrefix + r.plan.digest})
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.RequestIDConflict {
+		return strconv.ParseUint(e.Metadata["batch"], 10, 64)
+	} else if err != nil {
+		return 0, err
+	}
+	return 0, r.client.ReleaseBatches(ctx, []uint64{receipt.ID}, nil)
 }

@@ -49,7 +49,7 @@ func (r *runner) run(ctx context.Context) error {
 	if r.app.Process {
 		app.SurviveBrokenPipe() // so that a closed pipe, as with "| head", can cancel the run
 	}
-	if err := batchcmd.PrepareResultsDir(r.app, r.flags.collect, uint64(r.plan.total)); err != nil {
+	if err := batchcmd.PrepareResultsDir(r.flags.collect, uint64(r.plan.total)); err != nil {
 		return err
 	}
 	if r.flags.files.hasFiles() {
@@ -106,6 +106,11 @@ func (r *runner) attachHint() string {
 // user has been shown its outcome.
 func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	collectFlags := r.flags.collect
+	if !r.attached {
+		if err := batchcmd.ClearResultsDir(collectFlags); err != nil {
+			return false, err
+		}
+	}
 	collectFlags.Live, collectFlags.Queue = collectFlags.Live || r.flags.task.Follow, r.plan.queue()
 	live := (collectFlags.Live || app.IsTerminal(r.app.Out)) && !collectFlags.Tag && collectFlags.Results == ""
 	if r.plan.noInputs && live && r.fileSubmitter == nil && r.app.Printer().IsHumanReadable() {

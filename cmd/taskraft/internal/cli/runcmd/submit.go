@@ -47,6 +47,9 @@ func (r *runner) submit(ctx context.Context) error {
 	if err == nil {
 		err = r.checkEarlierRuns(ctx, startTime)
 	}
+	if err == nil {
+		err = r.checkOtherToken(ctx, startTime)
+	}
 	if err != nil {
 		return err
 	}
@@ -74,9 +77,6 @@ func (r *runner) submit(ctx context.Context) error {
 			if r.hasDifferentOptions(ctx, b, origin) {
 				r.app.Warn("batch %d keeps the options that it was started with, such as --timeout; taskraft batch set %[1]d --jobs N changes its limit, and --again starts over", b.GetId())
 			}
-		}
-		if len(r.batches) == 0 && origin == partCreated {
-			r.warnOfOtherToken(ctx, b, startTime)
 		}
 		r.batches = append(r.batches, b)
 		if origin != partCreated {
@@ -219,12 +219,19 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 		if id == 0 {
 			return nil, 0, r.explainUniqueKeyConflict(ctx, err)
 		}
-		if b, err = r.client.Batch(ctx, id); err != nil || b.GetState() != taskraftv1.BatchState_BATCH_STAGING {
-			return b, origin, err
-		}
+		b, err = r.client.Batch(ctx, id)
+		switch {
+		case err != nil:
 		// The upload of a batch with different options was interrupted. It has no tasks yet, so
 		// replace it.
-		if _, _, err := r.client.CancelBatch(ctx, id, "replaced"); err != nil {
+		case b.GetState() == taskraftv1.BatchState_BATCH_STAGING:
+			_, _, err = r.client.CancelBatch(ctx, id, "replaced")
+		case b.GetTotal() == 0: // an invocation was killed during findOwnRun
+			err = r.client.ReleaseBatches(ctx, []uint64{id}, nil)
+		default:
+			return b, origin, nil
+		}
+		if err != nil {
 			return nil, 0, err
 		}
 	}
