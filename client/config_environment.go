@@ -2,14 +2,15 @@ package client
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/taskraft/taskraft/internal/calls/connenv"
 )
 
 // WithEnvironment returns c, completed from the environment variables that the CLI reads:
 // TASKRAFT_MASTERS, TASKRAFT_CA_FILE, and one of TASKRAFT_TOKEN, TASKRAFT_TOKEN_FILE and
-// TASKRAFT_CLUSTER_KEY_FILE. The addresses and credentials that c already has take precedence.
-// Without any addresses, the result has those of [DefaultConfig].
+// TASKRAFT_CLUSTER_KEY_FILE. The addresses and credentials that c already has take precedence,
+// except for the addresses of [DefaultConfig], which are the last resort.
 //
 // It returns an error if a variable is empty, or if two variables provide credentials. A Config
 // describes one cluster, so TASKRAFT_CLUSTERS is an error too unless c has Masters. Pass that
@@ -18,6 +19,9 @@ func (c Config) WithEnvironment() (Config, error) {
 	own := connenv.Settings{
 		Credentials: connenv.Credentials{Token: c.Token, TokenFile: c.TokenFile, ClusterKeyFile: c.ClusterKeyFile},
 		Masters:     c.Masters, CAFile: c.CAFile,
+	}
+	if slices.Equal(c.Masters, DefaultConfig().Masters) {
+		own.Masters = nil
 	}
 	resolved, err := connenv.Resolve(own, connenv.Environment())
 	if err != nil {

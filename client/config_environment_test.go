@@ -15,6 +15,10 @@ func TestConfigIsCompletedFromTheEnvironment(t *testing.T) {
 	if err != nil || !slices.Equal(got.Masters, []string{"n1:7400", "n2:7410"}) || got.TokenFile != "app.jwt" || got.CAFile != "ca.pem" {
 		t.Errorf("got %+v, %v", got, err)
 	}
+	got, err = client.DefaultConfig().WithEnvironment()
+	if err != nil || !slices.Equal(got.Masters, []string{"n1:7400", "n2:7410"}) {
+		t.Errorf("from the default configuration: got %+v, %v", got, err)
+	}
 	got, err = client.Config{Token: "own"}.WithEnvironment()
 	if err != nil || got.Token != "own" || got.TokenFile != "" {
 		t.Errorf("with a token of its own: got %+v, %v", got, err)

@@ -2,13 +2,37 @@ package task
 
 import (
 	"cmp"
+	"maps"
 
 	"github.com/taskraft/taskraft/client"
 )
 
 // Option modifies a task before it is submitted. It can set the queue, delay, priority or any other
 // field of client.Task, except that the kind, payload and content type come from the Definition.
+//
+// A map that an option assigns to Labels, Require or Needs adds to the entries of earlier options.
+// To remove an entry, delete it from the task's map. To remove all, assign nil.
 type Option func(*client.Task)
+
+func (o Option) apply(t *client.Task) {
+	labels, require, needs := t.Labels, t.Require, t.Needs
+	o(t)
+	t.Labels = mergeMaps(labels, t.Labels)
+	t.Require = mergeMaps(require, t.Require)
+	t.Needs = mergeMaps(needs, t.Needs)
+}
+
+// mergeMaps returns the entries of both maps, or nil if later is nil. The result is a new map, so
+// that the next option cannot change a map that the application shares between tasks.
+func mergeMaps[V any](earlier, later map[string]V) map[string]V {
+	if later == nil {
+		return nil
+	}
+	merged := make(map[string]V, len(earlier)+len(later))
+	maps.Copy(merged, earlier)
+	maps.Copy(merged, later)
+	return merged
+}
 
 // Definition is a task kind together with its handler's input and output types. It is safe for
 // concurrent use.

@@ -45,7 +45,10 @@ func (d *Definition[In, Out]) Inputs(ctx context.Context) iter.Seq2[Input[In, Ou
 func (d *Definition[In, Out]) Results(ctx context.Context) ([]Out, error) {
 	var results []Out
 	for in, err := range d.Inputs(ctx) {
-		if err = errors.Join(err, worker.Permanent(in.Err)); err != nil {
+		if in.Err != nil {
+			err = errors.Join(err, worker.Permanent(in.Err))
+		}
+		if err != nil {
 			return nil, err
 		}
 		results = append(results, in.Result)

@@ -11,16 +11,23 @@ import (
 )
 
 // Task returns the client.Task that Submit would submit, for use with SubmitMany, batches and
-// schedules.
+// schedules. It returns an error if the handler would receive a different value than in, such as a
+// struct without its unexported fields.
 func (d *Definition[In, Out]) Task(in In, opts ...Option) (client.Task, error) {
 	var t client.Task
 	for _, set := range d.opts {
-		set(&t)
+		set.apply(&t)
 	}
 	for _, set := range opts {
-		set(&t)
+		set.apply(&t)
+	}
+	if (t.Kind != "" && t.Kind != d.kind) || len(t.Payload) > 0 {
+		return t, fmt.Errorf("an option sets the kind or the payload of a task of kind %s, which come from its definition and its input", d.kind)
 	}
 	payload, err := d.codec.Marshal(in)
+	if _, isJSON := d.codec.(jsonCodec); isJSON && err == nil {
+		err = checkJSONInput(reflect.ValueOf(&in).Elem())
+	}
 	if err != nil {
 		return t, fmt.Errorf("encode the payload of a task of kind %s: %w", d.kind, err)
 	}

@@ -22,7 +22,7 @@ type image struct{ Name string }
 var resize = Define[size, image]("resize", func(t *client.Task) { t.Queue, t.MaxAttempts = "images", 5 })
 
 func TestTaskAppliesOptionsAndEncodesPayload(t *testing.T) {
-	got, err := resize.Task(size{800}, func(t *client.Task) { t.MaxAttempts, t.Kind = 2, "mine" })
+	got, err := resize.Task(size{800}, func(t *client.Task) { t.MaxAttempts = 2 })
 	want := client.Task{Kind: "resize", Queue: "images", MaxAttempts: 2, Payload: []byte(`{"Width":800}`), ContentType: "application/json"}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("%v %s", err, diff)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // execute runs one attempt, including any reruns of its handler, and returns its report.
@@ -136,7 +137,7 @@ func (w *worker) buildExitReport(ctx context.Context, res Result, err error) rep
 func (w *worker) buildResultReport(ctx context.Context, res Result, err error) (r report) {
 	a := attemptFrom(ctx)
 	if err == nil {
-		err = Permanent(w.home.checkSameCluster(res.FollowUp...))
+		err = w.checkSameCluster(res.FollowUp...)
 	}
 	if err != nil {
 		w.table.watchForRepair(a.task.Fence, err)
@@ -153,4 +154,12 @@ func (w *worker) buildResultReport(ctx context.Context, res Result, err error) (
 		recorderFrom(ctx).warnIfHoldsAreIgnored()
 	}
 	return w.updateHealth(a, r)
+}
+
+// checkSameCluster returns a permanent error if one of the tasks belongs to another cluster.
+func (w *worker) checkSameCluster(specs ...*taskraftv1.TaskSpec) error {
+	if err := w.home.checkSameCluster(specs...); err != nil {
+		return Permanent(err)
+	}
+	return nil
 }

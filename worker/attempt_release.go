@@ -21,16 +21,13 @@ func (e cannotRunError) Unwrap() error { return e.error }
 // CannotRun wraps err so that the task is released because this worker lacks something that the
 // task needs, such as a model, a device or an executable. The task goes to another worker without
 // using an attempt. This worker receives no more tasks of that kind, or with that command, until it
-// reconnects. CannotRun returns nil if err is nil.
+// reconnects. The task is released even if err is nil.
 func CannotRun(err error) error { return CannotRunUntil(err, nil) }
 
 // CannotRunUntil is like [CannotRun], for a cause that can be repaired while the worker runs. The
 // worker calls repaired once a second, and receives such tasks again after it has returned true.
 func CannotRunUntil(err error, repaired func() bool) error {
-	if err == nil {
-		return nil
-	}
-	return cannotRunError{err, repaired}
+	return cannotRunError{ensureError(err, "CannotRun"), repaired}
 }
 
 // IsCannotRun reports whether err wraps an error from [CannotRun] or [CannotRunUntil].
@@ -46,13 +43,10 @@ func (e elsewhereError) Unwrap() error { return e.error }
 // Elsewhere wraps an error that may be caused by this worker's machine, such as a missing mount.
 // Retries of the task then avoid this worker as long as another worker could run them. If the error
 // is also [Permanent], the task moves to another worker without using an attempt, and becomes DEAD
-// only when no such worker remains. Elsewhere has no effect below feature level 5, and returns nil
-// if err is nil.
+// only when no such worker remains. Elsewhere has no effect below feature level 5. The attempt fails
+// even if err is nil.
 func Elsewhere(err error) error {
-	if err == nil {
-		return nil
-	}
-	return elsewhereError{err}
+	return elsewhereError{ensureError(err, "Elsewhere")}
 }
 
 type unwellError struct{ error }
@@ -62,12 +56,9 @@ func (e unwellError) Unwrap() error { return e.error }
 // Unwell wraps err so that the task is released because this worker is temporarily unhealthy: it is
 // short of memory, processes, file descriptors or disk space. The worker pauses before it takes
 // more tasks. No attempt is used, unless this happens to the same task several times in a row.
-// Unwell returns nil if err is nil.
+// The task is released even if err is nil.
 func Unwell(err error) error {
-	if err == nil {
-		return nil
-	}
-	return unwellError{err}
+	return unwellError{ensureError(err, "Unwell")}
 }
 
 // IsUnwell reports whether err wraps an error from [Unwell].
@@ -82,7 +73,7 @@ func (e outageError) Unwrap() error { return e.error }
 
 // Outage wraps an error that is caused by a service which all tasks need, such as a database that
 // is down. As with [Unwell], the task is released and this worker pauses, but no attempt is used
-// however long the outage lasts. Outage returns nil if err is nil.
+// however long the outage lasts. The task is released even if err is nil.
 //
 // Use Outage by itself only if the task cannot be the cause of the error. If the task may be the
 // cause, make err wrap a [Snooze] error too. The task then waits for the snooze delay, and the
@@ -90,10 +81,7 @@ func (e outageError) Unwrap() error { return e.error }
 //
 //	return worker.Result{}, worker.Outage(errors.Join(err, worker.Snooze(time.Minute)))
 func Outage(err error) error {
-	if err == nil {
-		return nil
-	}
-	return outageError{err}
+	return outageError{ensureError(err, "Outage")}
 }
 
 // releaseReason returns the reason with which err releases a task, or HANDBACK_REASON_UNSPECIFIED

@@ -29,8 +29,12 @@ func TestReleaseErrors(t *testing.T) {
 			t.Errorf("%s: the cause is lost", tt.name)
 		}
 	}
-	if CannotRun(nil) != nil || Unwell(nil) != nil {
-		t.Error("no error became one")
+	for name, err := range map[string]error{
+		"CannotRun": CannotRun(nil), "Unwell": Unwell(nil), "Outage": Outage(nil), "Elsewhere": Elsewhere(nil), "RetryAfter": RetryAfter(nil, 0),
+	} {
+		if want := "the handler called worker." + name + " with a nil error"; err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	}
 }
 

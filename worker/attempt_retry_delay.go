@@ -16,13 +16,10 @@ type retryError struct {
 func (e retryError) Unwrap() error { return e.error }
 
 // RetryAfter wraps err so that the task is retried after d instead of after its usual backoff. A
-// negative d, such as the time until a past date, means one second. RetryAfter returns nil if err
-// is nil.
+// negative d, such as the time until a past date, means one second. The attempt fails even if
+// err is nil.
 func RetryAfter(err error, d time.Duration) error {
-	if err == nil {
-		return nil
-	}
-	return retryError{err, retryafter.Clamp(d)}
+	return retryError{ensureError(err, "RetryAfter"), retryafter.Clamp(d)}
 }
 
 // RetryAfterHeader is like [RetryAfter], but takes the value of the HTTP header Retry-After, which

@@ -1,17 +1,24 @@
 package worker
 
-import "github.com/taskraft/taskraft/internal/calls/connenv"
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/internal/calls/connenv"
+)
 
 // WithEnvironment returns c, completed from the environment variables that the CLI reads:
 // TASKRAFT_MASTERS, TASKRAFT_CA_FILE, and one of TASKRAFT_TOKEN, TASKRAFT_TOKEN_FILE,
 // TASKRAFT_CLUSTER_KEY_FILE and TASKRAFT_CLUSTERS. The addresses and credentials that c already has
-// take precedence. Without any addresses, the result has those of [DefaultConfig].
+// take precedence, except for the addresses of [DefaultConfig], which are the last resort.
 //
 // It returns an error if a variable is empty, or if two variables provide credentials.
 func (c Config) WithEnvironment() (Config, error) {
 	own := connenv.Settings{
 		Credentials: connenv.Credentials{Token: c.Token, TokenFile: c.TokenFile, ClusterKeyFile: c.ClusterKeyFile},
 		Masters:     c.Masters, CAFile: c.CAFile, Clusters: c.Clusters,
+	}
+	if slices.Equal(c.Masters, DefaultConfig().Masters) {
+		own.Masters = nil
 	}
 	resolved, err := connenv.Resolve(own, connenv.Environment())
 	if err != nil {

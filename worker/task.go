@@ -88,12 +88,17 @@ type permanentError struct{ error }
 func (e permanentError) Unwrap() error { return e.error }
 
 // Permanent marks an error as non-retryable, so the task goes straight to the dead-letter queue
-// (DEAD). It returns nil if err is nil.
-func Permanent(err error) error {
+// (DEAD). The task fails even if err is nil.
+func Permanent(err error) error { return permanentError{ensureError(err, "Permanent")} }
+
+// ensureError returns err, or an error that names the wrapper if err is nil. A handler that calls a
+// wrapper such as Permanent has not succeeded, even if it has no error at hand, as after an HTTP
+// response with an error status.
+func ensureError(err error, wrapper string) error {
 	if err == nil {
-		return nil
+		return fmt.Errorf("the handler called worker.%s with a nil error", wrapper)
 	}
-	return permanentError{err}
+	return err
 }
 
 // IsPermanent reports whether err, returned from a handler, makes the task DEAD.

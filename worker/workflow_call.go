@@ -162,7 +162,7 @@ func (h *history) checkCallAgainstHistory(ctx context.Context, p *taskraftv1.Par
 	if done != nil {
 		return nil
 	}
-	return Permanent(recorderFrom(ctx).w.home.checkSameCluster(p.GetCall()))
+	return recorderFrom(ctx).w.checkSameCluster(p.GetCall())
 }
 
 // childResult returns the result of a finished child task, or its CallError.

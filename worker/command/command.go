@@ -240,7 +240,7 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	if err != nil && oom != "" {
 		err = fmt.Errorf("%w (%s)", err, oom)
 	}
-	if isRunTask(t) && exit.cause == nil {
+	if err != nil && isRunTask(t) && exit.cause == nil {
 		err = retryElsewhere(err, elapsed)
 	}
 	if p.HasFiles() || (isRunTask(t) && ws.work != nil) {
