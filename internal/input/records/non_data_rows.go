@@ -38,8 +38,8 @@ func (h header) checkRow(line int, cells []string) error {
 		return errorAtLine(line, "a horizontal rule: remove it")
 	case short && (strings.HasPrefix(first, "#") || commentPattern.MatchString(first)):
 		return errorAtLine(line, "%.40q looks like a comment: remove it, or add the missing separators if it is data", first)
-	case short && len(cells) == 1 && strings.ContainsAny(first, " "+separators):
-		return errorAtLine(line, "the row has 1 of the header's %d cells: add the missing separators (%q), or remove the row", h.width(), h.separator)
+	case short: // the file may be truncated, or a cell may be missing in the middle
+		return errorAtLine(line, "the row has %d of the header's %d cells: add the missing separators (%q), or remove the row", len(cells), h.width(), h.separator)
 	}
 	return nil
 }
@@ -50,13 +50,4 @@ func commentWarnings(cells []string) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%.40q is read as data: a table has no comments below its header", cells[0])}
-}
-
-// shortRowWarnings warns about a row with too few cells. Users omit trailing empty cells, but the
-// file may also be truncated.
-func (h header) shortRowWarnings(cells []string) []string {
-	if len(cells) >= h.width() {
-		return nil
-	}
-	return []string{fmt.Sprintf("the row has %d of the header's %d cells, so the rest is read as empty: add the missing separators, or remove the row", len(cells), h.width())}
 }

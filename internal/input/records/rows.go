@@ -197,9 +197,6 @@ func tableRows(r *cellReader, warnings []string) (func() (Row, error), error) {
 			}
 			row.Values = append(row.Values, cell)
 		}
-		if len(row.Values) < len(names) {
-			return row, errorAtLine(line, "the row has %d of the header's %d cells: add the missing separators, or remove the row", len(row.Values), len(names))
-		}
 		return row, nil
 	}, nil
 }

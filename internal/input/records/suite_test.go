@@ -74,6 +74,12 @@ func TestPublicYAML(t *testing.T) {
 			}
 			continue
 		}
+		if name == "CUP7.yaml" || name == "7FWL.yaml" || name == "C2DT.yaml" { // a custom tag or a lone key, which is probably text
+			if _, err := readAll(text, o); err == nil {
+				t.Errorf("%s: read, although text is lost", name)
+			}
+			continue
+		}
 		list, ok := want.([]any)
 		if !ok {
 			list = []any{want}

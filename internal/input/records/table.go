@@ -79,7 +79,7 @@ func (tab *tableReader) next() (Record, error) {
 	if err != nil {
 		return Record{}, errorAtLine(line, "%w", err)
 	}
-	return tab.text.checkUTF16(Record{Line: line, Data: data, Doubts: slices.Concat(tab.nonDataWarnings(cells), tab.header.shortRowWarnings(cells), tab.typeWarnings(cells))})
+	return tab.text.checkUTF16(Record{Line: line, Data: data, Doubts: slices.Concat(tab.nonDataWarnings(cells), tab.typeWarnings(cells))})
 }
 
 func isNonBlank(cell string) bool { return strings.TrimSpace(cell) != "" }

@@ -17,14 +17,7 @@ func TestValidButSuspiciousInputGetsOneWarning(t *testing.T) {
 			"a,b\nCreated by Ann,1\nCreated by Bob,2\n": "",
 		},
 		"f.yaml": {
-			"a: #fff\n":                     "a comment",
-			"a: #fff\nb: 1\n":               "a comment",
-			"a:\n  c: #fff\nb: 1\n":         "a comment",
 			"a: order #12\n":                "a comment",
-			"a: !urgent call\n":             "a tag",
-			"a: &more\n":                    "an anchor",
-			"a: {width:640}\n":              "without a value",
-			"a: {to: Smith, Ann}\n":         "without a value",
 			"a: '#fff' #white\nb: # none\n": "",
 			"a: #list\n  - &x 1 # one\n":    "",
 		},
@@ -45,6 +38,33 @@ func TestValidButSuspiciousInputGetsOneWarning(t *testing.T) {
 				if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 					t.Errorf("%q: got %q, want %q", text, got, want)
 				}
+			}
+		}
+	}
+}
+
+func TestInputThatLosesTextIsRejected(t *testing.T) {
+	for _, c := range []struct{ name, text, want string }{
+		{"f.csv", "a,b,c\nx,y\n", "2 of the header's 3 cells"},
+		{"f.yaml", "a: #fff\n", "a comment"},
+		{"f.yaml", "a: #fff\nb: 1\n", "a comment"},
+		{"f.yaml", "a:\n  c: #fff\nb: 1\n", "a comment"},
+		{"f.yaml", "a: !urgent call\n", "a tag"},
+		{"f.yaml", "a: &more\n", "an anchor"},
+		{"f.yaml", "a: {width:640}\n", "without a value"},
+		{"f.yaml", "a: {to: Smith, Ann}\n", "without a value"},
+	} {
+		keys := []string{"a", "b", "c"}
+		var errs [2]error
+		for _, err := range Read(strings.NewReader(c.text), Options{Name: c.name, Keys: keys}) {
+			errs[0] = err
+		}
+		for _, err := range Rows(strings.NewReader(c.text), c.name, keys) {
+			errs[1] = err
+		}
+		for _, err := range errs {
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%q: got %v, want %q", c.text, err, c.want)
 			}
 		}
 	}

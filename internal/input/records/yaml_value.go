@@ -106,8 +106,11 @@ func (c *yamlConverter) convert(n *yaml.Node) (any, error) {
 			}
 			c.warnings = append(c.warnings, fmt.Sprintf("%.60s keeps its quotes, because %s", n.Value, syntaxhint.CurlyQuotes))
 		}
+		if err := checkScalar(n); err != nil {
+			return nil, err
+		}
 		if c.aliasDepth == 0 {
-			c.warnings = append(c.warnings, scalarWarnings(n)...)
+			c.warnings = append(c.warnings, commentAfterValueWarnings(n)...)
 		}
 		return convertScalar(n, c.mode == modeText)
 	}
@@ -131,8 +134,8 @@ func (c *yamlConverter) convertMapping(n *yaml.Node) (map[string]any, error) {
 		if _, duplicate := object[name]; duplicate {
 			return nil, errorAtLine(key.Line, "%s: duplicate key", name)
 		}
-		if c.aliasDepth == 0 {
-			c.warnings = append(c.warnings, missingValueWarnings(n, key, value)...)
+		if err := checkMissingValue(n, key, value); err != nil {
+			return nil, err
 		}
 		if object[name], err = c.convertMember(name, value); err != nil {
 			return nil, err

@@ -193,8 +193,13 @@ func TestWarnings(t *testing.T) {
 		`{"payload": "iVBORw0KGgoAAAANSUhEUgAA"}`:                 "", // a PNG image
 		`{"payload": "AAAAAAAAAAE="}`:                             "",
 		`{"text": "test"}`:                                        "",
+		`{"payload": "AAAA", "content_type": "image/x"}`:          "",
 	} {
-		spec, warnings, err := ParseTask([]byte(text))
+		if _, _, err := ParseTask([]byte(text)); (err != nil) != strings.Contains(want, "payload: ") {
+			t.Errorf("%s in a file: got the error %v", text, err)
+		}
+		spec := new(taskraftv1.TaskSpec)
+		warnings, err := Unmarshal([]byte(text), spec)
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue

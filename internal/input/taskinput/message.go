@@ -30,6 +30,7 @@ var messageExamples = map[protoreflect.FullName]string{
 type reader struct {
 	warnings []string
 	depth    int
+	isStrict bool // ambiguous base64 is an error
 }
 
 func (r *reader) warn(path, format string, args ...any) {
@@ -54,6 +55,8 @@ func (r *reader) readMessage(path string, raw []byte, m protoreflect.Message) er
 	fields := m.Descriptor().Fields()
 	seen := make(map[string]bool)
 	var p payloadState
+	var base64Path string
+	var base64Value []byte // checked last, because content_type may follow it
 	for key, value := range members(raw) {
 		name, ok := decodeString(key)
 		if !ok {
@@ -76,6 +79,9 @@ func (r *reader) readMessage(path string, raw []byte, m protoreflect.Message) er
 		handled, err := p.handleKey(r, fieldPath, name, value, m)
 		if err == nil && !handled {
 			err = r.readField(fieldPath, value, m, field)
+			if field.Kind() == protoreflect.BytesKind {
+				base64Path, base64Value = fieldPath, value
+			}
 		}
 		if err == nil && isEmptyFilter(m, name, value) {
 			err = fieldError(fieldPath, `got "", want a value, or omit the key`)
@@ -84,6 +90,11 @@ func (r *reader) readMessage(path string, raw []byte, m protoreflect.Message) er
 			r.warnings = append(r.warnings, "ignored: "+err.Error())
 			m.Clear(field)
 		} else if err != nil {
+			return err
+		}
+	}
+	if base64Value != nil {
+		if err := r.checkBase64(base64Path, base64Value, m); err != nil {
 			return err
 		}
 	}

@@ -33,7 +33,7 @@ func (e *Error) Error() string {
 // empty in the result. Each warning names its field. An invalid value yields an *Error.
 func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
 	spec = new(taskraftv1.TaskSpec)
-	if warnings, err = Unmarshal(data, spec); err != nil {
+	if warnings, err = UnmarshalStrict(data, spec); err != nil {
 		return nil, nil, err
 	}
 	if err := splitCommand("", spec); err != nil {
@@ -45,6 +45,16 @@ func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err e
 // Unmarshal resets m and decodes a JSON object into it. Each warning names its field. An invalid
 // value yields an *Error.
 func Unmarshal(data []byte, m proto.Message) (warnings []string, err error) {
+	return unmarshal(data, m, false)
+}
+
+// UnmarshalStrict is like [Unmarshal], for JSON that a person may have written. It rejects base64
+// that looks like plain text, unless its message has a binary content type.
+func UnmarshalStrict(data []byte, m proto.Message) (warnings []string, err error) {
+	return unmarshal(data, m, true)
+}
+
+func unmarshal(data []byte, m proto.Message, isStrict bool) (warnings []string, err error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors write an invisible byte order mark
 	decoded := jsoncodec.Read(data, m)
 	if decoded && !needsSecondPass(m) {
@@ -58,7 +68,7 @@ func Unmarshal(data []byte, m proto.Message) (warnings []string, err error) {
 		return nil, syntaxErr
 	}
 	proto.Reset(m)
-	r := new(reader)
+	r := &reader{isStrict: isStrict}
 	if err := r.readMessage("", bytes.TrimSpace(data), m.ProtoReflect()); err != nil {
 		return nil, err
 	}

@@ -45,8 +45,6 @@ func (r *reader) readScalar(path string, raw []byte, f protoreflect.FieldDescrip
 	switch f.Kind() {
 	case protoreflect.EnumKind:
 		return parseEnum(path, raw, f.Enum())
-	case protoreflect.BytesKind:
-		r.warnIfPlainText(path, raw)
 	case protoreflect.StringKind:
 		if s, ok := decodeString(raw); ok { // fast path for nearly all values
 			return protoreflect.ValueOfString(s), nil

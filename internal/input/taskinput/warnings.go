@@ -10,20 +10,25 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// warnIfPlainText warns about a base64 value that the user may have meant as plain text.
-func (r *reader) warnIfPlainText(path string, raw []byte) {
+// checkBase64 reports a base64 value of m that the user may have meant as plain text. That is an
+// error for a strict reader, and otherwise a warning. A binary content type removes the doubt.
+func (r *reader) checkBase64(path string, raw []byte, m protoreflect.Message) error {
+	if f := m.Descriptor().Fields().ByName("content_type"); f != nil && isBinaryType(m.Get(f).String()) {
+		return nil
+	}
 	s, ok := decodeString(raw)
 	s = lineBreakRemover.Replace(s)
 	if !ok || !looksLikeWords(s, len(s)/5) {
-		return
+		return nil
 	}
 	data, err := base64.RawURLEncoding.DecodeString(strings.ReplaceAll(s, "/", "_"))
 	if err != nil || !isBinary(data) {
-		return
+		return nil
 	}
 	advice := "encode it in base64"
 	if len(s) <= maxShownBytes {
@@ -36,7 +41,15 @@ func (r *reader) warnIfPlainText(path string, raw []byte) {
 	if len(data) > 8 {
 		bytes += " …"
 	}
+	if r.isStrict {
+		return fieldError(path, "%s would be decoded as base64, to the bytes %s; %s for the text itself, or set a content_type such as application/octet-stream", quoteClipped(s), bytes, advice)
+	}
 	r.warn(path, "%s is decoded as base64, to the bytes %s; %s for the text itself", quoteClipped(s), bytes, advice)
+	return nil
+}
+
+func isBinaryType(contentType string) bool {
+	return contentType != "" && !strings.HasPrefix(contentType, "text/") && !strings.HasPrefix(contentType, jsonContentType)
 }
 
 // needsSecondPass reports whether a message that protojson has accepted must be decoded again by
