@@ -77,7 +77,7 @@ func TestHandlerErrorsBecomeReports(t *testing.T) {
 			return Result{}, fmt.Errorf("send: %w", CannotRun(failed))
 		}, sentReport{Verb: VerbRelease, Text: "send: no such mailbox", Hints: "CANNOT_RUN"}},
 		{"permanent beside cannot run", func(context.Context, *Task) (Result, error) { return Result{}, CannotRun(Permanent(failed)) }, sentReport{Verb: VerbFail, Text: "no such mailbox", Hints: "permanent"}},
-		{"nil permanent", func(context.Context, *Task) (Result, error) { return Result{}, Permanent(nil) }, sentReport{Verb: VerbFail, Permanent: true, Error: "the handler called worker.Permanent with a nil error"}},
+		{"nil permanent", func(context.Context, *Task) (Result, error) { return Result{}, Permanent(nil) }, sentReport{Verb: VerbFail, Hints: "permanent", Text: "the handler called worker.Permanent with a nil error"}},
 		{"bad UTF-8", func(context.Context, *Task) (Result, error) { return Result{}, errors.New("a\xffb") }, sentReport{Verb: VerbFail, Text: "a�b"}},
 		{"long error", func(context.Context, *Task) (Result, error) { return Result{}, errors.New(strings.Repeat("é", 9000)) }, sentReport{Verb: VerbFail, Text: strings.Repeat("é", maxErrorBytes/2)}},
 		{"too large", func(context.Context, *Task) (Result, error) { return Result{Data: make([]byte, 16<<20+1)}, nil }, sentReport{Verb: VerbFail, Text: "result: got 16777217 bytes, want at most 16777216 (16 MiB): store the data elsewhere, and pass its location", Hints: "permanent"}},
