@@ -33,6 +33,7 @@ func TestDecode(t *testing.T) {
 		{name: "JSON", text: `{"json": "test"}`, want: client.Task{Payload: []byte(`"test"`), ContentType: jsonType}},
 		{name: "unique until the start", text: `{"unique_key": 7, "unique_until": "start"}`, want: client.Task{UniqueKey: "7", UniqueUntilStart: true}},
 		{name: "broadcast", text: `{"broadcast": {"require": "any", "deadline": "1m"}}`, want: client.Task{Broadcast: &client.Broadcast{Require: 1, Deadline: time.Minute}}},
+		{name: "a word as base64", text: `{"payload": "test"}`, want: client.Task{Payload: []byte("\xb5\xeb\x2d")}, doubt: `payload: "test" is decoded as base64`},
 		{name: "in the past", text: `{"run_at": "2001-01-05T09:00:00Z"}`, want: client.Task{RunAt: time.Date(2001, 1, 5, 9, 0, 0, 0, time.UTC)}, doubt: "run_at: 2001-01-05T09:00:00Z is in the past"},
 	}
 	for _, tt := range tests {
@@ -54,7 +55,6 @@ func TestDecode(t *testing.T) {
 // Decode rejects values that a client.Task cannot represent, instead of dropping them.
 func TestDecodeRejectsUnrepresentableValues(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"payload": "test"}`:                           `payload: "test" would be decoded as base64`,
 		`{"timeout": 0}`:                                "timeout: got 0s, want at least 1ms",
 		`{"max_attempts": 0}`:                           "max_attempts: got 0, want 1 to 100",
 		`{"backoff": {"max": "0s"}}`:                    "backoff.max: got 0s",

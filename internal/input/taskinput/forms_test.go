@@ -195,7 +195,7 @@ func TestWarnings(t *testing.T) {
 		`{"text": "test"}`:                                        "",
 		`{"payload": "AAAA", "content_type": "image/x"}`:          "",
 	} {
-		if _, _, err := ParseTask([]byte(text)); (err != nil) != strings.Contains(want, "payload: ") {
+		if _, err := UnmarshalStrict([]byte(text), new(taskraftv1.TaskSpec)); (err != nil) != strings.Contains(want, "payload: ") {
 			t.Errorf("%s in a file: got the error %v", text, err)
 		}
 		spec := new(taskraftv1.TaskSpec)

@@ -33,7 +33,7 @@ func (e *Error) Error() string {
 // empty in the result. Each warning names its field. An invalid value yields an *Error.
 func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
 	spec = new(taskraftv1.TaskSpec)
-	if warnings, err = UnmarshalStrict(data, spec); err != nil {
+	if warnings, err = Unmarshal(data, spec); err != nil {
 		return nil, nil, err
 	}
 	if err := splitCommand("", spec); err != nil {

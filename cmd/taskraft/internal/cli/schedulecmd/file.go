@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/client/taskjson"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/internal/input/records"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -52,6 +52,7 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 		s := fileSchedule{location: location}
 		if err == nil {
 			s.Schedule, s.warnings, err = decodeSchedule(r.Data)
+			s.warnings = append(s.warnings, r.Doubts...)
 		}
 		if err != nil {
 			return nil, location.UsageError(err, applyHelp)
@@ -98,7 +99,7 @@ func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err erro
 			return s, nil, fmt.Errorf("encode again: %w", err)
 		}
 	}
-	s.Task, warnings, err = taskjson.Decode(task, client.Task{})
+	s.Task, warnings, err = taskcmd.DecodeTask(task)
 	return s, warnings, err
 }
 
