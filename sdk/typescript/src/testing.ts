@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 import { Client } from "./client/client.js";
-import { integer, isObject, rule, type Shape, text, warnOfOptions } from "./core/checks.js";
+import { integer, isObject, rule, type Shape, text, requireOptions } from "./core/checks.js";
 import { TaskraftError } from "./core/errors.js";
 import { now, pause } from "./core/pause.js";
 import findBinary from "./testing/binary.cjs";
@@ -52,7 +52,7 @@ export class Master {
 
   /** Starts a master and waits until it serves. */
   static async open(options: MasterOptions = {}): Promise<Master> {
-    warnOfOptions("Master.open()", options, MASTER);
+    requireOptions("Master.open()", options, MASTER);
     const { port } = options;
     const reserved = port ? [] : [await reservePort(), await reservePort(), await reservePort()];
     const ports = port ? [port, port + 1, port + 2] : reserved.map((r) => r.port);

@@ -68,8 +68,7 @@ test("an option that is undefined is not given", () => {
   assert.deepEqual([spec.queue, spec.maxAttempts, spec.labels], ["pay", 1, { b: "1" }]);
 });
 
-test("a backoff in another plain form is not dropped", (t) => {
-  t.mock.method(process, "emitWarning", log);
+test("a backoff in another plain form is not dropped", () => {
   const forms = ["30s", { type: "fixed", delay: 60_000 }, { type: "exponential", delay: 500 }, { base: 2, max: "1m" }];
   const sent = forms.map((backoff) => Object.values(call("a", 1, { backoff: backoff as never }).spec().backoff).join());
   assert.deepEqual(sent, ["30s,30s", "60s,60s", "0.5s,600s", "2s,1m"]);
@@ -80,11 +79,11 @@ test("inline mode rejects what a master rejects", async (t) => {
   const tasks = inline();
   t.after(tasks.close);
   const options: object[] = [
-    ...[100, 101, 1.5].map((priority) => ({ priority })),
+    ...[100, 101].map((priority) => ({ priority })),
     ...[0, -1, "300d", 86_400_000, "soon", "90 min", "2 Days", "1M", ".5s"].map((delay) => ({ delay })),
     ...["a.b-c_1", "emailQueue", "_a"].map((queue) => ({ queue })),
     ...[[1, 1], [2, 1], [0, 1]].map((backoff) => ({ backoff })),
-    ...["attempts", "jobId", "max_attempts", "maxAttempts", "timeout", "retain", "expiresIn"].flatMap((name) => [{ [name]: 0 }, { [name]: 3 }]),
+    ...["maxAttempts", "timeout", "retain", "expiresIn"].flatMap((name) => [{ [name]: 0 }, { [name]: 3 }]),
     { uniqueKey: "k".repeat(129) },
     { uniqueKey: 5 },
     { uniqueUntil: "start" },

@@ -242,7 +242,7 @@ test("the outbox's row is a task", async () => {
   assert.deepEqual([await client.task(id).result(), (await client.task(id).get()).spec.maxAttempts], [{ twice: 42 }, 7]);
   await assert.rejects(outboxInsert("sqlite", call("a", 1, { requestId: "mine" })), /cannot have a requestId/);
   await assert.rejects(outboxInsert("sqlite", call("a", 1, { priority: 1000 })), /priority: got 1000/);
-  await assert.rejects(outboxInsert("sqlite", call("a", 1, { attempts: 3 } as never)), /attempts: unknown field/);
+  await assert.rejects(outboxInsert("sqlite", call("a", 1, { maxAttempts: 300 })), /max_attempts: got 300/);
   await assert.rejects(outboxInsert("oracle" as never, call("a")), /want postgres, mysql or sqlite/);
 });
 

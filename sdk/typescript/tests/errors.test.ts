@@ -123,70 +123,67 @@ test("an input that does not fit its schema is not submitted", async () => {
   assert.deepEqual(await all(client.tasks.list("kind=mail")), []);
 });
 
-test("mistakes that a working program may have are warned of", async (t) => {
-  const warned = t.mock.method(process, "emitWarning", () => undefined);
+test("an option or a value that would be dropped is an error at the call", async () => {
   const handler = (): number => 1;
   const js = (value: unknown): any => value;
+  const plain = task("plain", (_: any) => 1);
+  class Money {
+    cents = 1;
+    format(): string {
+      return String(this.cents);
+    }
+  }
   const mistakes: [() => unknown, RegExp][] = [
-    [() => task("a", js({ attempts: 5 }), handler), /^task\("a"\): unknown option "attempts": did you mean "maxAttempts"\?$/],
+    [() => task("a", js({ attempts: 5 }), handler), /task\("a"\): unknown option "attempts": did you mean "maxAttempts"\?$/],
     [() => task("a", js({ max_attempts: 5 }), handler), /did you mean "maxAttempts"/],
-    [() => task("a", js({ backoff: { type: "fixed", delay: 1000 } }), handler), /backoff: got .*fixed.*, want the first and the longest/],
+    [() => task("a", js({ backoff: [60, 300, 1800] }), handler), /backoff: got .*, want the first and the longest/],
+    [() => task("a", js({ timeout: null }), handler), /timeout: got null, but there is always a limit/],
+    [() => task("a", js({ deadline: new Date() }), handler), /deadline: got /],
     [() => task("a", js({ input: { parse: handler } }), handler), /input: got .*, want a schema/],
-    [() => js(task)("a", handler, { queue: "b" }), /the options are ignored/],
+    [() => js(task)("a", handler, { queue: "b" }), /the options come after the handler/],
     [() => mail.using(js({ priorty: 1 })), /did you mean "priority"/],
     [() => call("a", 1, js({ labels: new Set() })), /labels: got Set/],
-    [() => failing.submit("undefined", js({ delay: 5000 })), /"delay" is ignored here: want task.using/],
-    // The warning of "delay" has been emitted, and must not hide the others.
-    [() => failing.submit("undefined", js({ delay: 5000, jobId: "a" })), /"jobId" is ignored here: want task.using\(\{ requestId:/],
-    [() => failing.submit("undefined", js({ delay: 5000, lifo: true })), /unknown option "lifo"/],
-    [() => assert.rejects(hopeless.run(undefined, js({ timeout: null })), TaskDead), /timeout: got null/],
-    [() => new Worker([mail], js({ drainTimeout: "half a minute", log: handler })).stop(), /drainTimeout: got 'half a minute'/],
-    [() => new Worker([mail], { log: handler }).stop(js(true)), /^stop\(\): true is ignored: want an AbortSignal/],
-    [() => client.task(1).result(js(5)).catch(() => undefined), /result\(\): options: got 5, want an object/],
+    [() => call("a", 1, js({ keys: "keys.json" })), /keys: got /],
+    [() => failing.submit("undefined", js({ delay: 5000 })), /"delay" is an option of the task.*want task.using/],
+    [() => failing.submit("undefined", js({ jobId: "a" })), /want task.using\(\{ requestId:/],
+    [() => failing.submit("undefined", js({ lifo: true })), /unknown option "lifo"/],
+    [() => new Worker([mail], js({ drainTimeout: "half a minute" })), /drainTimeout: got 'half a minute'/],
+    [() => new Worker([mail], js({ concurrency: 4 })), /Worker: unknown option "concurrency": did you mean "slots"/],
+    [() => new Worker([js(task)("a", {})]), /has no handler/],
+    [() => worker.stop(js(true)), /stop\(\): got true, want an AbortSignal/],
+    [() => client.task(1).result(js(5)), /result\(\): options: got 5, want an object/],
+    [() => client.task(1).signal("go", 1, js({ requestId: 7 })), /requestId: got 7/],
+    [() => client.task(1).signal("go", { done: handler }), /the signal go, at done: a function/],
     [() => client.batch([], js({ onDead: [] })), /batch\(\): unknown option "onDead": want one of /],
     [() => client.schedule("a", "@daily", call("a"), js({ tz: "Asia/Tokyo" })), /did you mean "timeZone"/],
+    [() => client.trigger("a", js({ fireTime: "2030-01-01" })), /fireTime: got /],
     [() => new Client(js({ masters: ["a:1"], tokenfile: "t" })), /did you mean "tokenFile"/],
-    [() => new Worker([mail], js({ concurrency: 4, log: handler })).stop(), /^Worker: unknown option "concurrency": did you mean "slots"/],
-    [() => call("b", { user: Promise.resolve(1) }), /^the input of b has an object of the type Promise \(at "user"\).*is an await missing/],
-    [() => decode(btoa('{"id": 9007199254740993}')), /an integer beyond 2\^53/],
-    [() => call("b", { at: new Date("soon") }), /an invalid Date \(at "at"\)/],
-    [() => call("b", { done: handler }), /a function \(at "done"\)/],
+    [() => new Snooze(1, js({ hodl: "queue" })), /unknown option "hodl"/],
+    [() => new RetryAfter(js(new Headers())), /delay: got an object/],
+    [() => call("b", { users: [{ name: Promise.resolve(1) }] }), /the input of b, at users\[0\].name: .*Promise.*is an await missing/],
+    [() => call("b", { at: new Date("soon") }), /at at: an invalid Date/],
+    [() => call("b", { sum: [NaN] }), /at sum\[0\]: NaN has no form/],
     ...[/a/, new Error("a"), new ArrayBuffer(1), new Float32Array(1)].map((value): [() => unknown, RegExp] => [() => call("b", [value]), /loses its content/]),
+    [() => plain.call({ ids: [1, undefined] }), /at ids\[1\]: undefined would arrive as null/],
+    ...[new Map(), new Set(), Buffer.from("a"), new Uint8Array(1), new Money()].map((value): [() => unknown, RegExp] => [
+      () => plain.call({ value }),
+      new RegExp(`at value: this ${value.constructor.name} would arrive as plain JSON`),
+    ]),
   ];
-  decode(btoa('["a\\"9007199254740993", 0.12345678901234567890, 9007199254740991]'));
-  assert.equal(warned.mock.callCount(), 0);
   for (const [mistake, want] of mistakes) {
-    warned.mock.resetCalls();
-    await mistake();
-    await mistake();
-    assert.equal(warned.mock.callCount(), 1, String(want));
-    assert.match(String(warned.mock.calls[0]!.arguments[0]), want);
+    await assert.rejects(async () => mistake(), (e) => e instanceof TypeError && want.test(e.message), String(want));
   }
-  warned.mock.resetCalls();
-  call("c", { at: new Date(), raw: Buffer.from("a"), url: new URL("http://a"), none: undefined, own: new (class {})() }, { delay: "1m", queue: undefined! });
-  assert.equal(warned.mock.callCount(), 0);
+  const fields = new (class {
+    id = 7;
+  })();
+  const input = { at: new Date(0), url: new URL("http://a"), none: undefined, fields, far: runInNewContext("({ a: [1] })") };
+  const arrives = { at: "1970-01-01T00:00:00.000Z", url: "http://a/", fields: { id: 7 }, far: { a: [1] } };
+  assert.deepEqual(plain.using(js({ uniqueKey: null, queue: undefined, backoff: { type: "fixed", delay: 1000 } })).call(input).input, arrives);
 });
 
-test("a wrong value of an option that no release has is an error, without a warning", async (t) => {
-  const warned = t.mock.method(process, "emitWarning", () => undefined);
-  const js = (value: unknown): any => value;
-  const mistakes: Record<string, () => unknown> = {
-    deadline: () => task("a", js({ deadline: new Date() }), () => 1),
-    completeOutput: () => mail.using(js({ completeOutput: "yes" })),
-    keys: () => call("a", 1, js({ keys: "keys.json" })),
-    keepResults: () => client.batch([], js({ keepResults: true })),
-    jitter: () => client.schedule("a", "@daily", call("a"), js({ jitter: true })),
-    maxMisfires: () => client.schedule("a", "@daily", call("a"), js({ maxMisfires: "3" })),
-    fireTime: () => client.trigger("a", js({ fireTime: "2030-01-01" })),
-    requestId: () => client.task(1).signal("go", 1, js({ requestId: 7 })),
-    timeout: () => new Client(js({ masters: [master.http], timeout: true })),
-    slots: () => new Worker([mail], js({ slots: "2" })),
-    queues: () => new Worker([mail], js({ queues: "opts" })),
-  };
-  for (const [name, mistake] of Object.entries(mistakes)) {
-    await assert.rejects(async () => mistake(), new RegExp(`^(Type|Range)Error: .*${name}: got .*, want `));
-  }
-  assert.equal(warned.mock.callCount(), 0);
+test("an integer that a number would round arrives as a bigint", () => {
+  const text = '{"a\\"9007199254740993": [9007199254740993, -9007199254740993, 9007199254740991, 0.12345678901234567890]}';
+  assert.deepEqual(decode(btoa(text)), { 'a"9007199254740993': [9007199254740993n, -9007199254740993n, 9007199254740991, 0.12345678901234568] });
 });
 
 test("the signal of a second stop is not ignored", { timeout: 120_000 }, async () => {
@@ -199,12 +196,11 @@ test("the signal of a second stop is not ignored", { timeout: 120_000 }, async (
   assert.equal(running!.reason.why, "draining");
 });
 
-test("other mistakes are errors", async (t) => {
-  t.mock.method(process, "emitWarning", () => undefined);
+test("other mistakes are errors", async () => {
   const js = (value: unknown): any => value;
-  assert.throws(() => call("a", { n: [1n] }), /a BigInt has no form in JSON \(at "0"\)/);
-  await assert.rejects(client.submit(call("a", 1, { maxAttempts: NaN })), /maxAttempts: got NaN/);
-  await assert.rejects(client.submit(call("a", 1, { runAt: js(Date.now()) })), /runAt: got \d+, want a valid Date/);
+  assert.throws(() => call("a", { n: [1n] }), /at n\[0\]: a BigInt has no form in JSON/);
+  assert.throws(() => call("a", 1, { maxAttempts: NaN }), /maxAttempts: got NaN/);
+  assert.throws(() => call("a", 1, { runAt: js(Date.now()) }), /runAt: got \d+, want a valid Date/);
   await assert.rejects(client.submit(js({ kind: "a" })), /want a call/);
   await assert.rejects(client.submit(call("a"), { timeout: "soon" }), /got the duration soon/);
   await assert.rejects(client.dead.retry(js({ qeueu: "mail" })), /did you mean "queue"|want one of queue/);

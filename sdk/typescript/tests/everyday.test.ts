@@ -115,7 +115,6 @@ test("a delay is read from any form of Retry-After", (t) => {
 });
 
 test("a snooze without a delay waits 10 s, and a step's retry uses its backoff", async (t) => {
-  const warnings = watchWarnings(t);
   const hook = task("hook", { queue: "missing" }, (_: undefined, { number }) => (number === 1 ? Promise.reject(new Snooze(null)) : undefined));
   let tries = 0;
   const flow = task("flow", { queue: "missing" }, (_: undefined, { step }) =>
@@ -127,7 +126,6 @@ test("a snooze without a delay waits 10 s, and a step's retry uses its backoff",
   const { eligibleTime, ended } = await submitted.get();
   assert.equal(eligibleTime!.getTime() - ended[0]!.endTime!.getTime(), 10_000);
   assert.equal(await flow.run(), 2);
-  assert.match(warnings(), /^the delay of a Snooze in hook .*\nthe delay of a RetryAfter in flow .*$/);
 });
 
 test("a loop of short snoozes is logged once", async (t) => {
@@ -296,21 +294,19 @@ test("a busy kind is tracked only after a submit with a unique key", async (t) =
   assert.match(warnings(), /^a task of kind crawl was not submitted/);
 });
 
-test("using warns if it drops a label of the definition", (t) => {
-  const warnings = watchWarnings(t);
-  const send = task("send", { labels: { team: "mail" } }, () => 1);
-  send.using({ labels: { ...send.options.labels, tenant: 7 } });
-  send.using({ labels: { team: undefined! } });
-  assert.equal(warnings(), "");
-  assert.deepEqual(send.using({ labels: { tenant: 7 } }).call().spec().labels, { tenant: "7" });
-  assert.match(warnings(), /^send.using\(\): labels replaces the task's own, and drops team/);
+test("using adds to the labels, resources and callbacks of the definition", () => {
+  const alert = call("alert");
+  const send = task("send", { labels: { team: "mail" }, require: { gpu: "a100" }, onDead: [alert] }, () => 1);
+  const spec = send.using({ labels: { tenant: 7 }, require: { zone: "eu" }, onDead: [alert, call("undo")] }).call().spec();
+  assert.deepEqual([spec.labels, spec.require], [{ team: "mail", tenant: "7" }, { gpu: "a100", zone: "eu" }]);
+  assert.deepEqual(spec.onDead, [{ kind: "alert" }, { kind: "undo" }]);
+  assert.deepEqual(send.using({ labels: { team: undefined! } }).call().spec().labels, {});
 });
 
 test("BullMQ's names get a hint, and stay free for the program", (t) => {
-  const warnings = watchWarnings(t);
   const logged = t.mock.method(console, "error", () => undefined);
-  const send: any = task("send", { repeat: { every: 1000 } } as never, () => 1);
-  assert.match(warnings(), /unknown option "repeat": use client\(\).schedule/);
+  assert.throws(() => task("send", { repeat: { every: 1000 } } as never, () => 1), /unknown option "repeat": use client\(\).schedule/);
+  const send: any = task("send", () => 1);
   assert.throws(() => send.add("send", {}), TypeError);
   assert.equal(send.add, undefined);
   assert.deepEqual(logged.mock.calls.map((one) => one.arguments), [["taskraft: add() is a method of BullMQ: use task.using(options).submit(input)"]]);

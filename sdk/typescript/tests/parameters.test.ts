@@ -13,7 +13,6 @@ import type { Attempt, BatchOptions, BroadcastOptions, Changes, Client, Json, Op
 import { call, connect, RetryAfter, Snooze, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
 import { parseSeconds } from "../dist/core/durations.js";
-import { warned } from "../dist/core/log.js";
 import { until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 import { type Sample, SAMPLES } from "./samples.js";
@@ -46,7 +45,7 @@ const OPTIONS: Record<keyof Options, Expectation> = {
   runAt: time,
   timeout: span(0.001, MONTH),
   maxAttempts: integer(1, 100),
-  backoff: ({ items }) => (items?.length === 2 ? { base: "1s", max: "2s" } : undefined),
+  backoff: ({ items, make }) => (items?.length === 2 ? { base: "1s", max: "2s" } : make() === "5m" ? { base: "300s", max: "300s" } : undefined),
   expiresIn: span(0.001, CENTURY),
   requestId: key,
   retain: span(1, CENTURY / 100),
@@ -113,12 +112,10 @@ const BROADCAST: Record<Exclude<keyof BroadcastOptions, keyof RequestOptions>, E
 
 let master: Master;
 let client: Client;
-const warnings: string[] = [];
 
 before(async () => {
   master = await Master.open({ program: TASKRAFT, port: MASTER });
   client = connect({ masters: [master.http] });
-  mock.method(process, "emitWarning", (text: string) => warnings.push(text));
   await client.submitMany([call("first"), call("second"), call("third")]); // the dependencies 1 to 3
 });
 after(() => master.close());
@@ -147,15 +144,15 @@ async function checkParameter(parameter: string, expect: Expectation, send: (val
   const names = new RegExp(`\\b(${parameter}|${snakeCase(parameter)}|${alias})\\b`);
   const faults: string[] = [];
   for (const [title, sample] of Object.entries(SAMPLES)) {
-    warned.clear();
-    warnings.length = 0;
+    if (sample.make() === null) {
+      continue; // it counts as not given
+    }
     const outcome = await send(sample.make()).then((effect) => ({ effect, error: undefined }), (error: Error) => ({ effect: undefined, error }));
     const want = expect(sample);
-    const warnedOf = warnings.some((text) => names.test(text));
-    const reported = outcome.error ? names.test(outcome.error.message) : warnedOf;
-    const worked = !outcome.error && !warnedOf && isDeepStrictEqual(outcome.effect, want);
+    const reported = outcome.error && names.test(outcome.error.message);
+    const worked = !outcome.error && isDeepStrictEqual(outcome.effect, want);
     if (want === undefined ? !reported : !worked) {
-      faults.push(`${title}: got ${outcome.error ?? JSON.stringify(outcome.effect)} ${warnings.join("; ")}, want ${JSON.stringify(want) ?? "a report"}`);
+      faults.push(`${title}: got ${outcome.error ?? JSON.stringify(outcome.effect)}, want ${JSON.stringify(want) ?? "an error"}`);
     }
   }
   assert.deepEqual(faults, []);

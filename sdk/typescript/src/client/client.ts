@@ -12,7 +12,7 @@ import * as is from "../core/checks.js";
 import { asText } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
-import { warn, withWarnings } from "../core/log.js";
+import { withWarnings } from "../core/log.js";
 import { now } from "../core/pause.js";
 import type { EventRecord } from "../core/records.js";
 import { shared } from "../core/shared.js";
@@ -55,9 +55,9 @@ export interface BatchOptions extends RequestOptions {
   keepResults?: Duration;
 }
 
-const BATCH: is.Shape<BatchOptions> = { ...REQUEST, name: is.anyText, onSuccess: is.calls, followUp: is.calls, keepResults: is.strict(is.anyDuration) };
+const BATCH: is.Shape<BatchOptions> = { ...REQUEST, name: is.anyText, onSuccess: is.calls, followUp: is.calls, keepResults: is.anyDuration };
 const DEFINITION = { task: is.rule("a task", (value) => typeof value?.kind === "string") };
-const TRIGGER = { ...REQUEST, fireTime: is.strict(is.anyDate) };
+const TRIGGER = { ...REQUEST, fireTime: is.anyDate };
 
 /**
  * A program's way to the masters.
@@ -76,7 +76,7 @@ export class Client {
   constructor(settings?: Settings | ClustersFile, patience?: number, places?: Places, names?: string[]) {
     if (!places) {
       settings ??= fromEnvironment();
-      is.warnOfOptions("Client settings", settings, SETTINGS);
+      is.requireOptionsOrNull("Client settings", settings, SETTINGS);
       places = new Places(settings, toSeconds(patience ?? settings.timeout ?? 60));
     }
     this.#places = places;
@@ -409,17 +409,13 @@ function keyOf(given: unknown): string {
 
 /** Other queues take the options of a task as the second argument of a submit. */
 function submitBounds(options: RequestOptions | undefined): RequestOptions {
-  let shape = REQUEST;
   for (const [name, value] of is.isObject(options) ? Object.entries(options) : []) {
     const meant = name in REQUEST ? name : is.meantBy(name, Object.keys(OPTIONS));
-    if (meant && !(meant in REQUEST)) {
-      if (value !== undefined) {
-        warn(`submit(): the option "${name}" is ignored here: want task.using({ ${meant}: … }).submit(input)`);
-      }
-      shape = { ...shape, [name]: is.rule("anything", () => true) }; // one warning is enough
+    if (meant && !(meant in REQUEST) && value !== undefined) {
+      throw new TypeError(`submit(): "${name}" is an option of the task, and not of the request: want task.using({ ${meant}: … }).submit(input)`);
     }
   }
-  return bounds("submit()", options, shape);
+  return bounds("submit()", is.isObject(options) ? is.defined(options) : options);
 }
 
 /** Runs a submit of several tasks under a span. `send` gets the fields that make a task a part of its trace. */

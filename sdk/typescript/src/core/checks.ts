@@ -4,14 +4,11 @@ import { inspect, types } from "node:util";
 
 import { OPTION_HINTS } from "./bullmq.js";
 import { asArray, asDate, asDuration, asFields, asNumber, asText } from "./coerce.js";
-import { warn } from "./log.js";
 
 /** The values that an option accepts. */
 export interface Rule {
   want: string;
   accepts(value: any): boolean;
-  /** A wrong value is an error also where other mistakes are warnings. */
-  strict?: boolean;
   /** Converts a value before `accepts` sees it. The code that reads the option must call `converted`. */
   convert?(value: unknown): unknown;
 }
@@ -23,11 +20,6 @@ export function rule(want: string, accepts: (value: any) => boolean): Rule {
   return { want, accepts };
 }
 
-/** Marks the rule of an option that no released version has, so that no working program passes it. */
-export function strict(lenient: Rule): Rule {
-  return { ...lenient, strict: true };
-}
-
 /** Returns a rule that also accepts the values that a function of coerce.ts converts. */
 export function converting(convert: (value: unknown) => unknown, target: Rule): Rule {
   return { ...target, convert };
@@ -35,7 +27,7 @@ export function converting(convert: (value: unknown) => unknown, target: Rule): 
 
 /** Returns the known options that are given, with their values converted by their rules. */
 export function converted<Options extends object>(options: Options, shape: Record<string, Rule>): Options {
-  const entries = Object.entries(shape).map(([name, by]) => [name, convertValue(by, options[name as keyof Options])]);
+  const entries = Object.entries(shape).map(([name, by]) => [name, convertValue(by, options[name as keyof Options] ?? undefined)]);
   return defined(Object.fromEntries(entries)) as Options;
 }
 
@@ -111,18 +103,11 @@ export function requireOptions(where: string, options: unknown, shape: Record<st
   }
 }
 
-/**
- * Warns of the same. It is for functions that released versions have, where an error would stop a working program. It
- * throws only for the value of a strict option, other than null.
- */
-export function warnOfOptions(where: string, options: unknown, shape: Record<string, Rule>): void {
-  const recent = Object.entries(isObject(options) ? options : {}).filter(([name, value]) => shape[name]?.strict && value !== null);
-  if (recent.length > 0) {
-    requireOptions(where, Object.fromEntries(recent), shape);
-  }
-  for (const problem of problems(options, shape)) {
-    warn(`${where}: ${problem}`, `${where} ${problem.split(":", 1)[0]}`);
-  }
+/** Does what `requireOptions` does, for options where null counts as not given. */
+export function requireOptionsOrNull(where: string, options: unknown, shape: Record<string, Rule>): void {
+  const hasNull = isObject(options) && Object.values(options).includes(null);
+  const given = hasNull ? Object.fromEntries(Object.entries(options).map(([name, value]) => [name, value ?? undefined])) : options;
+  requireOptions(where, given, shape);
 }
 
 function problems(options: unknown, shape: Record<string, Rule>): string[] {

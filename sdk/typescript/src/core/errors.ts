@@ -204,6 +204,10 @@ export class Snooze extends TaskraftError {
     const seconds = readRetryDelay(delay);
     const [why, options] = isSnoozeOptions(second) ? [undefined, second] : [second, third];
     super(why ?? (Number.isNaN(seconds) ? "snoozed without a readable delay" : `not before ${seconds} s have passed`), options);
+    const unknown = Object.keys(options ?? {}).find((name) => name !== "hold" && name !== "cause");
+    if (unknown !== undefined) {
+      throw new TypeError(`Snooze: unknown option "${unknown}": want hold or cause`);
+    }
     if (![undefined, "queue", "key"].includes(options?.hold)) {
       throw new TypeError(`hold: got ${JSON.stringify(options?.hold)}, want "queue" or "key"`);
     }
@@ -214,7 +218,7 @@ export class Snooze extends TaskraftError {
 
 /** JavaScript may pass an Error as the text of a Snooze, which is no object of options. */
 function isSnoozeOptions(value: unknown): value is SnoozeOptions {
-  return typeof value === "object" && value !== null && ("hold" in value || "cause" in value) && !("message" in value);
+  return typeof value === "object" && value !== null && !("message" in value);
 }
 
 /**

@@ -4,7 +4,6 @@ import { types } from "node:util";
 
 import { asDate, asDuration } from "./coerce.js";
 import { parseSeconds } from "./durations.js";
-import { notice } from "./log.js";
 
 /** Seconds as a number or as text, an HTTP date, or a Date. null and undefined stand for a missing header. */
 export type RetryDelay = number | string | Date | null | undefined;
@@ -17,7 +16,7 @@ const DEFAULT_SNOOZE = 10; // seconds
 const HTTP_DATE = /^[a-z]{3,9}, \d\d?[ -][a-z]{3}[ -]\d{2,4} \d\d:\d\d:\d\d (GMT|UTC|[+-]\d{4})$/i;
 const ASCTIME_DATE = /^[a-z]{3} [a-z]{3} +\d\d? \d\d:\d\d:\d\d \d{4}$/i;
 
-/** @internal Returns the seconds from now, or NaN if the delay is missing or unreadable. */
+/** @internal Returns the seconds from now, or NaN for a missing or unreadable header. Throws a TypeError for other objects. */
 export function readRetryDelay(given: unknown): number {
   const time = readTime(given);
   if (types.isDate(time)) {
@@ -25,6 +24,9 @@ export function readRetryDelay(given: unknown): number {
     return left <= 0 ? OVERDUE_DELAY : left;
   }
   const number = parseSeconds(asDuration(given));
+  if (Number.isNaN(number) && typeof given === "object" && given !== null) {
+    throw new TypeError("delay: got an object, want seconds, a date, or the header Retry-After as it is");
+  }
   const untilUnixTime = number - Date.now() / 1000; // some providers send a Unix time
   const seconds = Math.abs(untilUnixTime) < LONGEST_DELAY ? untilUnixTime : number;
   return seconds < 0 ? OVERDUE_DELAY : seconds;
@@ -38,28 +40,15 @@ function readTime(given: unknown): unknown {
   return HTTP_DATE.test(text) ? new Date(text) : asDate(given);
 }
 
-/** @internal Returns the seconds of a RetryAfter, or undefined with a warning if the backoff applies. */
-export function retrySeconds(kind: string, given: unknown): number | undefined {
+/** @internal Returns the seconds of a RetryAfter, or undefined if the backoff applies. */
+export function retrySeconds(given: unknown): number | undefined {
   const seconds = readRetryDelay(given);
-  if (Number.isNaN(seconds)) {
-    warnOfUnreadable(kind, "RetryAfter", "the backoff applies");
-    return undefined;
-  }
-  return seconds;
+  return Number.isNaN(seconds) ? undefined : seconds;
 }
 
-/** @internal Returns the seconds of a Snooze. It warns if the default applies. */
-export function snoozeSeconds(kind: string, given: unknown): number {
-  const seconds = readRetryDelay(given);
-  if (Number.isNaN(seconds)) {
-    warnOfUnreadable(kind, "Snooze", `the task waits ${DEFAULT_SNOOZE} s`);
-    return DEFAULT_SNOOZE;
-  }
-  return seconds;
-}
-
-function warnOfUnreadable(kind: string, error: string, effect: string): void {
-  notice(`the delay of a ${error} in ${kind} is missing or unreadable, so ${effect}: want seconds, a date, or the header Retry-After as it is`);
+/** @internal Returns the seconds of a Snooze. */
+export function snoozeSeconds(given: unknown): number {
+  return retrySeconds(given) ?? DEFAULT_SNOOZE;
 }
 
 /** @internal The key of a Snooze's hold. It is a symbol, because subclasses may have a field `hold` of their own. */

@@ -3,6 +3,7 @@
  * base64, times RFC 3339.
  */
 
+import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 
 import { warn } from "./log.js";
@@ -49,6 +50,47 @@ export function encodeResult(value: unknown, what: string): string | undefined {
   return encodeWith(replaceInResult, value, what);
 }
 
+/**
+ * Writes an input as `encode` does, but throws a TypeError with the path of a part that JSON would lose. With `exact`,
+ * it also throws for a part that would arrive as another value, except that a value with `toJSON` may become its JSON.
+ */
+export function encodeInput(value: unknown, what: string, exact = false): string | undefined {
+  const replacer = exact ? replaceExactly : replaceInInput;
+  try {
+    return encodeWith(replacer, value, what);
+  } catch (e) {
+    throw e instanceof Unsendable ? new TypeError(`${what}${pathOfFailure(replacer, value)}: ${e.problem}`) : e;
+  }
+}
+
+/** A part of a value that cannot be sent. */
+class Unsendable extends TypeError {
+  constructor(
+    key: string,
+    readonly problem: string,
+  ) {
+    super(`${problem}${place(key)}`);
+  }
+}
+
+/** Encodes a value again, to find the path at which the replacer throws. The first run would be slower if it kept paths. */
+function pathOfFailure(replacer: typeof replace, value: unknown): string {
+  const paths = new Map<unknown, string>();
+  let path = "";
+  try {
+    JSON.stringify(value, function (this: Json, key: string, part: unknown) {
+      const step = Array.isArray(this) ? `[${key}]` : `.${key.slice(0, 60)}`;
+      path = paths.has(this) ? paths.get(this) + step : "";
+      const replaced = replacer.call(this, key, part);
+      paths.set(replaced, path);
+      return replaced;
+    });
+  } catch {
+    return path && `, at ${path.replace(/^\./, "")}`;
+  }
+  return "";
+}
+
 function encodeWith(replacer: typeof replace, value: unknown, what: string): string | undefined {
   subject = what;
   const text = JSON.stringify(value, replacer);
@@ -74,10 +116,7 @@ export function decode(data = "", contentType = ""): unknown {
   }
   const text = Buffer.from(data, "base64").toString();
   const value: unknown = JSON.parse(text);
-  if (/\d{16}/.test(text) && hasRoundedInteger(text)) {
-    warn("a payload or result has an integer beyond 2^53, which JavaScript rounds: have its sender write it as a string");
-  }
-  return value;
+  return /\d{16}/.test(text) ? withExactIntegers(text, value) : value;
 }
 
 /**
@@ -95,11 +134,26 @@ export function decodeContent({ data, type, key }: { data?: string | undefined; 
   }
 }
 
-/** Reports whether valid JSON has an integer that a number cannot hold, such as a 64-bit id from Go or Python. */
-function hasRoundedInteger(text: string): boolean {
-  const outsideStrings = text.replace(/\\./g, "").replace(/"[^"]*"/g, "");
-  const integers = outsideStrings.match(/(?<![\d.])\d{16,}(?![\d.eE])/g) ?? [];
-  return integers.some((digits) => String(Number(digits)) !== digits);
+/**
+ * Returns the value of valid JSON with a bigint for each integer that a number would round, such as a 64-bit id from Go
+ * or Python. `parsed` is what JSON.parse has returned. Node 20 does not show a reviver the digits, so they are quoted first.
+ */
+function withExactIntegers(text: string, parsed: unknown): unknown {
+  const outsideStrings = text.replace(/\\./g, "__").replace(/"[^"]*"/g, (quoted) => " ".repeat(quoted.length));
+  const integers = [...outsideStrings.matchAll(/(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g)];
+  const rounded = integers.filter(([digits]) => String(Number(digits)) !== digits);
+  if (rounded.length === 0) {
+    return parsed;
+  }
+  const mark = randomUUID();
+  let marked = "";
+  let position = 0;
+  for (const { 0: digits, index } of rounded) {
+    marked += `${text.slice(position, index)}"${mark}${digits}"`;
+    position = index + digits.length;
+  }
+  const revive = (_: string, part: unknown): unknown => (typeof part === "string" && part.startsWith(mark) ? BigInt(part.slice(mark.length)) : part);
+  return JSON.parse(marked + text.slice(position), revive);
 }
 
 let subject = ""; // of the running encode; a closure for each call would cost more than most payloads
@@ -108,17 +162,50 @@ function replaceInResult(this: Json, key: string, value: unknown): unknown {
   return typeof value === "bigint" ? String(value) : replace.call(this, key, value);
 }
 
+function replaceInInput(this: Json, key: string, value: unknown): unknown {
+  return convert(this, key, value, rejectLoss);
+}
+
+function replaceExactly(this: Json, key: string, value: unknown): unknown {
+  const replaced = convert(this, key, value, rejectLoss);
+  if (value === undefined && Array.isArray(this)) {
+    throw new Unsendable(key, "undefined would arrive as null");
+  }
+  if (typeof value !== "object" || value === null || (replaced === value && (Array.isArray(value) || !inheritsMembers(value)))) {
+    return replaced;
+  }
+  const type = this[key]?.constructor?.name ?? "object";
+  throw new Unsendable(key, `this ${type} would arrive as plain JSON: convert it, or give the task an input schema`);
+}
+
+/** Reports whether an object has methods or getters from a class, which JSON drops. The root prototype may be of another realm. */
+function inheritsMembers(value: object): boolean {
+  for (let base = Object.getPrototypeOf(value); base && Object.getPrototypeOf(base); base = Object.getPrototypeOf(base)) {
+    if (Object.getOwnPropertyNames(base).some((name) => name !== "constructor" && name !== "toJSON")) {
+      return true;
+    }
+  }
+  return false;
+}
+
 function replace(this: Json, key: string, value: unknown): unknown {
+  return convert(this, key, value, warnOfLoss);
+}
+
+/** Reports a part of a value that JSON loses. */
+type Lose = (key: string, what: string, fate: string) => void;
+
+function convert(holder: Json, key: string, value: unknown, lose: Lose): unknown {
   switch (typeof value) {
     case "object":
-      return replaceObject(key, value, this[key]);
+      return convertObject(key, value, holder[key], lose);
     case "number":
       if (!Number.isFinite(value)) {
-        throw new TypeError(`${value} has no form in JSON${place(key)}`);
+        throw new Unsendable(key, `${value} has no form in JSON`);
       }
       break;
     case "bigint":
-      throw new TypeError(`a BigInt has no form in JSON${place(key)}: convert it to a string`);
+      throw new Unsendable(key, "a BigInt has no form in JSON: convert it to a string");
     case "function":
     case "symbol":
       if (key) {
@@ -129,7 +216,7 @@ function replace(this: Json, key: string, value: unknown): unknown {
 }
 
 /** `value` is what toJSON has made of `original`. */
-function replaceObject(key: string, value: object | null, original: unknown): unknown {
+function convertObject(key: string, value: object | null, original: unknown, lose: Lose): unknown {
   if (value === null) {
     if (original !== null && types.isDate(original)) {
       lose(key, "an invalid Date", "becomes null");
@@ -164,7 +251,12 @@ const LOST = new RegExp(
     "Blob|File|Headers|FormData|URLSearchParams|Request|Response)$",
 );
 
-function lose(key: string, what: string, fate: string): void {
+function rejectLoss(key: string, what: string, fate: string): never {
+  throw new Unsendable(key, `${what} cannot survive JSON, and ${fate}`);
+}
+
+/** A result is sent all the same, because its work is done, and a handler may return a value that nobody reads. */
+function warnOfLoss(key: string, what: string, fate: string): void {
   warn(`${subject} has ${what}${place(key)}, which cannot survive JSON and ${fate}`, `${subject} ${what}`);
 }
 

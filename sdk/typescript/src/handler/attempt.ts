@@ -10,6 +10,7 @@ import { type Duration, seconds } from "../tasks/options.js";
 import { FailedSteps, type Try } from "../workflow/failed-steps.js";
 import type { Input } from "../workflow/inputs.js";
 import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
+import { waitOptions } from "../workflow/options.js";
 import { openStep, Sealer } from "../workflow/sealer.js";
 import type { Act, StepPolicy } from "../workflow/step.js";
 import type { Wait } from "../workflow/wait.js";
@@ -269,13 +270,13 @@ export class Attempt {
    */
   get waitSignal(): <Value = any>(name: string, options?: SignalOptions<Value>) => Wait<Value> {
     const flow = this.#watchedFlow;
-    return (name, options = {}) => flow.signal(name, options, ({ value }) => value);
+    return (name, options) => flow.signal(name, waitOptions("waitSignal", options), ({ value }) => value);
   }
 
   /** Waits as `waitSignal` does, and returns the payload together with its sender and time. */
   get nextSignal(): <Value = any>(name: string, options?: SignalOptions<Value>) => Wait<Signal<Value>> {
     const flow = this.#watchedFlow;
-    return (name, options = {}) => flow.signal(name, options, (signal) => signal);
+    return (name, options) => flow.signal(name, waitOptions("nextSignal", options), (signal) => signal);
   }
 
   /**
@@ -284,7 +285,7 @@ export class Attempt {
    */
   get nextRequest(): <Value = any, Answer = unknown>(name: string, options?: SignalOptions<Value>) => Wait<IncomingRequest<Value, Answer>> {
     const flow = this.#watchedFlow;
-    return (name, options = {}) => flow.request(name, options);
+    return (name, options) => flow.request(name, waitOptions("nextRequest", options));
   }
 
   /**
@@ -312,7 +313,7 @@ export class Attempt {
    */
   get callTask(): <Result>(name: string, call: Call<Result>, options?: ChildOptions) => Wait<Result> {
     const flow = this.#watchedFlow;
-    return (name, call, options = {}) => flow.callTask(name, call, options);
+    return (name, call, options) => flow.callTask(name, call, waitOptions("callTask", options));
   }
 
   /**
@@ -325,7 +326,7 @@ export class Attempt {
     <Result>(name: string, calls: Iterable<Call<Result>>, options?: FanOutOptions & { settled?: false }): Wait<Result[]>;
   } {
     const flow = this.#watchedFlow;
-    return (name: string, calls: Iterable<Call<unknown>>, options: FanOutOptions = {}) => flow.fanOut(name, calls, options);
+    return (name: string, calls: Iterable<Call<unknown>>, options?: FanOutOptions) => flow.fanOut(name, calls, waitOptions("fanOut", options));
   }
 
   /**

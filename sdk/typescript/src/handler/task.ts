@@ -2,17 +2,15 @@
 
 import { client } from "../client/client.js";
 import { hintAtMethods } from "../core/bullmq.js";
-import { defined, isObject, oneOf, rule, type Shape, warnOfOptions } from "../core/checks.js";
-import { asFields } from "../core/coerce.js";
+import { oneOf, rule, type Shape } from "../core/checks.js";
 import { toSeconds } from "../core/durations.js";
-import { notice, warn } from "../core/log.js";
 import { now } from "../core/pause.js";
 import { check, type StandardSchema } from "../core/schema.js";
 import { shared } from "../core/shared.js";
 import type { Sent } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { Call } from "../tasks/call.js";
-import { KEYS, OPTIONS, type Options, type StoredOptions } from "../tasks/options.js";
+import { checkTaskOptions, KEYS, mergeOptions, OPTIONS, type Options, SCHEMA, type StoredOptions } from "../tasks/options.js";
 import type { AskOptions } from "../tasks/recipient.js";
 import type { SendSignalOptions, Submitted } from "../tasks/submitted.js";
 import type { RequestOptions } from "../transport/limit.js";
@@ -62,19 +60,21 @@ export class Task<Input, Result> {
     this.options = options as StoredOptions;
   }
 
-  /** Returns the same task with other options, as in `send.using({ delay: "1m" }).submit(…)`. undefined changes nothing. */
+  /**
+   * Returns the same task with other options, as in `send.using({ delay: "1m" }).submit(…)`. An undefined option changes
+   * nothing. Labels, resources, dependencies and callbacks are added to those of the task, and an undefined key removes one.
+   */
   using(options: Options): Task<Input, Result> {
-    warnOfOptions(`${this.kind}.using()`, options, OPTIONS);
-    warnOfDroppedFields(this, options);
-    const changed = new Task<Input, Result>(this.kind, { ...this.options, ...defined(options) }, this.handler, this.schema);
+    checkTaskOptions(`${this.kind}.using()`, options);
+    const changed = new Task<Input, Result>(this.kind, mergeOptions(this.options, options), this.handler, this.schema);
     changed.handling = this.handling;
-    changed.chosen = { ...this.chosen, ...defined(options) };
+    changed.chosen = mergeOptions(this.chosen, options);
     return changed;
   }
 
   /** Returns what submit would submit, for a batch, a schedule or a follow-up. */
   call(...[input]: Given<Input>): Call<Sent<Result>> {
-    const made = new Call<Sent<Result>>(this.kind, input, this.options);
+    const made = new Call<Sent<Result>>(this.kind, input, this.options, !this.schema);
     made.task = this;
     made.chosen = this.chosen;
     made.keys = this.handling.keys;
@@ -126,19 +126,6 @@ hintAtMethods(Task, {
   upsertJobScheduler: "client().schedule(name, cron, task.call(input))",
 });
 
-/** Warns if `using` drops labels or resources. It cannot merge them, because that would change what a requestId compares. */
-function warnOfDroppedFields({ kind, options }: { kind: string; options: Options }, changes: Options): void {
-  for (const name of ["labels", "require", "needs"] as const) {
-    const earlier = changes?.[name] && asFields(options[name]);
-    const later = earlier && asFields(changes[name]);
-    const dropped = isObject(earlier) && isObject(later) ? Object.keys(defined(earlier)).filter((key) => !(key in later)) : [];
-    if (dropped.length > 0) {
-      const remedy = `to keep them, write ${name}: { ...task.options.${name}, … }, and to drop one, set it to undefined`;
-      notice(`${kind}.using(): ${name} replaces the task's own, and drops ${dropped.join(", ")}: ${remedy}`, `${kind} drops ${name}`);
-    }
-  }
-}
-
 /** @internal */
 declare module "../core/shared.js" {
   interface Shared {
@@ -161,7 +148,7 @@ const ISOLATE = oneOf("thread", "process");
 const MODULE = rule("import.meta.url or __filename", (value) => (typeof value === "string" && value !== "") || !!value?.href);
 const TASK: Shape<AnyOptions> = {
   ...OPTIONS,
-  input: rule("a schema of zod, valibot or another Standard Schema library", (value) => !!value?.["~standard"]),
+  input: SCHEMA,
   isolate: ISOLATE,
   module: MODULE,
   keys: KEYS,
@@ -191,19 +178,19 @@ export function task(
 ): Task<unknown, unknown> {
   if (typeof second === "function") {
     if (third !== undefined) {
-      warn(`task("${kind}"): the options are ignored, because they come after the handler: want task(kind, options, handler)`);
+      throw new TypeError(`task("${kind}"): the options come after the handler: want task(kind, options, handler)`);
     }
     return task(kind, {}, second);
   }
-  warnOfOptions(`task("${kind}")`, second, TASK);
+  checkTaskOptions(`task("${kind}")`, second, TASK);
   const { input, isolate, module, keys, ...options } = second;
   if (isolate !== undefined && !(ISOLATE.accepts(isolate) && MODULE.accepts(module))) {
     throw new TypeError(`task("${kind}"): isolate is ${ISOLATE.want}, and requires the option module: ${MODULE.want}`);
   }
-  if (keys !== undefined && !KEYS.accepts(keys)) {
+  if (keys === null) {
     throw new TypeError(`task("${kind}"): keys: want ${KEYS.want}`);
   }
-  const made = new Task(kind, options, third!, input?.["~standard"] && input);
+  const made = new Task(kind, options, third!, input ?? undefined);
   made.handling = { isolate, module, keys };
   if (isolate) {
     shared.isolate?.tasks.set(kind, made);

@@ -2,13 +2,13 @@
 
 import { createHash } from "node:crypto";
 
-import { type Shape, warnOfOptions } from "../core/checks.js";
+import type { Shape } from "../core/checks.js";
 import { InvalidInput } from "../core/errors.js";
 import { type Checked, describeIssues, isPending, type StandardSchema } from "../core/schema.js";
 import { checkInline } from "../core/sizes.js";
-import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
+import { CONTENT_TYPE, decode, encodeInput, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
-import { callbacksOf, KEYS, OPTIONS, type Options, type StoredOptions, toSpec } from "./options.js";
+import { callbacksOf, checkTaskOptions, KEYS, OPTIONS, type Options, type StoredOptions, toSpec } from "./options.js";
 
 /** A Task, as far as its calls and their results depend on it. */
 export interface Definition<Result> {
@@ -30,16 +30,17 @@ export class Call<Result> {
   keys: Keys | undefined;
   /** @internal The options that the caller chose, if others come from the definition. */
   chosen: Options | undefined;
+  readonly kind: string;
   readonly options: StoredOptions;
   readonly #payload: string | undefined;
 
-  constructor(
-    readonly kind: string,
-    value: unknown,
-    options: Options = {},
-  ) {
+  constructor(kind: string, value: unknown, options?: Options);
+  /** @internal With `exact`, the handler gets the parsed JSON in place of the value. */
+  constructor(kind: string, value: unknown, options: Options, exact: boolean);
+  constructor(kind: string, value: unknown, options: Options = {}, exact = false) {
+    this.kind = kind;
     this.options = options as StoredOptions;
-    this.#payload = encode(value, `the input of ${kind}`);
+    this.#payload = encodeInput(value, `the input of ${kind}`, exact);
   }
 
   /** The input as the handler's side reads it from JSON. */
@@ -87,7 +88,7 @@ const CALL: Shape<CallOptions> = { ...OPTIONS, keys: KEYS };
 
 /** Returns a task of a kind that another program handles, in whatever language. */
 export function call<Result = unknown>(kind: string, value?: unknown, options: CallOptions = {}): Call<Result> {
-  warnOfOptions(`call("${kind}")`, options, CALL);
+  checkTaskOptions(`call("${kind}")`, options, CALL);
   const { keys, ...rest } = options;
   const made = new Call<Result>(kind, value, rest);
   made.keys = keys;

@@ -1,7 +1,7 @@
 /** What a submitter decides about a task, besides its payload. */
 
 import * as is from "../core/checks.js";
-import { asArray, asDuration, asNumber } from "../core/coerce.js";
+import { asArray, asDuration, asFields, asNumber } from "../core/coerce.js";
 import { type Duration, duration, isNegative } from "../core/durations.js";
 import type { Json } from "../core/values.js";
 import type { Call } from "./call.js";
@@ -187,7 +187,7 @@ const RULES: Record<string, is.Rule> = {
     (value) => (Array.isArray(value) ? value.map(asDuration) : value),
     is.rule(
       "the first and the longest delay in seconds, such as [1, 600]; for a list of delays, throw RetryAfter",
-      (value) => Array.isArray(value) && value.length === 2 && value.every(is.duration.accepts),
+      isBackoff,
     ),
   ),
   "Readonly<Record<string, string | number | boolean>>": is.anyLabels,
@@ -206,12 +206,42 @@ export const OPTIONS = {
   ),
   queue: is.text, // workers and the clusters file read it without conversion
   afterPolicy: is.text, // the masters read a number as a value of the enum
-  deadline: is.strict(is.anyDuration),
-  completeOutput: is.strict(is.boolean),
 } as is.Shape<Options>;
 
 /** @internal */
-export const KEYS = is.strict(is.rule("the result of Keys.read(file)", (value) => typeof value?.seal === "function"));
+export const KEYS = is.rule("the result of Keys.read(file)", (value) => typeof value?.seal === "function");
+
+/** @internal */
+export const SCHEMA = is.rule("a schema of zod, valibot or another Standard Schema library", (value) => !!value?.["~standard"]);
+
+/** null would read as "no limit" for these options, which always have one. */
+const LARGEST = { timeout: '"30d"', maxAttempts: "100", retain: '"365d"' };
+
+/** @internal Throws a TypeError for an unknown option of a task, or for a value that would be dropped. */
+export function checkTaskOptions(where: string, options: Options, shape: Record<string, is.Rule> = OPTIONS): void {
+  is.requireOptionsOrNull(where, options, shape);
+  for (const [name, largest] of Object.entries(LARGEST)) {
+    if (options[name as keyof Options] === null) {
+      throw new TypeError(`${where}: ${name}: got null, but there is always a limit: pass up to ${largest}, or omit the option for its default`);
+    }
+  }
+}
+
+/** @internal Returns options with the given ones on top. Labels, resources and lists are joined, so that no default is dropped. */
+export function mergeOptions(defaults: Options, given: Options): Options {
+  const merged: Json = { ...defaults, ...is.defined(given) };
+  for (const name of ["labels", "require", "needs"] as const) {
+    if (defaults[name] && given[name]) {
+      merged[name] = is.defined({ ...(asFields(defaults[name]) as object), ...(asFields(given[name]) as object) });
+    }
+  }
+  for (const name of ["after", "afterItems", "onSuccess", "onDead"] as const) {
+    if (defaults[name] && given[name]) {
+      merged[name] = [...new Set([...defaults[name], ...given[name]])];
+    }
+  }
+  return merged;
+}
 
 /** How the options are written whose JSON differs from their converted value. A falsy time or list counts as not given. */
 const WRITERS: Record<string, (value: any) => unknown> = {
@@ -246,6 +276,18 @@ export function callbacksOf(name: string, given: unknown): readonly Call<unknown
     throw is.invalidOption(name, given, is.calls.want);
   }
   return callbacks as Call<unknown>[];
+}
+
+/** Reports whether `toBackoff` reads all of a value. */
+function isBackoff(given: any): boolean {
+  if (Array.isArray(given)) {
+    return given.length === 2 && given.every(is.duration.accepts);
+  }
+  if (!is.isObject(given)) {
+    return typeof given === "string";
+  }
+  const isBullMqs = (given.type === "fixed" || given.type === "exponential") && Number.isFinite(given.delay);
+  return Object.keys(given).length === 2 && (isBullMqs || [given.base, given.max].every(is.duration.accepts));
 }
 
 /** Also reads the forms that no compiler accepts but whose meaning is plain, so that they are not dropped. */

@@ -1,13 +1,13 @@
 /** Reading the values that a task publishes, and asking it for an answer. */
 
-import { type Shape, strict, text } from "../core/checks.js";
+import { type Shape, text } from "../core/checks.js";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestRejected } from "../core/errors.js";
 import { lacks, VALUES } from "../core/feature.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
 import { absent, checkInline, SEALED } from "../core/sizes.js";
 import { waitingForTask } from "../core/tracking.js";
-import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
+import { CONTENT_TYPE, decodeContent, encodeInput, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { query } from "../transport/api.js";
 import { fill } from "../transport/blobs.js";
@@ -39,7 +39,7 @@ export interface AskOptions {
 }
 
 /** @internal */
-export const ASK: Shape<AskOptions> = { ...REQUEST, requestId: strict(text) };
+export const ASK: Shape<AskOptions> = { ...REQUEST, requestId: text };
 
 /** @internal A task, by its id or its unique key, for one call. It keeps to the task that it has found. */
 export class Recipient {
@@ -97,7 +97,7 @@ export class Recipient {
   /** Sends a request, and returns its answer. `start` is the task to submit if none has the unique key. */
   async ask(name: string, value: unknown, requestId: string | undefined, start?: Json): Promise<unknown> {
     const request_id = requestId || uniqueHex(16);
-    const payload = encode(value, `the request ${name}`) ?? "";
+    const payload = encodeInput(value, `the request ${name}`) ?? "";
     const plain = { data: payload, type: payload && CONTENT_TYPE };
     const { data, type } = this.keys?.seal("signal", { kind: name }, plain) ?? plain;
     const request = checkInline({ name, payload: data, contentType: type, requestId: request_id }, "a request");

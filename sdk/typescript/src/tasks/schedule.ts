@@ -37,11 +37,11 @@ export interface ScheduleOptions extends RequestOptions, SchedulePolicies {
 export const POLICIES: is.Shape<SchedulePolicies> = {
   timeZone: is.converting(asTimeZone, is.text),
   misfire: is.text,
-  maxMisfires: is.strict(is.integer),
+  maxMisfires: is.integer,
   overlap: is.text,
-  jitter: is.strict(is.anyDuration),
-  start: is.strict(is.anyDate),
-  end: is.strict(is.anyDate),
+  jitter: is.anyDuration,
+  start: is.anyDate,
+  end: is.anyDate,
   runAtCreate: is.boolean,
 };
 

@@ -1,12 +1,12 @@
 /** A task that the masters have accepted. */
 
 import { hintAtMethods } from "../core/bullmq.js";
-import { boolean, reasonOf, requireOptions, rule, type Shape, strict, text } from "../core/checks.js";
+import { boolean, reasonOf, requireOptions, rule, type Shape, text } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
 import { checkInline } from "../core/sizes.js";
 import { waitingForTask } from "../core/tracking.js";
-import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
+import { CONTENT_TYPE, encodeInput, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill, fillTask } from "../transport/blobs.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
@@ -57,11 +57,11 @@ export interface SendSignalOptions extends RequestOptions {
   requestId?: string | undefined;
 }
 
-const SEND_SIGNAL: Shape<SendSignalOptions> = { ...REQUEST, requestId: strict(text) };
+const SEND_SIGNAL: Shape<SendSignalOptions> = { ...REQUEST, requestId: text };
 
 /** @internal Returns the body of a signal's request, and its bounds. */
 export function toSignal(name: string, value: unknown, options: SendSignalOptions | undefined): [Json, RequestOptions] {
-  const payload = encode(value, `the signal ${name}`) ?? "";
+  const payload = encodeInput(value, `the signal ${name}`) ?? "";
   const body = { name, payload, contentType: payload ? CONTENT_TYPE : "", requestId: options?.requestId };
   return [checkInline(body, "a signal"), bounds("signal()", options, SEND_SIGNAL)];
 }

@@ -1,6 +1,6 @@
 /** How long a call may take. */
 
-import { abortSignal, duration, type Shape, warnOfOptions } from "../core/checks.js";
+import { abortSignal, duration, requireOptionsOrNull, type Shape } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { after, now, onAbort, type Signal } from "../core/pause.js";
 
@@ -39,13 +39,13 @@ export interface CallOptions extends RequestOptions {
 /** @internal */
 export const REQUEST: Shape<RequestOptions> = { timeout: duration, signal: abortSignal };
 
-/** @internal Returns the bounds among the options of a released function, and warns of the rest. */
+/** @internal Checks the options of a call, and returns those that bound it. null counts as not given. */
 export function bounds(where: string, options: RequestOptions | undefined, shape: Shape<RequestOptions> = REQUEST): RequestOptions {
-  if (options === undefined) {
+  if (options === undefined || options === null) {
     return {};
   }
-  warnOfOptions(where, options, shape);
-  return { timeout: options?.timeout ?? undefined, signal: abortSignal.accepts(options?.signal) ? options.signal : undefined };
+  requireOptionsOrNull(where, options, shape);
+  return { timeout: options.timeout ?? undefined, signal: options.signal ?? undefined };
 }
 
 /** @internal The deadline and the signal of one call. */

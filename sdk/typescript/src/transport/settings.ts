@@ -1,6 +1,6 @@
 /** Where the masters are, and how they are trusted. */
 
-import { duration, listOf, type Shape, strict, text } from "../core/checks.js";
+import { duration, listOf, type Shape, text } from "../core/checks.js";
 import type { Duration } from "../core/durations.js";
 import { checkToken, PREFIX, pinOfToken, readToken } from "./token.js";
 
@@ -42,7 +42,7 @@ export const SETTINGS: Shape<Settings> = {
   certFile: text,
   trustProxy: text,
   clusters: text,
-  timeout: strict(duration),
+  timeout: duration,
 };
 
 /** One master's HTTP port. */

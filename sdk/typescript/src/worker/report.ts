@@ -69,7 +69,7 @@ function classify(attempt: Attempt, error: unknown): Report {
     return released(attempt); // it did not fail by itself
   }
   if (error instanceof Snooze || error instanceof RetryAfter) {
-    const seconds = error instanceof Snooze ? snoozeSeconds(attempt.kind, error.seconds) : retrySeconds(attempt.kind, error.seconds);
+    const seconds = error instanceof Snooze ? snoozeSeconds(error.seconds) : retrySeconds(error.seconds);
     if (seconds === undefined) {
       return failed(attempt, `${explain(error)} (the delay is not a number, so the backoff applies)`);
     }

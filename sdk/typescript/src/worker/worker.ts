@@ -7,7 +7,7 @@ import { hintAtMethods } from "../core/bullmq.js";
 import * as is from "../core/checks.js";
 import { type Duration, duration, parseSeconds, toSeconds } from "../core/durations.js";
 import { HandlerStuck } from "../core/errors.js";
-import { guardLog, log as logToStderr, warn } from "../core/log.js";
+import { guardLog, log as logToStderr } from "../core/log.js";
 import { now, onAbort } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
@@ -89,7 +89,7 @@ const WORKER: is.Shape<WorkerOptions> = {
   labels: is.anyLabels,
   has: is.anyAmounts,
   drainTimeout: is.rule(is.duration.want, (value) => !Number.isNaN(parseSeconds(value))),
-  ttl: is.strict(is.duration),
+  ttl: is.duration,
   middleware: is.listOf("an array of functions", is.callable),
   on: is.objectOf("an object of functions", "function", "undefined"),
   exitWhenDone: is.boolean,
@@ -143,14 +143,14 @@ export class Worker {
     if (ttl !== undefined && !(ttl >= 1 && ttl <= 600)) {
       throw new RangeError(`ttl: got ${ttl}, want 1 to 600 seconds`);
     }
-    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes, healthAddr, exitWhenStuck }, WORKER);
+    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes, drainTimeout, healthAddr, exitWhenStuck }, WORKER);
     if (!Number.isInteger(slots) || slots < 1 || slots > 4096) {
       throw new RangeError(`slots: got ${is.show(slots)}, want ${typeof slots === "number" ? "" : "a number from "}1 to 4096`);
     }
     const queues = weights(options.queues ?? tasks.map((t) => t.options.queue ?? "default"));
-    is.warnOfOptions("Worker", options, WORKER);
+    is.requireOptionsOrNull("Worker", options, WORKER);
     this.#log = guardLog(options.log ?? logToStderr);
-    this.#drainTimeout = parseSeconds(drainTimeout) || 0;
+    this.#drainTimeout = parseSeconds(drainTimeout);
     this.#slots = slots;
     this.#exitWhenStuck = parseSeconds(exitWhenStuck) || 0;
     this.#events = new Emitter(this.#log);
@@ -308,9 +308,11 @@ export class Worker {
    * `exitWhenStuck` has ended the worker.
    */
   stop(haste?: AbortSignal): Promise<void> {
+    if (typeof haste === "string") {
+      return this.stop(); // as a listener of a process signal, it gets the signal's name
+    }
     if (haste && !is.abortSignal.accepts(haste)) {
-      warn(`stop(): ${is.show(haste)} is ignored: want an AbortSignal, such as AbortSignal.abort() to stop handlers immediately`);
-      return this.stop();
+      throw new TypeError(`stop(): got ${is.show(haste)}, want an AbortSignal, such as AbortSignal.abort() to stop handlers immediately`);
     }
     if (haste?.aborted) {
       this.#haste.abort();
@@ -458,7 +460,7 @@ function byKind(tasks: readonly AnyTask[]): Map<string, AnyTask> {
       throw new TypeError(`kind "${task.kind}" has two handlers`);
     }
     if (typeof task.handler !== "function") {
-      warn(`task("${task.kind}") has no handler, so its attempts fail: want task(kind, options, handler)`);
+      throw new TypeError(`task("${task.kind}") has no handler: want task(kind, options, handler)`);
     }
     found.set(task.kind, task);
   }

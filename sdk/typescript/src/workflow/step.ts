@@ -220,7 +220,7 @@ export class Step {
       this.#giveUp(step, error);
     }
     this.#retried.push(step);
-    const requested = error instanceof RetryAfter ? retrySeconds(this.flow.attempt.kind, error.seconds) : undefined;
+    const requested = error instanceof RetryAfter ? retrySeconds(error.seconds) : undefined;
     await this.#backOff(index, requested ?? delay(policy!, index - first));
     return this.#run(index + 1, first);
   }
@@ -446,7 +446,8 @@ export function read({ name, result, content_type, key }: Json): unknown {
 
 function check(name: string, { maxAttempts = 3, backoff = {}, timeout = 1, ...unknown }: StepPolicy): void {
   const valid = Number.isInteger(maxAttempts) && maxAttempts >= 1 && toSeconds(timeout) > 0 && toSeconds(backoff.base ?? 0) >= 0 && toSeconds(backoff.max ?? 0) >= 0;
-  if (!valid || Object.keys(unknown).length > 0) {
+  const dropsBackoff = typeof backoff !== "object" || Object.keys(backoff).some((key) => key !== "base" && key !== "max");
+  if (!valid || dropsBackoff || Object.keys(unknown).length > 0) {
     throw new Permanent(`the policy of step "${name}" is invalid: want maxAttempts of 1 or more, backoff: { base, max } and a positive timeout`);
   }
 }
