@@ -119,6 +119,12 @@ func (n *Node) Heartbeat(ctx context.Context, worker, boot string, held []uint64
 	return n.engine.Heartbeat(ctx, worker, boot, held)
 }
 
+// Blocked stops assignments to a worker that cannot receive them, and takes back its attempts other
+// than held.
+func (n *Node) Blocked(ctx context.Context, worker, boot string, held []uint64) error {
+	return n.engine.Blocked(ctx, worker, boot, held)
+}
+
 // Contact reports whether the worker of a session is connected to this leader, and how long ago it
 // last sent a message. It returns false if this node is not the leader, or does not know the
 // session.

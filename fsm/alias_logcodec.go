@@ -76,6 +76,7 @@ const (
 	OverlapSkip      = logcodec.OverlapSkip
 	OverlapCancelOld = logcodec.OverlapCancelOld
 	OverlapQueue     = logcodec.OverlapQueue
+	OverlapLatest    = logcodec.OverlapLatest
 
 	HandbackStopped   = logcodec.HandbackStopped
 	HandbackCannotRun = logcodec.HandbackCannotRun

@@ -153,6 +153,9 @@ const (
 	BlobsFull         = record.BlobsFull
 	ResultGone        = record.ResultGone
 	KeyHolderDead     = record.KeyHolderDead
+	KeyAmbiguous      = record.KeyAmbiguous
+	NeverRuns         = record.NeverRuns
+	ScheduleDeclared  = record.ScheduleDeclared
 
 	Scheduled = record.Scheduled
 	Ready     = record.Ready

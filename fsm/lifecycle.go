@@ -92,7 +92,7 @@ const (
 	ReasonCancelled  = "cancelled"  // cancelled without a reason
 	ReasonKilled     = "killed"     // killed without a reason
 	ReasonParent     = "parent"     // a parent did not succeed
-	ReasonOverlapped = "overlapped" // the task's schedule fired again, with the overlap policy cancel_old
+	ReasonOverlapped = "overlapped" // the task's schedule fired again, with the overlap policy cancel_old or latest
 	ReasonCaller     = "caller"     // the workflow that started this child task no longer waits for it
 	ReasonReplaced   = "replaced"   // a newer task with the same unique key runs instead
 
@@ -293,10 +293,11 @@ func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo b
 	t := old.WithAttempt(Attempt{
 		Fence: m.lastFence, Session: s.rec.ID, Worker: s.rec.Worker, Boot: s.rec.Boot,
 		StartedAt: m.now, Deadline: base.AddTime(m.now, old.Timeout), Solo: solo,
-		SelfFence: q.rec.settings.GetSelfFence(),
+		SelfFence: q.rec.settings.GetSelfFence(), Supervised: s.rec.Supervises,
 	})
 	t.State = Running
 	t.Attempts++
+	m.refreshRetryPolicy(q, t)
 	if len(t.Needs()) > 0 {
 		m.assignGPUs(s, t)
 	}
@@ -326,16 +327,23 @@ func (m *Machine) extendAttempt(q *queueState, old *Task, deadline int64) *Task 
 	return &t
 }
 
-// completeAttempt makes the task Succeeded with the result of its attempt. The attempt is either
-// running, or was lost with its session but is still valid. If the handler must first receive a
-// pending signal, the task is requeued instead, and the outcome is SignalPending.
+// completeAttempt makes the task Succeeded with the result of its attempt. The attempt is running,
+// was lost with its session but is still valid, or may succeed late. If the handler must first
+// receive a pending signal, the task is requeued instead, and the outcome is SignalPending.
 func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
 	unreceived, pending := m.findUnreceivedSignals(old, c.GetSignals())
+	cause := CauseCompleted
 	if pending {
-		m.requeue(q, old, old.WithAttemptEnded(EndedAttempt{Cause: CauseParked, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now}), CauseParked)
+		cause = CauseParked
+	}
+	t := old.WithAttemptEnded(EndedAttempt{Cause: cause, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
+	if old.State == Stopping {
+		t.Failures-- // the timeout was counted when it passed
+	}
+	if pending {
+		m.requeue(q, old, t, cause)
 		return SignalPending
 	}
-	t := old.WithAttemptEnded(EndedAttempt{Cause: CauseCompleted, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
 	fields := &record.NoResultFields
 	if len(c.GetResult())+len(c.GetContentType()) > 0 {
 		fields = &ResultFields{Result: c.GetResult(), ResultContentType: c.GetContentType()}
@@ -455,8 +463,9 @@ func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t})
 }
 
-// timeOutAttempt moves an attempt that has run too long to STOPPING. Its fence expires and its
-// failure is counted immediately, but it occupies its slot until the worker has stopped it.
+// timeOutAttempt moves an attempt that has run too long to STOPPING. Its failure is counted
+// immediately, but it occupies its slot until the worker has stopped it. Its fence expires, except
+// for a late success (see maySucceedLate).
 func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	t := *old
 	t.Failures++
@@ -471,7 +480,7 @@ func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason
 	t.SetReason(reason)
 	a := t.EditAttempt()
 	a.StopCause = cause
-	a.Deadline = base.AddTime(m.now, q.stopGrace())
+	a.Deadline = base.AddTime(m.now, stopGrace(t, q.rec.settings))
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
@@ -495,6 +504,19 @@ func (m *Machine) finishStopping(q *queueState, old *Task) {
 		return
 	}
 	m.requeue(q, old, &t, CauseExpired)
+}
+
+// takeBackAttempt ends an attempt that its worker has not received, and will not start. It is no
+// failure of the task, even if it has timed out.
+func (m *Machine) takeBackAttempt(q *queueState, old *Task) {
+	if old.State == Stopping {
+		m.finishStopping(q, m.markUnconfirmed(old))
+		return
+	}
+	m.emitAttemptInvalidated(old, CauseReleased)
+	t := *old
+	t.EndAttempt(EndedAttempt{Cause: CauseReleased, At: m.now})
+	m.requeue(q, old, &t, CauseReleased)
 }
 
 // notReceivedError is the error of a task whose last attempt was Unconfirmed to the end.

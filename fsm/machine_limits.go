@@ -81,7 +81,12 @@ const (
 	SoloAfterCrashes = 2 // after this many crashes, a task runs alone in its session
 	PoisonCrashes    = 3 // after this many crashes while running alone, a task is Dead
 
-	StopGrace     = 10 * Second
+	// StopGrace is how long a task may stay Stopping, unless its queue sets that time or its attempt
+	// is supervised.
+	StopGrace = 10 * Second
+	// SupervisedStopGrace replaces StopGrace for a worker that reports the handlers that hang.
+	SupervisedStopGrace = Hour
+
 	KeepRequestID = 24 * Hour // unless the request's queue sets an idempotency window
 	KeepClient    = Hour
 	KeepWorker    = 24 * Hour
@@ -132,7 +137,7 @@ const (
 // them.
 const (
 	DefaultQueue       = "default"
-	DefaultTimeout     = 5 * Minute
+	DefaultTimeout     = Hour
 	DefaultMaxAttempts = 3
 	DefaultBackoffBase = Second
 	DefaultBackoffMax  = 10 * Minute
@@ -145,6 +150,10 @@ const (
 	DefaultRetainDead = 14 * 24 * Hour
 
 	DefaultRunningPerKey = 1
+
+	// shortDefaultTimeout replaces DefaultTimeout below feature level 8, and for a broadcast, whose
+	// sender waits twice as long for a missing worker.
+	shortDefaultTimeout = 5 * Minute
 )
 
 // MaxUnserved limits the distinct unmet requirements that the API lists for a queue.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
@@ -47,6 +48,10 @@ func (m *Machine) holdOtherTasks(q *queueState, t *Task, scope HoldScope, d int6
 	// No limit of a queue applies to the targets of broadcasts, so they cannot set one either.
 	if d <= 0 || t.Target() != nil {
 		return
+	}
+	// Nothing tells which tasks share a provider's limit with a task that has no key.
+	if scope == HoldKey && t.ConcurrencyKey() == "" && m.atLevel(feature.KeylessHolds) {
+		scope = HoldQueue
 	}
 	hold := HandlerHold{Since: m.now, Until: base.AddTime(m.now, min(d, MaxHold)), Task: t.ID}
 	switch {

@@ -42,9 +42,9 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		m.resumeQueue(q)
 	}
 	if changes {
-		oldGrace := q.stopGrace()
+		oldSettings := q.rec.settings
 		m.replaceSettings(q, settings)
-		m.applyNewStopGrace(q, oldGrace)
+		m.applyNewStopGrace(q, oldSettings)
 	}
 	if changes || resumesRetention {
 		m.retention.indexQueue(q)

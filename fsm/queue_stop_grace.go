@@ -6,20 +6,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// stopGrace returns how long a task of the queue may stay Stopping.
-func (q *queueState) stopGrace() int64 { return firstSet(nil, q.rec.settings.StopGrace, StopGrace) }
+// stopGrace returns how long t may stay Stopping in a queue with these settings.
+func stopGrace(t *Task, settings *fsmpb.QueueSettings) int64 {
+	if t.Supervised {
+		return firstSet(nil, settings.StopGrace, SupervisedStopGrace)
+	}
+	return firstSet(nil, settings.StopGrace, StopGrace)
+}
 
-// applyNewStopGrace moves the deadlines of the queue's Stopping tasks after its grace period has
-// changed from oldGrace. An operator can thereby hold back or release a retry during an incident.
-func (m *Machine) applyNewStopGrace(q *queueState, oldGrace int64) {
-	if q.stopGrace() == oldGrace {
+// applyNewStopGrace moves the deadlines of the queue's Stopping tasks after its settings have
+// changed from oldSettings. An operator can thereby hold back or release a retry during an incident.
+func (m *Machine) applyNewStopGrace(q *queueState, oldSettings *fsmpb.QueueSettings) {
+	if q.rec.settings.GetStopGrace() == oldSettings.GetStopGrace() {
 		return
 	}
 	stopping := &fsmpb.TaskFilter{Queue: q.rec.name, States: []uint32{uint32(Stopping)}}
 	for _, old := range slices.Collect(m.Find(stopping, 0)) {
-		if old.IsHeldBySession() { // a broadcast has no attempt of its own
+		shift := stopGrace(old, q.rec.settings) - stopGrace(old, oldSettings)
+		if shift != 0 && old.IsHeldBySession() { // a broadcast has no attempt of its own
 			t := *old
-			t.EditAttempt().Deadline += q.stopGrace() - oldGrace
+			t.EditAttempt().Deadline += shift
 			m.put(q, old, &t)
 		}
 	}

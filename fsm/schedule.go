@@ -34,6 +34,10 @@ type Schedule struct {
 	// See schedule_app.go.
 	App, Revision string
 	DormantSince  int64 // when the schedule became dormant, or 0 if it is not
+	// DeclaredName is the schedule's name in its code, or "" if that is Name. See schedule_name.go.
+	DeclaredName string
+	// InNewestCode means that no session without the schedule has opened since it was last declared.
+	InNewestCode bool
 
 	// Version changes whenever the schedule's settings or its Maker change. It is never reused for
 	// the same name.
@@ -60,6 +64,10 @@ type Schedule struct {
 	History []Run
 	LastRun Run // the task that finished last; its Task is 0 if none has
 
+	// RegularRuns lists the unfinished tasks that the clock had submitted under OverlapLatest, as of
+	// the last fire time, oldest first. It must not be modified.
+	RegularRuns []uint64
+
 	// cancelTasksBelowID is set while the overlap policy cancels older runs. The schedule's
 	// unfinished tasks with a lower ID must be cancelled. It is 0 if no task has to be.
 	cancelTasksBelowID uint64
@@ -69,27 +77,73 @@ type Schedule struct {
 // it never resumes a paused schedule, because deployments apply their definitions repeatedly and do
 // not know why an operator has paused it.
 func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
-	old, exists := m.schedules.records.Get(c.GetSchedule())
-	s := &Schedule{
-		Name: c.GetSchedule(), Cron: c.GetCron(), TimeZone: c.GetTimeZone(), Task: m.scheduleTemplate(c.GetTask()),
-		Misfire: Misfire(c.GetMisfire()), MaxMisfires: c.GetMaxMisfires(), Overlap: Overlap(c.GetOverlap()),
-		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(), CreatedAt: m.now, Maker: m.callerToken(),
-		StartAt: max(c.GetStartAt(), 0), EndAt: max(c.GetEndAt(), 0), RunAtCreate: c.GetRunAtCreate(),
+	name := m.StoredScheduleName(c)
+	old := m.Schedule(name)
+	s := newSchedule(c, m.scheduleTemplate(c.GetTask()), old)
+	s.Name, s.CreatedAt, s.Maker = name, m.now, m.callerToken()
+	if name != c.GetSchedule() {
+		s.DeclaredName = c.GetSchedule()
 	}
 	if c.GetApp() != "" {
 		s.App, s.Revision = c.GetApp(), c.GetRevision()
 	}
-	if !exists {
-		return Result{Outcome: m.createSchedule(s)}
+	var outcome Outcome
+	if old == nil {
+		outcome = m.createSchedule(s)
+	} else {
+		outcome = m.redefineSchedule(old, s, c)
 	}
+	if outcome != Accepted && outcome != Existing {
+		return Result{Outcome: outcome}
+	}
+	if c.GetApp() != "" {
+		m.setInNewestCode(name, true)
+	}
+	m.updateDormancy(name, nil)
+	return Result{Outcome: outcome}
+}
+
+// newSchedule returns a schedule with the settings of a command, and task as its template. stored is the
+// schedule that the command replaces, or nil.
+func newSchedule(c *fsmpb.SetSchedule, task *fsmpb.TaskSpec, stored *Schedule) *Schedule {
+	s := &Schedule{
+		Cron: c.GetCron(), TimeZone: c.GetTimeZone(), Task: task,
+		Misfire: Misfire(c.GetMisfire()), MaxMisfires: c.GetMaxMisfires(), Overlap: Overlap(c.GetOverlap()),
+		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(),
+		StartAt: max(c.GetStartAt(), 0), EndAt: max(c.GetEndAt(), 0), RunAtCreate: c.GetRunAtCreate(),
+	}
+	if c.GetDefaultOverlap() {
+		s.Overlap = DefaultOverlap(c, stored)
+	}
+	return s
+}
+
+// HasDefinition reports whether the schedule has the settings of a command, apart from its pause.
+func (s *Schedule) HasDefinition(c *fsmpb.SetSchedule) bool {
+	defined := newSchedule(c, c.GetTask(), s)
+	defined.Paused = s.Paused
+	return s.hasSameSettings(defined)
+}
+
+// redefineSchedule gives the stored schedule old the definition s of the command c, if the rules of
+// ownership allow that.
+func (m *Machine) redefineSchedule(old, s *Schedule, c *fsmpb.SetSchedule) Outcome {
 	if m.atLevel(feature.LastingPause) {
 		s.Paused = old.Paused || (s.Paused && c.GetReplace())
 	}
-	outcome := m.checkReplacement(old, s, c.GetReplace())
+	var outcome Outcome
+	switch {
+	case s.App != "":
+		outcome = m.checkDeclaration(old, s, c.GetReplace())
+	case old.App != "" && c.GetKeepOwner():
+		outcome = m.prepareEdit(old, s, c.GetReplace())
+	default:
+		outcome = m.checkReplacement(old, s, c.GetReplace())
+	}
 	if outcome == Accepted {
 		m.replaceSchedule(old, s)
 	}
-	return Result{Outcome: outcome}
+	return outcome
 }
 
 func (m *Machine) createSchedule(s *Schedule) Outcome {
@@ -102,16 +156,13 @@ func (m *Machine) createSchedule(s *Schedule) Outcome {
 		m.submitRuns(&next, runRequest{fireTimes: []int64{m.now}})
 		m.putSchedule(s, &next)
 	}
-	m.updateDormancyOf(s.Name)
 	return Accepted
 }
 
 // checkReplacement returns Accepted if s is to replace the stored schedule old, Existing if old is
-// to stay, and otherwise the reason for the rejection.
+// to stay, and otherwise the reason for the rejection. s belongs to no application.
 func (m *Machine) checkReplacement(old, s *Schedule, replace bool) Outcome {
 	switch {
-	case s.App != "":
-		return m.checkDeclaration(old, s, replace)
 	case !s.hasSameSettings(old) && replace && m.callerMayControl(old):
 		return Accepted
 	case !s.hasSameSettings(old):
@@ -133,24 +184,28 @@ func (m *Machine) replaceSchedule(old, s *Schedule) {
 		old = m.schedules.eraseRunErrors(old, func(uint64) bool { return true })
 	}
 	next := *old
-	next.Cron = s.Cron
-	next.TimeZone = s.TimeZone
-	next.StartAt, next.EndAt = s.StartAt, s.EndAt
-	next.RunAtCreate = s.RunAtCreate
-	next.Task = s.Task
+	next.copyDefinition(s)
 	next.Maker = s.Maker
 	next.App, next.Revision = s.App, s.Revision
-	next.Jitter = s.Jitter
-	next.Misfire = s.Misfire
-	next.MaxMisfires = s.MaxMisfires
-	next.Overlap = s.Overlap
-	next.Paused = s.Paused
 	if next.hasSameFireTimes(old) && m.atLevel(feature.KeptFireTimes) {
 		m.putScheduleVersion(old, &next)
 	} else {
 		m.putScheduleAndResetFireTimes(old, &next)
 	}
-	m.updateDormancyOf(s.Name)
+}
+
+// copyDefinition gives s the settings of another schedule.
+func (s *Schedule) copyDefinition(from *Schedule) {
+	s.Cron = from.Cron
+	s.TimeZone = from.TimeZone
+	s.StartAt, s.EndAt = from.StartAt, from.EndAt
+	s.RunAtCreate = from.RunAtCreate
+	s.Task = from.Task
+	s.Jitter = from.Jitter
+	s.Misfire = from.Misfire
+	s.MaxMisfires = from.MaxMisfires
+	s.Overlap = from.Overlap
+	s.Paused = from.Paused
 }
 
 // queue returns the name of the queue that the schedule submits to.
@@ -276,6 +331,7 @@ func (m *Machine) indexSchedule(old, s *Schedule) {
 		}
 	}
 	m.schedules.updateLeaderDueTimeIndex(old, s)
+	m.schedules.updateOwnedIndex(old, s)
 	name := cmp.Or(s, old).Name
 	m.setNamedDeadline(dueOldRunCancellation, name, old.cancellationDueTime(), s.cancellationDueTime())
 	m.setNamedDeadline(dueScheduleRemoval, name, old.removalDueTime(), s.removalDueTime())

@@ -108,7 +108,13 @@ func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
 	}
 	n := len(req.fireTimes)
 	o := TokenChanged
+	supersedes := s.Overlap == OverlapLatest && !req.triggeredManually
 	if req.triggeredManually || m.creatorMayFire(s) {
+		if supersedes {
+			if id := m.supersedeRuns(s, req.fireTimes[0]); id != 0 {
+				return Accepted, []uint64{id}
+			}
+		}
 		r := Result{Outcomes: make([]Outcome, n), IDs: make([]uint64, n)}
 		o = m.checkSubmit(slices.Repeat([]*fsmpb.TaskSpec{s.Task}, n), nil, &r, &admissionCheck{m: m, rejectTakenKeys: true})
 	}
@@ -131,6 +137,9 @@ func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
 			jitter, s.LastFire = s.jitterFor(m.lastTaskID+1), max(s.LastFire, at)
 		}
 		ids[i] = m.createTask(s.runSpec(jitter, req.isBackfill()), &taskOrigin{schedule: s.Name, fireTime: at, creatorToken: s.Maker, waitsForGroupLimit: m.mustWaitForEarlierRuns(s)})
+	}
+	if supersedes {
+		s.RegularRuns = append(s.RegularRuns, ids...)
 	}
 	s.LastTask = ids[n-1]
 	s.FiredTotal += uint64(n)

@@ -17,6 +17,8 @@ type scheduleTable struct {
 	// byLeaderDueTime lists the schedules that are neither paused nor dormant, ordered by the time at
 	// which the leader must fire them or compute their next fire time.
 	byLeaderDueTime ordered.Set[namedDeadline]
+	// ownedNamesByQueue holds the names of each queue's schedules that belong to an application.
+	ownedNamesByQueue map[string]map[string]bool
 	// unfinishedIDsBySchedule holds the IDs of each schedule's unfinished tasks.
 	unfinishedIDsBySchedule map[string]*index.IDSet
 	// blockedIDsBySchedule holds the IDs of each schedule's tasks that wait for an earlier run.
@@ -31,6 +33,7 @@ func newScheduleTable() scheduleTable {
 	return scheduleTable{
 		records:                 ordered.NewMap[string, *Schedule](),
 		byLeaderDueTime:         newNamedDeadlineSet(),
+		ownedNamesByQueue:       make(map[string]map[string]bool),
 		unfinishedIDsBySchedule: make(map[string]*index.IDSet),
 		blockedIDsBySchedule:    make(map[string]*index.IDSet),
 	}
@@ -44,6 +47,35 @@ func (x *scheduleTable) updateLeaderDueTimeIndex(old, s *Schedule) {
 	if s != nil && s.leaderDueTime() != 0 {
 		x.byLeaderDueTime.Set(namedDeadline{at: s.leaderDueTime(), name: s.Name})
 	}
+}
+
+// updateOwnedIndex updates ownedNamesByQueue when s replaces old. Either may be nil.
+func (x *scheduleTable) updateOwnedIndex(old, s *Schedule) {
+	oldQueue, queue := old.queueIfOwned(), s.queueIfOwned()
+	if oldQueue == queue {
+		return
+	}
+	if oldQueue != "" {
+		delete(x.ownedNamesByQueue[oldQueue], old.Name)
+		if len(x.ownedNamesByQueue[oldQueue]) == 0 {
+			delete(x.ownedNamesByQueue, oldQueue)
+		}
+	}
+	if queue != "" {
+		if x.ownedNamesByQueue[queue] == nil {
+			x.ownedNamesByQueue[queue] = make(map[string]bool)
+		}
+		x.ownedNamesByQueue[queue][s.Name] = true
+	}
+}
+
+// queueIfOwned returns the schedule's queue if it belongs to an application, and otherwise "". s may
+// be nil.
+func (s *Schedule) queueIfOwned() string {
+	if s == nil || s.App == "" {
+		return ""
+	}
+	return s.queue()
 }
 
 // indexTask updates the sets of unfinished and blocked tasks of t's schedule when t replaces old.

@@ -94,6 +94,9 @@ func (m *Machine) Rebase(point RebasePoint) {
 		m.markSessionClosed(s, CauseClosed)
 		m.requeueTasksOfClosedSession(s, s.taskIDByFence.Len())
 	}
+	for _, name := range m.schedules.records.Keys() {
+		m.updateDormancy(name, nil)
+	}
 	for _, t := range m.tasksWithLostAttempts() {
 		m.invalidateLostAttempt(m.queueStates[t.Queue], t)
 	}

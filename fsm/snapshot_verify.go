@@ -90,6 +90,7 @@ func (l *snapshotLoader) areBroadcastCountersConsistent(t *Task) bool {
 // binary does not know.
 func checkTaskEnums(r *fsmpb.TaskRecord) error {
 	newer := r.State > uint32(Cancelled) || r.StopCause > uint32(record.LastCause) || r.Broadcast.GetPursuit() > uint32(ActionRetry)
+	newer = newer || r.Defaults > uint32(record.AllDefaults)
 	for _, e := range r.Ended {
 		newer = newer || e.Cause > uint32(record.LastCause) || e.Verb > uint32(VerbRelease)
 	}
@@ -97,7 +98,7 @@ func checkTaskEnums(r *fsmpb.TaskRecord) error {
 		newer = newer || s.Outcome > uint32(record.LastOutcome)
 	}
 	if newer {
-		return fmt.Errorf("task %d: unknown state, cause, verb or outcome: %w", r.Id, ErrNewer)
+		return fmt.Errorf("task %d: unknown state, option, cause, verb or outcome: %w", r.Id, ErrNewer)
 	}
 	return nil
 }

@@ -29,6 +29,9 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 	for i, it := range c.GetItems() {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbComplete, it.GetDigest()}
 		t, o := m.checkFence(r)
+		if o == StaleTimedOut && m.maySucceedLate(t, it) {
+			o = Accepted
+		}
 		switch {
 		case o == Accepted && !(m.blobs.attemptOwns(t, it.GetResultBlob()) && m.blobs.attemptOwns(t, it.GetAttachments()...)):
 			m.failForUnownedBlob(t, r.digest)
@@ -47,6 +50,15 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
+}
+
+// maySucceedLate reports whether a completion counts although its attempt has timed out. t is the
+// task of the completion, or nil. The work is then done, and no other attempt has started, so a
+// retry would only repeat it. A worker that does not supervise its handlers may also complete a
+// handler that has noticed the stop and left its work unfinished.
+func (m *Machine) maySucceedLate(t *Task, c *fsmpb.Completion) bool {
+	return t != nil && t.State == Stopping && t.Fence == c.GetFence() && t.Supervised &&
+		m.blobs.attemptOwns(t, c.GetResultBlob()) && m.blobs.attemptOwns(t, c.GetAttachments()...)
 }
 
 // failAttempts applies a Fail command, which finishes attempts without success.

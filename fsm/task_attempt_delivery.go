@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
@@ -35,12 +36,19 @@ func (m *Machine) markUnconfirmed(old *Task) *Task {
 	return &t
 }
 
-// markFencesUnconfirmed calls markUnconfirmed for the session's attempts with these fencing tokens.
-func (m *Machine) markFencesUnconfirmed(s *sessionState, fences []uint64) {
-	for _, fence := range fences {
+// noteUndeliveredAttempts handles the attempts that an UpdateSession command lists as unconfirmed
+// or unreceived. It ignores those that the session does not hold.
+func (m *Machine) noteUndeliveredAttempts(s *sessionState, c *fsmpb.UpdateSession) {
+	for _, fence := range c.GetUnconfirmed() {
 		if id, ok := s.taskIDByFence.Get(fence); ok {
 			t, _ := m.tasks.Get(id)
 			m.markUnconfirmed(t)
+		}
+	}
+	for _, fence := range c.GetUnreceived() {
+		if id, ok := s.taskIDByFence.Get(fence); ok {
+			t, _ := m.tasks.Get(id)
+			m.takeBackAttempt(m.queueStates[t.Queue], t)
 		}
 	}
 }

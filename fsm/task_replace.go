@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -180,8 +181,8 @@ func (m *Machine) cancelReplaced(older []*Task) {
 func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *taskOrigin) {
 	q := m.queueStates[old.Queue]
 	// Only the schedule is copied from old's origin. old cannot be a follow-up of another task,
-	// because follow-ups have no unique keys.
-	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime})
+	// because follow-ups have neither unique keys nor schedules.
+	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: cmp.Or(from.fireTime, old.Extras.FireTime)})
 	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, old.Maker))
 	t.Generation, t.SubmittedAt = old.Generation, old.SubmittedAt
 	x := t.Extras
@@ -190,6 +191,10 @@ func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *task
 	x.Waiting = old.Extras.Waiting
 	x.Steps = old.Extras.Steps
 	x.ReadsInputs = old.Extras.ReadsInputs
+	// A schedule's run that never starts must still miss its deadline, which may be its only alert.
+	if from.fireTime != 0 && x.TimeLimit == old.Extras.TimeLimit {
+		x.TimeLimitAt = old.Extras.TimeLimitAt
+	}
 	t.EligibleAt = capStartTime(t.EligibleAt, old.SubmittedAt, spec)
 	if t.EligibleAt <= m.now {
 		t.EligibleAt = min(old.EligibleAt, m.now) // a task that waits for a worker keeps its position in the queue

@@ -1,28 +1,10 @@
 package fsm
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
-
-// setQueuesAndDeclarations sets the queues that a session serves and the schedules that it declares.
-// Together they decide which schedules of its application are dormant.
-func (m *Machine) setQueuesAndDeclarations(s *sessionState, queues []*fsmpb.QueueWeight, app string, schedules map[string]string) {
-	oldQueues, oldApp, oldSchedules := s.rec.Queues, s.rec.App, s.rec.Schedules
-	m.setSessionQueues(s, queues)
-	// All workers attach again after a failover, which must not cost a pass over the schedules each.
-	if app == oldApp && maps.Equal(schedules, oldSchedules) && slices.Equal(s.rec.Queues, oldQueues) {
-		return
-	}
-	rec := m.sessions.edit(s)
-	rec.App, rec.Schedules = app, schedules
-	if oldApp != app {
-		m.updateDormancyOfApp(oldApp)
-	}
-	m.updateDormancyOfApp(app)
-}
 
 // setSessionQueues sets the queues that a session serves. It drops duplicate names, and raises
 // weights to at least 1.

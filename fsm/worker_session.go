@@ -42,7 +42,7 @@ type Session struct {
 	OpenedAt int64
 
 	// App is the application that its process belongs to, or "". Schedules holds the revision of each
-	// schedule that the process declares, by name. See schedule_app.go.
+	// schedule that the process declares, by DeclarationKey. See schedule_app.go.
 	App       string
 	Schedules map[string]string
 
@@ -52,6 +52,8 @@ type Session struct {
 	Programs []string
 	Steps    bool // whether it can continue tasks that have recorded steps
 	Blobs    bool // whether the worker can download blobs
+	// Supervises means that its new attempts are supervised (see Attempt.Supervised).
+	Supervises bool
 	// Refused lists the classes of tasks (kind and program) that the worker has handed back because
 	// it cannot run them. It has at most MaxRefused items, oldest first.
 	Refused []Class
@@ -193,10 +195,12 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 // process runs with those that the session holds.
 func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) Result {
 	m.claimWorker(s)
+	before := s.rec.Session
 	rec := m.sessions.edit(s)
 	rec.Labels = c.GetLabels()
 	rec.Draining = false
 	rec.Pull = c.GetPull()
+	rec.Supervises = c.GetSupervises()
 	rec.Slots, rec.TTL = clampSlots(c.GetSlots()), c.GetTtl()
 	if rec.TTL <= 0 {
 		rec.TTL = SessionTTL
@@ -212,7 +216,9 @@ func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) 
 	s.indexLabels()
 	m.sessions.setCapabilities(s, c)
 	m.setSessionResources(s, record.AmountsFromProto(c.GetHas()))
-	m.setQueuesAndDeclarations(s, c.GetQueues(), c.GetApp(), c.GetSchedules())
+	m.setSessionQueues(s, c.GetQueues())
+	rec.App, rec.Schedules = c.GetApp(), c.GetSchedules()
+	m.updateSchedulesOfSession(&before, &rec.Session)
 	if m.broadcasts.openToNewWorkers.Len() > 0 {
 		m.joinOpenBroadcasts(s)
 	}
@@ -285,7 +291,9 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 		return Result{Outcome: OtherToken}
 	}
 	if len(c.GetQueues()) > 0 {
-		m.setQueuesAndDeclarations(s, c.GetQueues(), s.rec.App, s.rec.Schedules)
+		before := s.rec.Session
+		m.setSessionQueues(s, c.GetQueues())
+		m.updateSchedulesOfSession(&before, &s.rec.Session)
 	}
 	if c.GetDraining() && !s.rec.Draining {
 		m.sessions.edit(s).Draining = true
@@ -305,7 +313,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	if c.Stuck != nil {
 		m.setStuckHandlers(s, c.Stuck.GetFences())
 	}
-	m.markFencesUnconfirmed(s, c.GetUnconfirmed())
+	m.noteUndeliveredAttempts(s, c)
 	r := Result{Outcome: Accepted}
 	if c.GetPollSeq() > 0 {
 		r.Tasks = m.poll(s, c)

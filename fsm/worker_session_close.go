@@ -38,13 +38,14 @@ func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 		return
 	}
 	m.cancelSessionReservations(s)
+	before := s.rec.Session
 	m.sessions.edit(s).Ending = cause
 	m.sessions.closedSessionsWithTasks.Set(s.rec.ID, s)
 	if cause == CauseClosed && s.rec.Push != "" {
 		m.removePushAddressesOfWorker(s.rec.Worker, false)
 	}
 	m.emit(Event{Kind: SessionClosed, Cause: cause, Session: s.rec.ID, Name: s.rec.Worker})
-	m.updateDormancyOfApp(s.rec.App)
+	m.updateSchedulesOfSession(&before, &s.rec.Session)
 }
 
 // requeueTasksOfClosedSession returns at most n tasks of a closed session to their queues, in fence order, and

@@ -58,7 +58,7 @@ func (m *Machine) describeStuckHandlers(s *sessionState, fences []uint64) (handl
 // StuckHandlers returns the stuck handlers of all workers, as of the cluster's time now.
 //
 // A worker whose process is blocked cannot report its stuck handlers. A handler therefore also
-// counts as stuck once its task has been Stopping for the default grace period.
+// counts as stuck once its task has been Stopping for StopGrace.
 func (m *Machine) StuckHandlers(now int64) (all []StuckHandler) {
 	isReported := make(map[uint64]bool)
 	m.sessions.records.Scan(func(id uint64, _ *sessionRecord) bool {
@@ -69,7 +69,7 @@ func (m *Machine) StuckHandlers(now int64) (all []StuckHandler) {
 		return true
 	})
 	for t := range m.Find(&fsmpb.TaskFilter{States: []uint32{uint32(Stopping)}}, 0) {
-		stoppingSince := t.Deadline - m.queueStates[t.Queue].stopGrace()
+		stoppingSince := t.Deadline - stopGrace(t, m.queueStates[t.Queue].rec.settings)
 		if t.IsHeldBySession() && !isReported[t.Fence] && now-stoppingSince > StopGrace {
 			all = append(all, StuckHandler{Fence: t.Fence, Task: t.ID, Queue: t.Queue, Kind: t.Kind, Worker: t.Worker, Stopping: true})
 		}

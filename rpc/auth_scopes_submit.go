@@ -6,6 +6,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -29,9 +30,10 @@ func authorizeSubmit(a *accessRequest) error {
 		}
 		return a.checkDependencies(err, m.GetTasks()...)
 	case *taskraftv1.CreateScheduleRequest:
-		if err = a.checkSubmit(m.GetSpec().GetTask()); err == nil && (m.GetReplace() || m.GetApp() != "") {
-			err = a.checkReplaceSchedule(m)
+		if isWorkerDeclaration(a.call, m) {
+			return nil // the handler calls checkStoreSchedule, and answers a rejection itself
 		}
+		err = a.checkStoreSchedule(m)
 	}
 	return err
 }
@@ -120,11 +122,29 @@ func (a *accessRequest) checkDependencies(err error, specs ...*taskraftv1.TaskSp
 	return nil
 }
 
+// checkStoreSchedule checks that the caller may create the request's schedule, or replace it if the
+// request can do that.
+func (a *accessRequest) checkStoreSchedule(m *taskraftv1.CreateScheduleRequest) error {
+	err := a.checkSubmit(m.GetSpec().GetTask())
+	if err == nil && (m.GetReplace() || m.GetApp() != "") {
+		return a.checkReplaceSchedule(m)
+	}
+	return err
+}
+
 // checkReplaceSchedule checks that the caller may replace the existing schedule with the request's
 // name.
 func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest) error {
 	var old *fsm.Schedule
-	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(m.GetName()) }); err != nil {
+	task := m.GetSpec().GetTask()
+	set := &fsmpb.SetSchedule{
+		Schedule: m.GetName(), App: m.GetApp(), Revision: m.GetRevision(), KeepOwner: m.GetKeepOwner(),
+		Task: &fsmpb.TaskSpec{Queue: task.GetQueue(), Kind: task.GetKind()},
+	}
+	if task.GetCmd() != "" {
+		set.Task.Kind = fsm.KindCommand
+	}
+	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(t.StoredScheduleName(set)) }); err != nil {
 		return err
 	}
 	// The operate role is not needed if the name is free or the schedule is the caller's own. That

@@ -265,6 +265,7 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 			timeout, submitted = duration(left), toTimestamp(t.SubmittedAt)
 		}
 		a.Timeout, a.SubmitTime = timeout, submitted
+		a.TimeoutIsDefault = fsm.HasDefaultTimeout(t)
 		a.SelfFence = t.SelfFence
 		a.CompleteOutput = t.CompleteOutput
 		a.Failures = t.Failures

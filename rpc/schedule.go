@@ -28,10 +28,10 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	set.Schedule = req.GetName()
 	set.Replace = req.GetReplace()
 	set.Paused = req.GetPaused()
-	set.App, set.Revision = req.GetApp(), req.GetRevision()
-	v.checkScheduleApp(req)
-	if set.App != "" && !s.hasFeatureLevel(ctx, feature.AppSchedules) {
-		return nil, featureLevelError(feature.AppSchedules, "a schedule that belongs to an application")
+	s.parseScheduleOwner(&v, req, set)
+	set.DefaultOverlap = req.GetSpec().GetOverlap() == taskraftv1.OverlapPolicy_OVERLAP_POLICY_UNSPECIFIED && !s.isBelowLevel(&v, feature.LatestRuns)
+	if err := s.checkScheduleOwnerLevel(ctx, set.App); err != nil {
+		return nil, err
 	}
 	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
@@ -39,6 +39,11 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 		v.add("name", "%s", featureLevelMessage(feature.ScheduleNames, "a name with upper case or more than 64 characters"))
 	}
 	s.finalizeSpecs(set.GetTask())
+	if call := tokenCallFrom(ctx); call != nil && isWorkerDeclaration(call, req) && v.err() == nil {
+		if denied := (&accessRequest{s: s, ctx: ctx, call: call}).checkStoreSchedule(req); denied != nil {
+			return s.findAppliedSchedule(ctx, set, denied)
+		}
+	}
 	s.warnOfTakeover(ctx, &v, set)
 	res, sched, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
@@ -53,17 +58,17 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 // different queue or kind, or takes it from its application. Without the warning, two programs
 // that use the same schedule name would silently stop each other's tasks.
 func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.SetSchedule) {
-	if !set.Replace || set.Task == nil || set.App != "" {
+	if !set.Replace || set.Task == nil || set.Revision != "" {
 		return
 	}
 	s.readForWarnings(ctx, func(m *fsm.Machine) {
-		old := m.Schedule(set.Schedule)
+		old := m.Schedule(m.StoredScheduleName(set))
 		if old == nil {
 			return
 		}
-		if old.App != "" {
-			v.warn(fmt.Sprintf("schedule %s was declared in the code of the application %s, and no longer belongs to it: "+
-				"the next worker that declares it in this queue replaces it again", set.Schedule, old.App))
+		if old.App != "" && !set.KeepOwner {
+			v.warn(fmt.Sprintf("schedule %s was declared in the code of its workers, and no longer belongs to it: "+
+				"the next worker that declares it in this queue replaces it again", old.Name))
 		}
 		if scheduleQueue(old) == set.Task.Queue && old.Task.GetKind() == set.Task.Kind {
 			return
@@ -226,7 +231,13 @@ func (s *Server) changeSchedule(ctx context.Context, v violations, cmd *fsmpb.Co
 		return res, nil, nil, outcomeError(res.Outcome, meta)
 	}
 	var after *fsm.Schedule
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { after = m.Schedule(name) }); err != nil {
+	read := func(m *fsm.Machine) {
+		if set := cmd.GetSetSchedule(); set != nil {
+			name = m.StoredScheduleName(set)
+		}
+		after = m.Schedule(name)
+	}
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, read); err != nil {
 		return res, nil, nil, s.toStatus(err)
 	}
 	return res, s.toAPIScheduleWithOwner(after, defaultNextTimes), s.position(pos), nil

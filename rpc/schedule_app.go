@@ -1,38 +1,93 @@
 package rpc
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/internal/input/tasklimit"
+	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const (
-	maxDeclaredSchedules = 1000 // in one worker
-	maxRevisionBytes     = 64
-)
+const maxRevisionBytes = 64
 
-// checkScheduleApp validates the application and the revision with which a request declares a
-// schedule.
-func (v *violations) checkScheduleApp(req *taskraftv1.CreateScheduleRequest) {
-	if req.GetApp() == "" {
-		if req.GetRevision() != "" {
-			v.add("revision", "not allowed without app")
-		}
-		return
+// parseScheduleOwner validates the fields of a request that say who owns its schedule, and copies
+// them to set.
+func (s *Server) parseScheduleOwner(v *violations, req *taskraftv1.CreateScheduleRequest, set *fsmpb.SetSchedule) {
+	set.App, set.Revision = req.GetApp(), req.GetRevision()
+	if isNamedApp(set.App) {
+		v.checkAppName(set.App)
 	}
-	v.checkAppName(req.GetApp())
-	v.checkRevision("revision", req.GetRevision())
+	if set.App != "" || set.Revision != "" {
+		v.checkRevision("revision", set.Revision)
+	}
+	if req.GetKeepOwner() && set.Revision != "" {
+		v.add("keep_owner", "cannot be combined with app or revision")
+	}
+	if !s.isBelowLevel(v, feature.CodeOwners) {
+		set.KeepOwner = req.GetKeepOwner()
+	} else if set.App == "" {
+		set.Revision = ""
+	}
+}
+
+func isNamedApp(app string) bool { return app != "" && app != fsm.CodeOwner }
+
+// checkScheduleOwnerLevel rejects an owner that the cluster's feature level cannot record.
+func (s *Server) checkScheduleOwnerLevel(ctx context.Context, app string) error {
+	switch {
+	case app == fsm.CodeOwner && !s.hasFeatureLevel(ctx, feature.CodeOwners):
+		return featureLevelError(feature.CodeOwners, "a schedule that belongs to workers without an application")
+	case app != "" && !s.hasFeatureLevel(ctx, feature.AppSchedules):
+		return featureLevelError(feature.AppSchedules, "a schedule that belongs to an application")
+	}
+	return nil
+}
+
+// isWorkerDeclaration reports whether a request comes from a worker that declares a schedule of a queue
+// in which it works. Such a worker may learn whether the schedule exists, even if it may not store it.
+func isWorkerDeclaration(call *auth.Call, req *taskraftv1.CreateScheduleRequest) bool {
+	return req.GetApp() != "" && !req.GetReplace() && call.Caller().May(rights.Work, queueOrDefault(req.GetSpec().GetTask().GetQueue()))
+}
+
+// findAppliedSchedule answers the declaration of a worker that may not store its schedule. If somebody
+// else has stored the schedule, the worker can start. Otherwise it gets the rejection denied.
+func (s *Server) findAppliedSchedule(ctx context.Context, set *fsmpb.SetSchedule, denied error) (*taskraftv1.CreateScheduleResponse, error) {
+	var stored *fsm.Schedule
+	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		stored = m.Schedule(m.StoredScheduleName(set))
+	})
+	switch {
+	case err != nil:
+		return nil, s.toStatus(err)
+	case stored == nil || scheduleQueue(stored) != set.GetTask().GetQueue():
+		return nil, denied
+	}
+	resp := &taskraftv1.CreateScheduleResponse{Schedule: s.toAPIScheduleWithOwner(stored, defaultNextTimes), Existing: true, Position: s.position(pos)}
+	if stored.Revision != set.GetRevision() && !stored.HasDefinition(set) {
+		resp.Warnings = []string{fmt.Sprintf("schedule %s differs from its declaration, and this worker's token may not change it: "+
+			"apply the schedules in your deployment", stored.Name)}
+	}
+	return resp, nil
 }
 
 // checkDeclarations validates a worker's application, and the revisions of the schedules that the
-// worker declares.
+// worker declares by name.
 func (v *violations) checkDeclarations(app string, revisions map[string]string) {
 	switch {
 	case app == "" && len(revisions) > 0:
 		v.add("schedules", "not allowed without app")
-	case len(revisions) > maxDeclaredSchedules:
-		v.add("schedules", "got %d, want at most %d", len(revisions), maxDeclaredSchedules)
+	case len(revisions) > fsm.MaxSchedules:
+		v.add("schedules", "got %d, want at most %d", len(revisions), fsm.MaxSchedules)
 	case app != "":
 		v.checkAppName(app)
 		for _, name := range slices.Sorted(maps.Keys(revisions)) {
@@ -40,6 +95,43 @@ func (v *violations) checkDeclarations(app string, revisions map[string]string) 
 			v.checkRevision("schedules", revisions[name])
 		}
 	}
+}
+
+// parseDeclarations validates the schedules that a worker of an application declares, and returns them
+// as leader.Hello.Declarations.
+func (v *violations) parseDeclarations(app string, in *taskraftv1.Declarations) map[string]string {
+	if in == nil {
+		return nil
+	}
+	if n := len(in.GetSchedules()); n > fsm.MaxSchedules {
+		v.add("declarations", "got %d, want at most %d", n, fsm.MaxSchedules)
+		return nil
+	}
+	revisions := make(map[string]string, len(in.GetSchedules()))
+	for _, d := range in.GetSchedules() {
+		v.checkScheduleName("declarations.name", d.GetName())
+		v.checkQueueName("declarations.queue", queueOrDefault(d.GetQueue()))
+		v.text("declarations.kind", d.GetKind(), tasklimit.MaxKind)
+		v.checkRevision("declarations.revision", d.GetRevision())
+		revisions[fsm.DeclarationKey(cmp.Or(app, fsm.CodeOwner), d.GetName(), d.GetQueue(), d.GetKind())] = d.GetRevision()
+	}
+	return revisions
+}
+
+// revisionsByName converts the keys of a session's declarations to the names of their schedules.
+func revisionsByName(declared map[string]string) map[string]string {
+	if len(declared) == 0 {
+		return nil
+	}
+	revisions := make(map[string]string, len(declared))
+	for _, key := range slices.Sorted(maps.Keys(declared)) {
+		name := key
+		if _, rest, isQualified := strings.Cut(key, "/"); isQualified {
+			name, _, _ = strings.Cut(rest, "/")
+		}
+		revisions[name] = declared[key]
+	}
+	return revisions
 }
 
 // checkAppName validates the name of an application, which has the syntax of a schedule's name.

@@ -29,6 +29,7 @@ var (
 		taskraftv1.OverlapPolicy_OVERLAP_SKIP:               fsm.OverlapSkip,
 		taskraftv1.OverlapPolicy_OVERLAP_CANCEL_OLD:         fsm.OverlapCancelOld,
 		taskraftv1.OverlapPolicy_OVERLAP_QUEUE:              fsm.OverlapQueue,
+		taskraftv1.OverlapPolicy_OVERLAP_LATEST:             fsm.OverlapLatest,
 	}
 	misfireToAPI = [...]taskraftv1.MisfirePolicy{
 		fsm.MisfireLast: taskraftv1.MisfirePolicy_MISFIRE_LAST,
@@ -40,6 +41,7 @@ var (
 		fsm.OverlapSkip:      taskraftv1.OverlapPolicy_OVERLAP_SKIP,
 		fsm.OverlapCancelOld: taskraftv1.OverlapPolicy_OVERLAP_CANCEL_OLD,
 		fsm.OverlapQueue:     taskraftv1.OverlapPolicy_OVERLAP_QUEUE,
+		fsm.OverlapLatest:    taskraftv1.OverlapPolicy_OVERLAP_LATEST,
 	}
 )
 
@@ -84,6 +86,9 @@ func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *
 	if out.Task.GetRequestId() != "" {
 		v.add("spec.task.request_id", "not allowed: the schedule and fire time already identify each task")
 	}
+	if out.Task != nil {
+		out.Task.SubmittedBy = 0 // a run succeeds no task
+	}
 	v.forbidReplace("spec.task.on_existing", in.GetTask(), "not allowed: a schedule's task cannot replace another task")
 	if t := out.Task; len(t.GetAfter())+len(t.GetAfterItems()) > 0 {
 		v.add("spec.task.after", "a schedule's task cannot have dependencies")
@@ -97,6 +102,7 @@ func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *
 		used        bool
 	}{
 		{"spec.overlap", "the overlap policy queue", feature.ScheduleRuns, overlap == fsm.OverlapQueue},
+		{"spec.overlap", "the overlap policy latest", feature.LatestRuns, overlap == fsm.OverlapLatest},
 		{"spec.jitter", "jitter", feature.ScheduleRuns, out.Jitter != 0},
 		{"spec.task.on_success", "a callback of a schedule's task", feature.ScheduleRuns, len(out.Task.GetOnSuccess()) > 0},
 		{"spec.task.on_dead", "a callback of a schedule's task", feature.ScheduleRuns, len(out.Task.GetOnDead()) > 0},

@@ -180,6 +180,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		id := cmp.Or(req.GetId(), m.TaskOfUniqueKey(req.GetUniqueKey()))
 		found, known = m.Task(id)
+		found = m.WithNextRetryPolicy(found)
 		waits, archiveFor = m.PendingParents(id), m.ArchiveFor()
 		if found != nil {
 			needs, heldBy = (&waitExplainer{m: m}).explain(found)

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -17,7 +18,8 @@ func CheckTask(t *taskraftv1.TaskSpec) error {
 }
 
 // CheckSchedule validates a schedule without a cluster. It returns the spec in the normalized form
-// in which masters report it, or an error that lists the fields that every master would reject.
+// in which masters report it, or an error that lists the fields that every master would reject. An
+// unspecified overlap policy stays so, because it depends on the cluster (see ResolveOverlap).
 func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.ScheduleSpec, error) {
 	var v violations
 	v.checkScheduleName("name", name)
@@ -25,11 +27,27 @@ func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.Sche
 	if err := v.nonStatusError(); err != nil {
 		return nil, err
 	}
-	return toAPISchedule(&fsm.Schedule{
+	out := toAPISchedule(&fsm.Schedule{
 		Cron: set.GetCron(), TimeZone: set.GetTimeZone(), Task: set.GetTask(), Paused: true,
 		Misfire: fsm.Misfire(set.GetMisfire()), MaxMisfires: set.GetMaxMisfires(), Overlap: fsm.Overlap(set.GetOverlap()), Jitter: set.GetJitter(),
 		StartAt: set.GetStartAt(), EndAt: set.GetEndAt(), RunAtCreate: set.GetRunAtCreate(),
-	}, 0).GetSpec(), nil
+	}, 0).GetSpec()
+	out.Overlap = spec.GetOverlap()
+	return out, nil
+}
+
+// ResolveOverlap returns the overlap policy that a cluster at the newest feature level stores for
+// spec. stored is the spec of the schedule that it replaces, or nil.
+func ResolveOverlap(spec, stored *taskraftv1.ScheduleSpec) taskraftv1.OverlapPolicy {
+	if spec.GetOverlap() != taskraftv1.OverlapPolicy_OVERLAP_POLICY_UNSPECIFIED {
+		return spec.GetOverlap()
+	}
+	var old *fsm.Schedule
+	if stored != nil {
+		old = &fsm.Schedule{Overlap: overlapFromAPI[stored.GetOverlap()]}
+	}
+	set := &fsmpb.SetSchedule{Misfire: uint32(misfireFromAPI[spec.GetMisfire()]), Task: &fsmpb.TaskSpec{UniqueKey: spec.GetTask().GetUniqueKey()}}
+	return overlapToAPI[fsm.DefaultOverlap(set, old)]
 }
 
 // mostPermissiveServer returns a Server without a node, for validation. It has the highest limits

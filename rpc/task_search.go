@@ -86,7 +86,7 @@ func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 		if len(q.tasks) == q.size {
 			return false
 		}
-		row := s.toLiveTask(t, q.withContent)
+		row := s.toLiveTask(explainer.m.WithNextRetryPolicy(t), q.withContent)
 		row.Summary, row.WaitsBehind = cmdline.Summary(t.Kind, t.Payload), explainer.m.WaitsBehind(t)
 		row.WaitsForWorker, row.HeldBy = explainer.explain(t)
 		if !page.add(row) {

@@ -48,7 +48,8 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.parseQueueWeights(req.GetQueues()),
 			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
 			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
-			App: req.GetApp(), Schedules: req.GetSchedules(),
+			App: req.GetApp(), Schedules: req.GetSchedules(), Declarations: v.parseDeclarations(req.GetApp(), req.GetDeclarations()),
+			Supervises: req.GetSupervises(),
 		},
 		Seq:  req.GetPollSeq(),
 		Max:  int(min(limit, fsm.MaxSlots)),
@@ -67,7 +68,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 		Assignments: truncateToPage(s.toSessionAssignments(make([]taskraftv1.Assignment, len(res.Tasks)), res.Tasks)), NoMoreTasks: res.NoMoreTasks,
 		Ttl: durationpb.New(res.TTL), Position: s.position(pos),
 	}
-	if poll.App != "" {
+	if poll.App != "" || poll.Declarations != nil {
 		out.Session = res.Session
 	}
 	return out, nil
@@ -154,6 +155,9 @@ func (s *Server) Heartbeat(ctx context.Context, req *taskraftv1.HeartbeatRequest
 	progress := parseProgress(req.GetProgress())
 	output, _ := parseOutput(req.GetOutput()) // invalid chunks are dropped, and readers see a gap
 	aborted, ttl, err := s.node.Heartbeat(ctx, req.GetWorkerId(), req.GetBootId(), req.GetHeld())
+	if err == nil && req.GetBlocked() {
+		err = s.node.Blocked(ctx, req.GetWorkerId(), req.GetBootId(), req.GetHeld())
+	}
 	if err != nil {
 		return nil, s.toStatus(err)
 	}

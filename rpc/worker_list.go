@@ -172,7 +172,7 @@ func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task, stuck []fsm.StuckH
 	}
 	out.Kinds = r.Kinds
 	out.Programs = r.Programs
-	out.App, out.Schedules = r.App, r.Schedules
+	out.App, out.Schedules = r.App, revisionsByName(r.Schedules)
 	addStuckHandlers(out, stuck)
 	out.Steps = r.Steps
 	out.Has, out.Taken = amountsToMap(r.Has), usedResources(r)

@@ -92,7 +92,8 @@ func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 		Labels: a.GetLabels(), Slots: int(a.GetSlots()), TTL: time.Duration(v.duration("ttl", a.GetTtl(), minSessionTTL, maxSessionTTL)),
 		Has: v.parseResources("has", a.GetHas()), Withheld: int(min(a.GetWithheld(), fsm.MaxSlots)),
 		Held: a.GetHeld(), ExitWhenDone: a.GetExitWhenDone(), Host: a.GetHost(), PID: a.GetPid(), Version: a.GetVersion(),
-		App: a.GetApp(), Schedules: a.GetSchedules(),
+		App: a.GetApp(), Schedules: a.GetSchedules(), Declarations: v.parseDeclarations(a.GetApp(), a.GetDeclarations()),
+		Supervises: a.GetSupervises(),
 	}
 	v.text("host", h.Host, maxLabelValueBytes)
 	v.text("version", h.Version, maxLabelValueBytes)

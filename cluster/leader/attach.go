@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -31,7 +32,9 @@ type Hello struct {
 	// Steps is set if the worker can resume a workflow that has already recorded steps.
 	Steps bool
 	Blobs bool // the worker can download blobs
-	Has   []*fsmpb.Amount
+	// Supervises is set if the worker reports handlers that hang (see fsm.Attempt.Supervised).
+	Supervises bool
+	Has        []*fsmpb.Amount
 	// Stuck lists the fencing tokens of attempts that are no longer valid, but whose handlers have
 	// not returned.
 	Stuck    []uint64
@@ -39,6 +42,20 @@ type Hello struct {
 
 	App       string            // the application that the worker belongs to, or ""
 	Schedules map[string]string // the revision of each schedule that the worker declares, by name
+	// Declarations replaces Schedules from feature level 8 on, unless it is nil. Its keys are those of
+	// fsm.DeclarationKey. A worker that has it needs no App.
+	Declarations map[string]string
+}
+
+// declarationsAt returns the application and the schedules that a session records at a feature level.
+func (h *Hello) declarationsAt(level uint32) (app string, revisions map[string]string) {
+	switch {
+	case level >= feature.CodeOwners && h.Declarations != nil:
+		return cmp.Or(h.App, fsm.CodeOwner), h.Declarations
+	case level >= feature.AppSchedules:
+		return h.App, h.Schedules
+	}
+	return "", nil
 }
 
 // Attached is the first message to the worker.
@@ -74,9 +91,8 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 		open.Stuck = h.Stuck
 		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
 	}
-	if l.featureLevel() >= feature.AppSchedules {
-		open.App, open.Schedules = h.App, h.Schedules
-	}
+	open.App, open.Schedules = h.declarationsAt(l.featureLevel())
+	open.Supervises = h.Supervises && l.featureLevel() >= feature.Supervision
 	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
 }
 

@@ -125,13 +125,13 @@ const (
 
 // The features of level 8.
 const (
-	LongTimeouts  = 8 // the default timeout is an hour
-	Supervision   = 8 // a retry waits for a handler that its worker supervises, and that handler's late success counts
-	KeyScopes     = 8 // unique keys and idempotency keys belong to a queue and kind
-	Successors    = 8 // a handler can pass its unique key on, and a bulk retry skips a task whose key has passed on
-	LatestRuns    = 8 // the overlap policy latest, which is the default
-	CodeOwners    = 8 // a declared schedule belongs to its code and queue, also without an application, and outlasts edits
-	QueueRetries  = 8 // a task follows the current retry policy of its queue
-	KeptTimes     = 8 // a retry keeps a task's start and expiry, and no change sets a start that the task cannot reach
-	KeylessHolds  = 8 // the hold of a concurrency key that a task lacks applies to its queue
+	LongTimeouts = 8 // the default timeout is an hour
+	Supervision  = 8 // a retry waits for a handler that its worker supervises, and that handler's late success counts
+	KeyScopes    = 8 // unique keys and idempotency keys belong to a queue and kind
+	Successors   = 8 // a handler can pass its unique key on, and a bulk retry skips a task whose key has passed on
+	LatestRuns   = 8 // the overlap policy latest, which is the default
+	CodeOwners   = 8 // a declared schedule belongs to its code and queue, also without an application, and outlasts edits
+	QueueRetries = 8 // a task follows the current retry policy of its queue
+	KeptTimes    = 8 // a retry keeps a task's start and expiry, and no change sets a start that the task cannot reach
+	KeylessHolds = 8 // the hold of a concurrency key that a task lacks applies to its queue
 )

@@ -149,7 +149,10 @@ const (
 	// OverlapQueue makes the new task wait until the earlier tasks have finished. It requires
 	// feature level 4.
 	OverlapQueue
+	// OverlapLatest is like OverlapQueue, but a fire time supersedes the earlier regular runs that
+	// still wait. It requires feature level 8.
+	OverlapLatest
 )
 
 // LastOverlap is the highest Overlap that this version knows.
-const LastOverlap = OverlapQueue
+const LastOverlap = OverlapLatest

@@ -43,8 +43,11 @@ func fieldValueRequirement(c *fsmpb.Command) (r Requirement) {
 			}
 		}
 	case *fsmpb.Command_SetSchedule:
-		if Overlap(k.SetSchedule.GetOverlap()) == OverlapQueue {
+		switch Overlap(k.SetSchedule.GetOverlap()) {
+		case OverlapQueue:
 			return Requirement{"the overlap policy queue", feature.ScheduleRuns}
+		case OverlapLatest:
+			return Requirement{"the overlap policy latest", feature.LatestRuns}
 		}
 	case *fsmpb.Command_SetToken:
 		grants, _ := rights.Parse(k.SetToken.GetRights())

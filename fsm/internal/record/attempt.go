@@ -25,7 +25,10 @@ type Attempt struct {
 	// Unconfirmed means that the attempt has timed out, but that its worker may never have received
 	// the assignment.
 	Unconfirmed bool
-	StopCause   Cause
+	// Supervised means that the worker reports the handler if it hangs after a stop, and completes the
+	// attempt only if the handler has not noticed the stop.
+	Supervised bool
+	StopCause  Cause
 }
 
 // NoAttempt is shared by all tasks without an attempt. It must not be changed.

@@ -62,7 +62,7 @@ func (t *Task) HashChanging() base.Hash {
 		Word(uint64(t.EligibleAt)).Word(uint64(t.FinishedAt)).Word(uint64(t.ExpiresAt))
 	if a := t.Attempt; a.Fence != 0 || (a != &NoAttempt && *a != NoAttempt) {
 		h = h.Word(a.Fence).Word(a.Session).Word(uint64(a.StartedAt)).Word(uint64(a.Deadline)).
-			Word(uint64(a.StopCause) | base.Bit(a.Solo)<<8 | base.Bit(a.Redeemable)<<9 | base.Bit(a.SelfFence)<<10 | base.Bit(a.Unconfirmed)<<11)
+			Word(uint64(a.StopCause) | base.Bit(a.Solo)<<8 | base.Bit(a.Redeemable)<<9 | base.Bit(a.SelfFence)<<10 | base.Bit(a.Unconfirmed)<<11 | base.Bit(a.Supervised)<<12)
 	}
 	if f := t.ResultFields; f != &NoResultFields && len(f.Result)+len(f.Error)+len(f.Reason) > 0 {
 		h = h.Bytes(t.Result).Text(t.Error).Text(t.Reason).Text(t.ResultContentType)

@@ -34,8 +34,10 @@ type Options struct {
 	QueueRetain bool
 	HasSteps    bool // the task has recorded steps other than signals
 	// HasBlobs means that the worker must download blobs to run the task. HasBlobs and HasSteps are
-	// the only options that a task's state transitions change.
+	// the only options that are not part of a task's hash.
 	HasBlobs bool
+	// Defaults lists options that the submit has left unset. It requires feature level 8.
+	Defaults Defaults
 
 	// CompleteOutput tells workers not to drop any of the task's output. It requires feature level
 	// 4.
@@ -46,6 +48,19 @@ type Options struct {
 	// feature level 7 on.
 	ArchiveLimit int64
 }
+
+// Defaults is a set of a task's options.
+type Defaults uint8
+
+// The bits of Defaults. The first three options follow the settings of the task's queue.
+const (
+	UnsetMaxAttempts Defaults = 1 << iota
+	UnsetBackoffBase
+	UnsetBackoffMax
+	UnsetTimeout // the queue had no timeout either
+
+	AllDefaults = UnsetMaxAttempts | UnsetBackoffBase | UnsetBackoffMax | UnsetTimeout
+)
 
 // Describe writes the options into a spec. The spec then points into o, so the caller must not
 // change the values through it.
@@ -78,6 +93,9 @@ func (o *Options) hashSinceLevel2(h base.Hash) base.Hash {
 	if o.CompleteOutput {
 		h = h.Word(2)
 	}
+	if o.Defaults != 0 {
+		h = h.Word(uint64(o.Defaults) << 8)
+	}
 	return h
 }
 
@@ -88,6 +106,7 @@ func (e *SnapshotEncoder) writeOptionsSinceLevel2(o *Options) {
 	e.Number(113, o.Maker)
 	e.Bool(114, o.QueueRetain)
 	e.Bool(116, o.CompleteOutput)
+	e.Number(117, uint64(o.Defaults))
 }
 
 // OptionsFromProto returns the options of a task in a snapshot.
@@ -96,6 +115,7 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 		Queue: queue, Kind: r.Kind, ContentType: r.ContentType, Priority: r.Priority,
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
+		Defaults: Defaults(r.Defaults),
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
 		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, handlerNeedsBlob),
 	}
@@ -128,6 +148,7 @@ func (o *Options) AppendPacked(b []byte) []byte {
 	w.Bool(15, o.CompleteOutput)
 	w.Bool(16, o.HasBlobs)
 	w.Number(17, uint64(o.ArchiveLimit))
+	w.Number(18, uint64(o.Defaults))
 	return w.Buf
 }
 
@@ -169,6 +190,8 @@ func UnpackOptions(b []byte) *Options {
 			o.HasBlobs = f.Number() != 0
 		case 17:
 			o.ArchiveLimit = int64(f.Number())
+		case 18:
+			o.Defaults = Defaults(f.Number())
 		default:
 			f.Fail()
 		}

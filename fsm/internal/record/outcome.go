@@ -218,10 +218,17 @@ const (
 	// ScheduleTaken rejects an application's declaration of a schedule, because the schedule of that
 	// name belongs to another application or queue.
 	ScheduleTaken
+	// ScheduleDeclared rejects an edit that changes the queue or kind of an application's schedule.
+	ScheduleDeclared
+
+	// KeyAmbiguous rejects a signal to a unique key that tasks of several queues or kinds have.
+	KeyAmbiguous
+	// NeverRuns rejects a change that sets a start time at or after the task's expiry or deadline.
+	NeverRuns
 )
 
 // LastOutcome is the highest Outcome that this version knows.
-const LastOutcome = ScheduleTaken
+const LastOutcome = NeverRuns
 
 var outcomeNames = [...]string{
 	"NONE", "ACCEPTED", "DUPLICATE", "CONFLICT", "STALE_TIMED_OUT", "STALE_REASSIGNED",
@@ -238,7 +245,7 @@ var outcomeNames = [...]string{
 	"OUTDATED", "NOT_CHANGEABLE", "ORDERED_PER_KEY",
 	"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL", "BACKLOG_TOO_LARGE", "SIGNAL_PENDING",
 	"NO_ISSUER", "ISSUER_CHANGED", "ISSUERS_FULL", "NO_BLOB", "BLOBS_FULL",
-	"RESULT_GONE", "KEY_HOLDER_DEAD", "SCHEDULE_TAKEN",
+	"RESULT_GONE", "KEY_HOLDER_DEAD", "SCHEDULE_TAKEN", "SCHEDULE_DECLARED", "KEY_AMBIGUOUS", "NEVER_RUNS",
 }
 
 // String returns the outcome's name, as in "STALE_TIMED_OUT".

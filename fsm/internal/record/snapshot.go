@@ -68,6 +68,7 @@ func (e *SnapshotEncoder) Task(t *Task) {
 		e.Message(t.Extras.Steps.toProto()) // writes the protobuf field numbers 120 to 125
 	}
 	e.Bool(127, t.Unconfirmed)
+	e.Bool(128, t.Supervised)
 }
 
 // writeEndedAttempt appends the fields of a fsmpb.EndedFence.
@@ -136,7 +137,7 @@ func FromProto(r *fsmpb.TaskRecord, options *Options, extras *TaskExtras) *Task 
 	a := Attempt{
 		Fence: r.Fence, Session: r.Session, Worker: r.Worker, Boot: r.Boot,
 		StartedAt: r.StartedAt, Deadline: r.Deadline, Solo: r.Solo, Redeemable: r.Redeemable,
-		StopCause: Cause(r.StopCause), SelfFence: r.SelfFence, Unconfirmed: r.Unconfirmed,
+		StopCause: Cause(r.StopCause), SelfFence: r.SelfFence, Unconfirmed: r.Unconfirmed, Supervised: r.Supervised,
 	}
 	if a != NoAttempt {
 		t.Attempt = &a
