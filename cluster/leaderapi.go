@@ -163,9 +163,11 @@ func (n *Node) SkipTime(ctx context.Context, by time.Duration) (ahead time.Durat
 	return n.engine.SkipTime(ctx, by)
 }
 
-// TrimmedWithKey is like Trimmed, but returns the newest removed task that had the given unique
+// TrimmedWithKey is like Trimmed, but returns the newest matching task that had the given unique
 // key.
-func (n *Node) TrimmedWithKey(key string) *fsm.Task { return n.engine.TrimmedWithKey(key) }
+func (n *Node) TrimmedWithKey(key string, match func(*fsm.Task) bool) *fsm.Task {
+	return n.engine.TrimmedWithKey(key, match)
+}
 
 // Trimmed returns the record of a task that retention has just removed, or nil. It serves callers
 // that wait for the task. See leader.Engine.Trimmed.

@@ -225,3 +225,9 @@ const (
 	VerdictRejected = record.VerdictRejected
 	VerdictReleased = record.VerdictReleased
 )
+
+// The types that select tasks by their unique keys.
+type (
+	KeyScope = record.KeyScope
+	KeyQuery = record.KeyQuery
+)

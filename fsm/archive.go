@@ -119,7 +119,7 @@ func (m *Machine) setArchive(c *fsmpb.SetArchive) Result {
 
 // eraseTask deletes a task from the archive, and frees its request id.
 func (m *Machine) eraseTask(id uint64, requestID string) {
-	if r := m.requests.get(requestID); r != nil && r.task == id {
+	if r := m.requests.ofTask(requestID, id); r != nil {
 		m.deleteRequestRecord(r)
 	}
 	m.recordErasure(&fsmpb.Erasure{Task: id})

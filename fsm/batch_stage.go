@@ -247,7 +247,7 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	if key := spec.GetUniqueKey(); key != "" {
 		// Release the unique key that the commit reserved for this task. Creating the record
 		// registers the key again, unless the task starts immediately.
-		m.uniqueKeys.holderIDByKeyHash.Remove(m.uniqueKeys.holderIDByKeyHash.HashKey(key), id)
+		m.uniqueKeys.indexHolder(key, specKeyScope(spec), id, false)
 	}
 	m.createTaskWithID(id, spec, rec.origin())
 	m.setBatchOwnPin(b, b.rec.requiredPin())
@@ -275,8 +275,8 @@ func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
 			}
 			m.countDeferredTask(b.rec.firstTaskID+position, spec, 1)
 			if key := spec.GetUniqueKey(); key != "" {
-				keysFree = keysFree && m.TaskOfUniqueKey(key) == 0
-				m.uniqueKeys.holderIDByKeyHash.Add(m.uniqueKeys.holderIDByKeyHash.HashKey(key), b.rec.firstTaskID+position)
+				keysFree = keysFree && m.TaskOfUniqueKey(m.uniqueKeyOfSpec(spec)) == 0
+				m.uniqueKeys.indexHolder(key, specKeyScope(spec), b.rec.firstTaskID+position, true)
 			}
 		}
 	}

@@ -667,10 +667,17 @@ func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 }
 
 // retryTask starts the next generation of a Dead or Cancelled task, either immediately or after its
-// parents. The fences of earlier generations stay in the task's history.
+// parents and its start time. The fences of earlier generations stay in the task's history.
 func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
 	resetForManualRetry(&t, m.now)
+	// Retrying a task that has never started undoes its cancellation, so its times still apply.
+	if old.Attempts == 0 && (opts.change == nil || !changesStart(opts.change)) && m.atLevel(feature.KeptTimes) {
+		t.EligibleAt = max(old.EligibleAt, m.now)
+		if old.ExpiresAt > m.now {
+			t.ExpiresAt = old.ExpiresAt
+		}
+	}
 	m.prepareStepsForRetry(q, &t, opts.fromStep)
 	opts.waitsForGroupLimit = opts.waitsForGroupLimit || m.retryMustWaitForOtherRuns(old) || m.childTasks.retriedChildMustWait(old)
 	if opts.waitsForGroupLimit {
@@ -692,6 +699,10 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 		if !opts.waitsForGroupLimit {
 			m.waitForParents(&t)
 		}
+	case t.EligibleAt > m.now:
+		t.State = Scheduled
+		m.put(q, old, &t)
+		m.emit(Event{Kind: TaskScheduled, Task: &t})
 	case t.Broadcast() != nil:
 		m.openBroadcast(q, old, &t, TaskReady)
 	case t.Target() != nil:
@@ -750,6 +761,9 @@ func resetForManualRetry(t *Task, now int64) {
 	t.ClearDeferral()
 	if t.Extras != nil && len(t.Extras.Avoids) > 0 {
 		t.EditExtras().Avoids = nil
+	}
+	if t.Extras != nil && t.Extras.HasSuccessor {
+		t.EditExtras().HasSuccessor = false
 	}
 	if t.TimeLimitAt() != 0 {
 		x := t.EditExtras()

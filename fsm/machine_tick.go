@@ -190,7 +190,7 @@ func (m *Machine) handleNamedDeadline(it namedDeadline) {
 	case dueWorkerExpiry:
 		m.expireWorker(it.name)
 	case dueIdempotencyKeyExpiry:
-		m.forgetRequest(it.name)
+		m.forgetRequest(m.requests.get(scopedRequestID{id: it.name}))
 	case dueClientExpiry:
 		m.expireClient(it.name)
 	case dueRateLimitRefill:

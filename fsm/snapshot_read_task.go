@@ -81,7 +81,7 @@ func (l *snapshotLoader) indexTaskNowOrLater(t *Task) error {
 }
 
 func (l *snapshotLoader) addTaskToIndexes(t *Task) error {
-	if key := heldUniqueKey(t); key != "" && l.m.TaskOfUniqueKey(key) != 0 {
+	if heldUniqueKey(t) != "" && l.m.TaskOfUniqueKey(l.m.UniqueKeyOf(t)) != 0 {
 		return fmt.Errorf("task %d has the unique key of another one: %w", t.ID, ErrCorrupt)
 	}
 	l.m.reindex(l.m.cachedQueue(t.Queue), nil, t)

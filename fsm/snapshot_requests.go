@@ -30,6 +30,7 @@ func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 	w.Number(4, uint64(r.createdAt))
 	w.Number(5, r.creatorToken)
 	w.Text(6, r.queue)
+	w.Fixed(7, r.scope)
 	w.Close(kind)
 	return w.finishRecord(requestKind, start)
 }
@@ -51,22 +52,26 @@ func (s *requestSorter) add(r *requestRecord) bool {
 }
 
 func (s *requestSorter) flush() {
-	slices.SortFunc(s.unwrittenRecords, func(a, b *requestRecord) int { return strings.Compare(a.id, b.id) })
+	slices.SortFunc(s.unwrittenRecords, compareRequestIDs)
 	for _, r := range s.unwrittenRecords {
 		s.writer.writeRequest(r)
 	}
 	s.unwrittenRecords = s.unwrittenRecords[:0]
 }
 
+func compareRequestIDs(a, b *requestRecord) int {
+	return cmp.Or(strings.Compare(a.id, b.id), cmp.Compare(a.scope, b.scope))
+}
+
 // loadRequest loads a request record.
 func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
-	r := &requestRecord{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, creatorToken: record.Maker, queue: record.Queue}
+	r := &requestRecord{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, creatorToken: record.Maker, queue: record.Queue, scope: record.Scope}
 	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(feature.PackedStorage)) {
 		sorted := len(l.unsortedRequestRecords) == 0 || l.unsortedRequestRecords[len(l.unsortedRequestRecords)-1].id < r.id
 		l.unsortedRequestRecords = append(l.unsortedRequestRecords, r)
 		return consistentIf(sorted)
 	}
-	if last := l.lastRequest; l.version != localVersion && last != nil && last.createdAt == r.createdAt && last.id >= r.id {
+	if last := l.lastRequest; l.version != localVersion && last != nil && last.createdAt == r.createdAt && compareRequestIDs(last, r) >= 0 {
 		return base.ErrInconsistent
 	}
 	return l.addRequest(r)
@@ -95,7 +100,7 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	switch {
 	case r.id == "" || r.task == 0 || r.task > l.m.lastTaskID || r.createdAt < 0 || (last != nil && last.createdAt > r.createdAt):
 		return base.ErrInconsistent
-	case r.queue != "" && !l.m.atLevel(feature.KeyWindows):
+	case r.queue != "" && !l.m.atLevel(feature.KeyWindows), r.scope != 0 && !l.m.atLevel(feature.KeyScopes):
 		return base.ErrInconsistent
 	case l.fullWriter != nil:
 		l.fullWriter.requestSorter.add(r)
@@ -121,7 +126,7 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 // key, by which a later submit may have replaced it.
 func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	t := l.m.tasks.Head(r.task)
-	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || (t.Extras != nil && t.Extras.UniqueKey != ""))
+	return l.m.requests.get(scopedRequestID{r.id, r.scope}) == nil && (t == nil || t.RequestID == r.id || (t.Extras != nil && t.Extras.UniqueKey != ""))
 }
 
 // isRequestInUse reports whether the idempotency key r still belongs to an unfinished task, and so

@@ -97,6 +97,7 @@ func (m *Machine) putTaskWithNewDefinition(old, t *Task) {
 	m.searchIndex.Remove(&from.taskIDs, old)
 	m.searchIndex.Update(&q.taskIDs, &record.Absent, t)
 	m.searchIndex.ChangeLabels(old, t, m.labelTerms)
+	m.uniqueKeys.updateHolderIndexes(old, t)
 	m.indexBlobs(old, t)
 }
 

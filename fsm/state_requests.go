@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"iter"
+
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
@@ -48,12 +50,34 @@ func newRequestTable() requestTable {
 // requestMemoryDivisor sets the memory limit for request ids, as a fraction of the limit for tasks.
 const requestMemoryDivisor = 4
 
-// get returns the request with this id, or nil.
-func (x *requestTable) get(id string) *requestRecord {
-	for number := range x.byID.Find(x.byID.HashKey(id)) {
-		// r can be nil while a snapshot is read, because byID is loaded from the index cache before
-		// the records that it refers to.
-		if r := x.Head(number); r != nil && r.id == id {
+// withID yields the requests with this id, in all scopes. Their order differs between masters.
+func (x *requestTable) withID(id string) iter.Seq[*requestRecord] {
+	return func(yield func(*requestRecord) bool) {
+		for number := range x.byID.Find(x.byID.HashKey(id)) {
+			// r can be nil while a snapshot is read, because byID is loaded from the index cache before
+			// the records that it refers to.
+			if r := x.Head(number); r != nil && r.id == id && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// get returns the request with this id in its scope, or nil. An id that is stored without a scope is
+// stored only once.
+func (x *requestTable) get(id scopedRequestID) *requestRecord {
+	for r := range x.withID(id.id) {
+		if r.scope == id.scope || r.scope == 0 {
+			return r
+		}
+	}
+	return nil
+}
+
+// ofTask returns the request with this id that refers to a task, or nil.
+func (x *requestTable) ofTask(id string, task uint64) *requestRecord {
+	for r := range x.withID(id) {
+		if r.task == task {
 			return r
 		}
 	}
@@ -183,9 +207,12 @@ func (requestFormat) AppendHead(w *packed.HeadWriter, r *requestRecord) {
 	w.Uint64(r.digest)
 	w.Uint64(uint64(r.createdAt))
 	w.Uvarint(r.creatorToken)
-	// The queue is an optional last field, because records of older feature levels have none.
-	if r.queue != "" {
+	// The last two fields are optional, because records of older feature levels have none.
+	if r.queue != "" || r.scope != 0 {
 		w.String(r.queue)
+	}
+	if r.scope != 0 {
+		w.Uint64(r.scope)
 	}
 }
 
@@ -194,6 +221,9 @@ func (requestFormat) Decode(number uint64, head, _ []byte, _ int) *requestRecord
 	r := &requestRecord{localSeq: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), creatorToken: c.Uvarint()}
 	if len(c.Rest()) > 0 {
 		r.queue = c.String("")
+	}
+	if len(c.Rest()) > 0 {
+		r.scope = c.Uint64()
 	}
 	if !c.Done() {
 		return nil

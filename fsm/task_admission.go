@@ -16,7 +16,7 @@ type admissionCheck struct {
 	rejectTakenKeys bool
 	// specByUniqueKey maps each unique key that the group has used so far to the spec that last created or
 	// replaced the task with that key.
-	specByUniqueKey    map[string]*fsmpb.TaskSpec
+	specByUniqueKey    map[KeyQuery]*fsmpb.TaskSpec
 	addedLengthByQueue map[*queueState]queueLength
 }
 
@@ -47,9 +47,10 @@ func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint
 	if e == nil {
 		return Accepted, 0
 	}
-	if key := spec.GetUniqueKey(); key != "" {
+	if spec.GetUniqueKey() != "" {
+		key := e.m.uniqueKeyOfSpec(spec)
 		holder := e.m.TaskOfUniqueKey(key)
-		taken := holder != 0
+		taken := holder != 0 && (e.rejectTakenKeys || !e.m.isOwnKey(spec, holder))
 		if taken && !e.m.callerMaySee(holder, 0) {
 			return KeyTaken, 0
 		}
@@ -105,6 +106,9 @@ func (e *admissionCheck) checkTakenKey(spec, earlier *fsmpb.TaskSpec, holder uin
 		if mustFinish(t) {
 			frees = queueLength{}
 		}
+		if hasLeftKeyQueue(t) {
+			queue, frees = t.KeyScope().Queue, queueLength{}
+		}
 	}
 	switch {
 	case !mayReplace(spec) || earlier.GetBroadcast() != nil:
@@ -125,9 +129,9 @@ func (m *Machine) specBytes(spec *fsmpb.TaskSpec) int64 {
 // the later tasks.
 func (e *admissionCheck) rememberUniqueKey(spec *fsmpb.TaskSpec) {
 	if e.specByUniqueKey == nil {
-		e.specByUniqueKey = make(map[string]*fsmpb.TaskSpec)
+		e.specByUniqueKey = make(map[KeyQuery]*fsmpb.TaskSpec)
 	}
-	e.specByUniqueKey[spec.GetUniqueKey()] = spec
+	e.specByUniqueKey[e.m.uniqueKeyOfSpec(spec)] = spec
 }
 
 // reserveQueueCapacity adds increase to the number of tasks and bytes that this check has reserved

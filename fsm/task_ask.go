@@ -36,6 +36,12 @@ func signalIdempotencyKey(c *fsmpb.Signal) string {
 	return "\x01" + signalDigest(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
+// scopeSignalIdempotencyKey gives the idempotency key of a signal the scope that the signal names, even if
+// that is incomplete. A repeat names the same scope.
+func (m *Machine) scopeSignalIdempotencyKey(key string, c *fsmpb.Signal) scopedRequestID {
+	return m.scopeRequestID(key, KeyScope{Queue: c.GetQueue(), Kind: c.GetKind()})
+}
+
 // findSignalIdempotencyRecord returns the idempotency record of a signal that expects an answer (an
 // ask), or nil. There is a record if the signal was already delivered by unique key. Retention may
 // have removed the record's task since.
@@ -44,7 +50,7 @@ func (m *Machine) findSignalIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
 	if key == "" {
 		return nil
 	}
-	return m.requests.get(key)
+	return m.requests.get(m.scopeSignalIdempotencyKey(key, c))
 }
 
 // duplicateSignalResult returns the result for a repeated signal that expects an answer (an ask),
@@ -57,12 +63,11 @@ func (m *Machine) duplicateSignalResult(r *requestRecord) Result {
 	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
 }
 
-// TaskOfAsk returns the id of the task that has received an ask (a signal that expects an answer)
-// sent to this unique key, even if retention has removed that task. It returns 0 if there is none.
-func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
-	c := &fsmpb.Signal{UniqueKey: uniqueKey, Name: name, RequestId: requestID, Ask: true}
-	id := m.signalRecipient(c, func(*Task) bool { return true })
-	if t := m.tasks.Head(id); t != nil && !HasReceived(t, name, requestID) {
+// TaskOfAsk returns the id of the task that has received the ask c (a signal that expects an answer)
+// by its unique key, even if retention has removed that task. It returns 0 if there is none.
+func (m *Machine) TaskOfAsk(c *fsmpb.Signal) uint64 {
+	id, _ := m.signalRecipient(c, func(*Task) bool { return true })
+	if t := m.tasks.Head(id); t != nil && !HasReceived(t, c.GetName(), c.GetRequestId()) {
 		return 0
 	}
 	return id
@@ -73,10 +78,11 @@ func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 // records the signal.
 func (m *Machine) storeSignalIdempotencyKey(t *Task, c *fsmpb.Signal) {
 	key := signalIdempotencyKey(c)
-	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.requests.get(key) != nil {
+	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.findSignalIdempotencyRecord(c) != nil {
 		return
 	}
 	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creatorToken: m.callerToken(), queue: t.Queue}
+	r.scope = m.scopeSignalIdempotencyKey(key, c).scope
 	m.requests.add(r)
 	m.requests.scheduleKeyExpiry(r, m.requestWindow(r.queue))
 }

@@ -157,7 +157,8 @@ func (g *deadGroupIndex) nextToRetry(r *fsmpb.DeadRetry) index.Key {
 //
 // A task stays dead if any of the following is true when the retry reaches it:
 //   - Its queue is full.
-//   - Its unique key is taken.
+//   - Its unique key is taken, or a later task has had it.
+//   - It never started, and has expired.
 //   - It is a child task, and its workflow has continued without it.
 //   - It never started, and a task that it depends on has failed.
 func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {

@@ -20,7 +20,7 @@ type DeadForecast struct {
 
 	retriedIDs index.IDSet
 	// takenUniqueKeys holds the unique keys of the tasks that would be retried.
-	takenUniqueKeys    map[string]bool
+	takenUniqueKeys    map[KeyQuery]bool
 	addedLengthByQueue map[string]queueLength // what the retried tasks add to each queue that has a length limit
 	// fullQueues lists the ordered queues in which the retry would skip a task because the queue is
 	// full. To preserve the order, it would skip all later tasks of those queues too.
@@ -32,7 +32,7 @@ type DeadForecast struct {
 // run is complete.
 func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (done bool) {
 	if f.takenUniqueKeys == nil {
-		f.takenUniqueKeys, f.addedLengthByQueue = map[string]bool{}, map[string]queueLength{}
+		f.takenUniqueKeys, f.addedLengthByQueue = map[KeyQuery]bool{}, map[string]queueLength{}
 	}
 	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.retriedIDs.Has(p.Task) }
 	m.deadLetters.groups.Ascend(f.currentGroupID, func(key uint64, g *deadGroupIndex) bool {
@@ -64,7 +64,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 // that the earlier tasks of the forecast use. If so, it reserves t's key and capacity. A per-worker
 // task (target) of a broadcast needs neither.
 func (f *DeadForecast) tryReserveUniqueKeyAndCapacity(q *queueState, t *Task) bool {
-	if slices.Contains(f.fullQueues, t.Queue) {
+	if slices.Contains(f.fullQueues, t.Queue) || q.m.isStale(t) {
 		return false
 	}
 	if o := q.m.retryOutcome(t); o != Accepted {
@@ -75,7 +75,7 @@ func (f *DeadForecast) tryReserveUniqueKeyAndCapacity(q *queueState, t *Task) bo
 		return true
 	}
 	keyed := t.Extras != nil && t.Extras.UniqueKey != ""
-	if keyed && f.takenUniqueKeys[t.Extras.UniqueKey] {
+	if keyed && f.takenUniqueKeys[q.m.UniqueKeyOf(t)] {
 		return false
 	}
 	if q.hasLengthLimit() {
@@ -89,7 +89,7 @@ func (f *DeadForecast) tryReserveUniqueKeyAndCapacity(q *queueState, t *Task) bo
 		f.addedLengthByQueue[t.Queue] = added
 	}
 	if keyed {
-		f.takenUniqueKeys[t.Extras.UniqueKey] = true
+		f.takenUniqueKeys[q.m.UniqueKeyOf(t)] = true
 	}
 	return true
 }

@@ -43,12 +43,15 @@ func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len
 // them would leave their work half done.
 func mustFinish(t *Task) bool { return t.IsHeldBySession() || (t.IsWorkflow() && t.Unfinished()) }
 
-// isOlderVersion reports whether t was submitted with a unique key that it no longer holds, and
+// isFormerHolder reports whether t was submitted with a unique key that it no longer holds, and
 // could still run or be retried.
-func isOlderVersion(t *Task) bool {
+func isFormerHolder(t *Task) bool {
 	return t.Extras != nil && t.Extras.UniqueKey != "" && t.State != 0 && t.State != Succeeded && heldUniqueKey(t) == "" &&
-		isReplaceable(t) && (t.Unfinished() || !t.IsReplaced())
+		(t.Unfinished() || !t.IsReplaced())
 }
+
+// isOlderVersion reports whether t is a former holder of a unique key that a submit can replace.
+func isOlderVersion(t *Task) bool { return isFormerHolder(t) && isReplaceable(t) }
 
 // olderVersionsOf returns the earlier tasks that a spec replaces, in id order. These have released
 // the spec's unique key, but could still run or be retried. It omits those that the command's
@@ -57,11 +60,12 @@ func (m *Machine) olderVersionsOf(spec *fsmpb.TaskSpec) (older []*Task) {
 	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
 	}
-	for id := range m.uniqueKeys.formerHolderIDsByKey[spec.GetUniqueKey()].From(0) {
-		if t, _ := m.tasks.Get(id); m.callerMayOperate(t) {
+	for head := range m.formerHoldersOf(m.uniqueKeyOfSpec(spec)) {
+		if t, _ := m.tasks.Get(head.ID); isReplaceable(t) && m.callerMayOperate(t) {
 			older = append(older, t)
 		}
 	}
+	slices.Reverse(older)
 	return older
 }
 
@@ -71,7 +75,7 @@ func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	if !mayReplace(spec) {
 		return nil
 	}
-	t, ok := m.tasks.Get(m.TaskOfUniqueKey(spec.GetUniqueKey()))
+	t, ok := m.tasks.Get(m.TaskOfUniqueKey(m.uniqueKeyOfSpec(spec)))
 	if !ok || !isReplaceable(t) || (!m.atLevel(feature.LastVersionWins) && !neverStarted(t)) {
 		return nil
 	}
@@ -104,11 +108,11 @@ func (m *Machine) applyBulkCancelsBeforeReplace(specs []*fsmpb.TaskSpec) {
 // OutcomeNone if the spec must be handled as an ordinary submit.
 func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uint64) {
 	holder := m.holderToReplace(spec)
-	if holder == nil && (!m.atLevel(feature.LastVersionWins) || !mayReplace(spec) || m.TaskOfUniqueKey(spec.GetUniqueKey()) != 0) {
+	if holder == nil && (!m.atLevel(feature.LastVersionWins) || !mayReplace(spec) || m.TaskOfUniqueKey(m.uniqueKeyOfSpec(spec)) != 0) {
 		return OutcomeNone, 0
 	}
 	older := m.olderVersionsOf(spec)
-	if holder != nil && neverStarted(holder) && waitsForOlderVersions(holder, older) {
+	if holder != nil && neverStarted(holder) && !hasLeftKeyQueue(holder) && waitsForOlderVersions(holder, older) {
 		m.replaceWaitingTask(holder, spec, from)
 		m.markReplaced(older, holder.ID)
 		m.cancelReplaced(older)
@@ -128,6 +132,10 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uin
 	m.cancelReplaced(older)
 	return Accepted, id
 }
+
+// hasLeftKeyQueue reports whether t has moved away from the queue of its unique key. A submit to that
+// queue does not update t in place, because its caller may have no role in t's queue.
+func hasLeftKeyQueue(t *Task) bool { return t.Extras.KeyQueue != "" }
 
 // waitsForOlderVersions reports whether t already depends on each task in older that has to run to
 // its end (see mustFinish). older holds the earlier tasks with t's unique key.

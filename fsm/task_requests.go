@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -23,6 +25,35 @@ type requestRecord struct {
 	// queue is the queue whose idempotency window applies, even if the task moves or the queue is
 	// removed. If it is empty, the window is KeepRequestID.
 	queue string
+	// scope is the KeyScope.Hash of the queue and kind that the id belongs to. It is 0 for an id from
+	// before feature level 8, which belongs to all of them until it expires. Otherwise a submit that
+	// is repeated across the upgrade would create a second task.
+	scope uint64
+}
+
+// scopedRequestID identifies a requestRecord.
+type scopedRequestID struct {
+	id    string
+	scope uint64
+}
+
+func (m *Machine) scopeRequestID(id string, scope KeyScope) scopedRequestID {
+	if !m.atLevel(feature.KeyScopes) {
+		return scopedRequestID{id: id}
+	}
+	return scopedRequestID{id, scope.Hash()}
+}
+
+func (m *Machine) requestIDOfSpec(spec *fsmpb.TaskSpec) scopedRequestID {
+	return m.scopeRequestID(spec.GetRequestId(), specKeyScope(spec))
+}
+
+// requestOfSpec returns the stored request that a spec repeats, or nil.
+func (m *Machine) requestOfSpec(spec *fsmpb.TaskSpec) *requestRecord {
+	if spec.GetRequestId() == "" {
+		return nil
+	}
+	return m.requests.get(m.requestIDOfSpec(spec))
 }
 
 // expiry returns the time at which the request id may be dropped, provided that its task has
@@ -43,13 +74,14 @@ func (m *Machine) isRequestExpired(r *requestRecord) bool {
 	return r.expiry(m.requestWindow(r.queue)) <= m.now
 }
 
-// TaskOfRequest returns the id of the task that a request id has created, or 0 if the request id is
-// unknown. The task may have been trimmed.
-func (m *Machine) TaskOfRequest(id string) uint64 {
-	if r := m.requests.get(id); r != nil {
-		return r.task
+// TasksOfRequest returns the ids of the tasks that a request id has created, in any scope, in ascending
+// order. The tasks may have been trimmed.
+func (m *Machine) TasksOfRequest(id string) (tasks []uint64) {
+	for r := range m.requests.withID(id) {
+		tasks = append(tasks, r.task)
 	}
-	return 0
+	slices.Sort(tasks)
+	return tasks
 }
 
 // registerRequestID stores t's request id, if it has one, as referring to t. creator is the token
@@ -58,7 +90,7 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 	if t.RequestID == "" {
 		return
 	}
-	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creatorToken: creator}
+	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creatorToken: creator, scope: m.requestIDOfSpec(spec).scope}
 	// Store the queue, so that its idempotency window applies to the request id. The exception is
 	// an id that the client releases itself, as the relay of a transactional outbox does. Such a
 	// client may resend a submit for almost KeepRequestID, so a shorter window of the queue must
@@ -95,11 +127,7 @@ func (m *Machine) requestOf(t *Task) *requestRecord {
 	if t.RequestID == "" {
 		return nil
 	}
-	r := m.requests.get(t.RequestID)
-	if r == nil || r.task != t.ID {
-		return nil
-	}
-	return r
+	return m.requests.ofTask(t.RequestID, t.ID)
 }
 
 // forgetRequests applies a ForgetRequests command, which drops request ids before they expire. The
@@ -111,15 +139,16 @@ func (m *Machine) requestOf(t *Task) *requestRecord {
 // submit.
 //
 // A client may drop another token's id if it may submit to the task's queue. If retention has
-// removed the task, its queue is unknown, so the client must be allowed to submit to all queues.
+// removed the task, its queue is unknown, so the client must be allowed to submit to all queues. An
+// id that the client could drop in several scopes is ambiguous, and stays.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	result := Result{Outcome: Accepted}
 	for _, id := range c.GetRequestIds() {
-		r := m.requests.get(id)
-		if r == nil || !m.callerMayForget(r) {
+		records := slices.DeleteFunc(slices.Collect(m.requests.withID(id)), func(r *requestRecord) bool { return !m.callerMayForget(r) })
+		if len(records) != 1 {
 			continue
 		}
-		m.forgetRequest(id)
+		m.forgetRequest(records[0])
 		result.Count++
 	}
 	result.Count += m.releaseBatchRequestIDsAndResults(c)
@@ -138,9 +167,9 @@ func (m *Machine) callerMayForget(r *requestRecord) bool {
 }
 
 // forgetRequest drops a request id.
-func (m *Machine) forgetRequest(id string) {
+func (m *Machine) forgetRequest(r *requestRecord) {
 	m.workBudget--
-	m.deleteRequestRecord(m.requests.get(id))
+	m.deleteRequestRecord(r)
 }
 
 func (m *Machine) deleteRequestRecord(r *requestRecord) {

@@ -46,7 +46,7 @@ func (m *Machine) moveRequestsFromNamedDeadlines() {
 	for _, it := range m.namedDeadlines.Items() {
 		if it.kind == dueIdempotencyKeyExpiry {
 			m.namedDeadlines.Delete(it)
-			m.requests.scheduleKeyExpiry(m.requests.get(it.name), KeepRequestID)
+			m.requests.scheduleKeyExpiry(m.requests.get(scopedRequestID{id: it.name}), KeepRequestID)
 		}
 	}
 }

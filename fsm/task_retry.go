@@ -82,6 +82,9 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
+	if t.TimeLimitAt() != 0 && m.startsTooLate(opts.change, base.AddTime(m.now, t.Extras.TimeLimit)) {
+		return NeverRuns
+	}
 	if !m.callerMayUseBlobs(record.NewBlobs(opts.change.GetPayloadBlob(), "", nil)) {
 		return NoBlob
 	}

@@ -19,12 +19,19 @@ func (m *Machine) retryInBulk(t *Task, opts retryOptions, deadRetry *fsmpb.DeadR
 		return opts.change == nil || m.changeChildAwaitingRetry(t, opts)
 	}
 	name := destinationQueue(t, opts.change)
-	if slices.Contains(*fullQueues, name) {
+	if slices.Contains(*fullQueues, name) || m.isStale(t) {
 		return false
 	}
 	o := m.retryOne(t, opts)
 	m.recordFullQueue(fullQueues, name, o)
 	return o == Accepted
+}
+
+// isStale reports whether t should run again only if somebody asks for it by id. That is so if its time
+// to start has passed, or if a later task has had its unique key.
+func (m *Machine) isStale(t *Task) bool {
+	hasExpired := !t.HasStarted() && t.ExpiresAt != 0 && t.ExpiresAt <= m.now
+	return (hasExpired && m.atLevel(feature.KeptTimes)) || (m.atLevel(feature.Successors) && m.hasSuccessor(t))
 }
 
 // changeChildAwaitingRetry applies a change to a finished child task that will be retried when its

@@ -22,7 +22,11 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if r := m.findSignalIdempotencyRecord(c); r != nil && m.tasks.Head(r.task) == nil {
 		return m.duplicateSignalResult(r)
 	}
-	return m.signalTask(m.signalRecipient(c, m.signalPermissionChecker(c)), c)
+	id, isAmbiguous := m.signalRecipient(c, m.signalPermissionChecker(c))
+	if isAmbiguous {
+		return Result{Outcome: KeyAmbiguous}
+	}
+	return m.signalTask(id, c)
 }
 
 func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
@@ -53,8 +57,9 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 //   - If an earlier task with the key waits for this signal, that task gets it, because the holder
 //     cannot start before it has finished.
 //   - If the key has no holder, the recipient is the last task that released the key by starting.
-func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
-	key := c.GetUniqueKey()
+//
+// key must match only one scope.
+func (m *Machine) findRecipientByKey(c *fsmpb.Signal, key KeyQuery, permitted func(*Task) bool) uint64 {
 	holder, _ := m.Task(m.TaskOfUniqueKey(key))
 	var older []uint64
 	if holder != nil {
@@ -62,7 +67,7 @@ func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool
 			older = append(older, p.Task)
 		}
 	}
-	for id := range m.uniqueKeys.formerHolderIDsByKey[key].From(0) {
+	for id := range m.uniqueKeys.formerHolderIDsByKey[key.Key].From(0) {
 		if !m.searchIndex.HasFinished(id) {
 			older = append(older, id)
 		}
@@ -71,7 +76,7 @@ func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool
 	var waiting, last uint64
 	for _, id := range older {
 		switch t := m.tasks.Head(id); {
-		case t == nil || (!t.IsReplaced() && !(t.Unfinished() && isOlderVersion(t))) || t.Extras.UniqueKey != key || !permitted(t):
+		case t == nil || (!t.IsReplaced() && !(t.Unfinished() && isOlderVersion(t))) || !key.Matches(t) || !permitted(t):
 		case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 			return id
 		case waiting == 0 && m.waitsForSignal(t, c.GetName()):
@@ -86,24 +91,45 @@ func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool
 	return cmp.Or(waiting, last)
 }
 
-// signalRecipient returns the id of the task that a signal is addressed to, or 0 if its unique key
-// has no task.
-func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
-	switch {
-	case c.GetUniqueKey() == "":
-		return c.GetTask()
-	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
-		return m.TaskOfUniqueKey(c.GetUniqueKey())
+// KeyOfSignal returns the query for the unique key that a signal is addressed to.
+func KeyOfSignal(c *fsmpb.Signal) KeyQuery {
+	return KeyQuery{Key: c.GetUniqueKey(), Queue: c.GetQueue(), Kind: c.GetKind(), HasKind: c.Kind != nil}
+}
+
+// signalRecipient returns the id of the task that a signal is addressed to. The id is 0 if its unique
+// key has no task, or if permitted tasks of several scopes have the key.
+func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) (id uint64, isAmbiguous bool) {
+	if c.GetUniqueKey() == "" {
+		return c.GetTask(), false
 	}
-	if r := m.findSignalIdempotencyRecord(c); r != nil {
-		return r.task
+	key := m.Scoped(KeyOfSignal(c))
+	if r := m.findSignalIdempotencyRecord(c); r != nil && !base.Mutated("W7") {
+		return r.task, false
 	}
-	return m.findRecipientByKey(c, permitted)
+	if _, hasScope := key.Scope(); !hasScope && m.atLevel(feature.KeyScopes) {
+		scopes := m.ScopesInUse(key, permitted)
+		if len(scopes) > 1 {
+			return 0, true
+		}
+		// Without a permitted task, take any other, so that the caller learns which role it lacks.
+		if len(scopes) == 0 {
+			scopes = m.ScopesInUse(key, func(*Task) bool { return true })
+		}
+		if len(scopes) == 0 {
+			return 0, false
+		}
+		key = scopes[0]
+	}
+	if !m.atLevel(feature.VersionSignals) || base.Mutated("W7") {
+		return m.TaskOfUniqueKey(key), false
+	}
+	return m.findRecipientByKey(c, key, permitted), false
 }
 
 // IsAwaited reports whether the recipient of a signal currently waits for it.
 func (m *Machine) IsAwaited(c *fsmpb.Signal) bool {
-	t := m.tasks.Head(m.signalRecipient(c, func(*Task) bool { return true }))
+	id, _ := m.signalRecipient(c, func(*Task) bool { return true })
+	t := m.tasks.Head(id)
 	return t != nil && m.waitsForSignal(t, c.GetName())
 }
 

@@ -21,7 +21,7 @@ import (
 func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
 	specs := []*fsmpb.TaskSpec{spec}
 	m.applyBulkCancelsBeforeReplace(specs)
-	if m.signalRecipient(c, m.signalPermissionChecker(c)) != 0 {
+	if id, isAmbiguous := m.signalRecipient(c, m.signalPermissionChecker(c)); id != 0 || isAmbiguous {
 		return m.signal(c)
 	}
 	queue, step := queueName(spec.GetQueue()), signalStep(c, m.caller)

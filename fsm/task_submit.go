@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -49,39 +51,37 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 // counted only one. That holds even if the key is free again at once, as with a broadcast that
 // finishes immediately. The later specs may replace the first one's task.
 func (m *Machine) createSubmittedTasks(specs []*fsmpb.TaskSpec, order []int, r *Result, from *taskOrigin) {
-	var created map[string]uint64 // unique key → task
+	var created map[KeyQuery]uint64 // unique key → task
 	for n := range specs {
 		i := n
 		if order != nil {
 			i = order[n]
 		}
 		spec := specs[i]
-		if id := spec.GetRequestId(); id != "" {
-			if req := m.requests.get(id); req != nil {
-				r.Outcomes[i], r.IDs[i] = Existing, req.task
-				continue
-			}
+		if req := m.requestOfSpec(spec); req != nil {
+			r.Outcomes[i], r.IDs[i] = Existing, req.task
+			continue
 		}
-		if key := spec.GetUniqueKey(); key != "" {
+		var key KeyQuery
+		if spec.GetUniqueKey() != "" {
 			if o, id := m.debounce(spec, from); o != OutcomeNone {
 				r.Outcomes[i], r.IDs[i] = o, id
 				continue
 			}
-			id := m.TaskOfUniqueKey(key)
-			taken := id != 0
-			if !taken {
-				id, taken = created[key]
-			}
-			if taken {
+			key = m.uniqueKeyOfSpec(spec)
+			holder := m.TaskOfUniqueKey(key)
+			if m.isOwnKey(spec, holder) {
+				spec = m.passKeyOn(holder, spec)
+			} else if id := cmp.Or(holder, created[key]); id != 0 {
 				r.Outcomes[i], r.IDs[i] = Existing, id
 				continue
 			}
 		}
 		from.waitsForGroupLimit = m.childTasks.isFanOutFull(from.predecessorID, from.fanOut)
 		r.Outcomes[i], r.IDs[i] = Accepted, m.createTask(spec, from)
-		if key := spec.GetUniqueKey(); key != "" && len(specs) > 1 {
+		if key.Key != "" && len(specs) > 1 {
 			if created == nil {
-				created = make(map[string]uint64)
+				created = make(map[KeyQuery]uint64)
 			}
 			created[key] = r.IDs[i]
 		}
@@ -157,7 +157,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 	outcome := Accepted
 	noBlob := false
 	var newQueues map[string]bool
-	var newIDs map[string]uint64 // request id → content digest, within this command
+	var newIDs map[scopedRequestID]uint64 // request id → content digest, within this command
 	for n := range specs {
 		i := n
 		if order != nil {
@@ -173,7 +173,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 				r.Outcomes[i], outcome = QueuesFull, QueuesFull
 			}
 		}
-		if b := record.BlobsFromSpec(spec); b != nil && !m.hasUnexpiredRequest(spec.GetRequestId()) && !m.callerMayUseBlobs(b) {
+		if b := record.BlobsFromSpec(spec); b != nil && !m.hasUnexpiredRequest(spec) && !m.callerMayUseBlobs(b) {
 			noBlob = true
 		}
 		if len(spec.GetAfter()) > 0 {
@@ -184,7 +184,8 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 				continue
 			}
 		}
-		if id := spec.GetRequestId(); id != "" {
+		if spec.GetRequestId() != "" {
+			id := m.requestIDOfSpec(spec)
 			digest, seen := newIDs[id]
 			if req := m.requests.get(id); req != nil {
 				if !m.callerMaySee(req.task, req.creatorToken) {
@@ -202,7 +203,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 				continue
 			}
 			if newIDs == nil {
-				newIDs = make(map[string]uint64, len(specs)-n)
+				newIDs = make(map[scopedRequestID]uint64, len(specs)-n)
 			}
 			newIDs[id] = spec.GetContentDigest()
 			if !m.canAddRequests(len(newIDs)) {
@@ -222,14 +223,11 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 	return outcome
 }
 
-// hasUnexpiredRequest reports whether a request id is stored and has not expired. Only such an id
-// is sure to stay stored until the end of the command. An expired id is dropped at once if another
+// hasUnexpiredRequest reports whether a spec's request id is stored and has not expired. Only such an
+// id is sure to stay stored until the end of the command. An expired id is dropped at once if another
 // spec of the same submit replaces the id's task.
-func (m *Machine) hasUnexpiredRequest(id string) bool {
-	if id == "" {
-		return false
-	}
-	r := m.requests.get(id)
+func (m *Machine) hasUnexpiredRequest(spec *fsmpb.TaskSpec) bool {
+	r := m.requestOfSpec(spec)
 	return r != nil && !m.isRequestExpired(r)
 }
 
@@ -251,6 +249,7 @@ func (m *Machine) createTaskWithID(id uint64, spec *fsmpb.TaskSpec, from *taskOr
 	default:
 		q = m.ensureQueue(queueName(spec.GetQueue()))
 	}
+	m.markPredecessor(spec)
 	t := m.buildTask(id, spec, q, from)
 	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, from.creatorToken))
 	m.sharedExtrasByConcurrencyKey.Add(t.Extras)

@@ -17,7 +17,9 @@ type uniqueKeyTable struct {
 	newestDeletedIDByKeySlot ordered.Map[uint64, uint64]
 
 	// The remaining fields are indexes, which snapshots omit.
-	holderIDByKeyHash index.HashTable // the task that currently holds each unique key
+	// The tasks that currently hold unique keys are indexed twice, because one key can be in use in any
+	// number of scopes.
+	holderIDsByKeyHash, holderIDByScopedKeyHash index.HashTable
 	// the tasks that no longer hold their unique key, but could still run or be retried
 	formerHolderIDsByKey   map[string]*index.IDSet
 	finishedTasksByKeyHash index.Sorted // the finished tasks that have a unique key, in the order of finishedKey
@@ -50,13 +52,40 @@ func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) {
 func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	x.updateFormerHolderIndex(old, t)
 	x.updateFinishedTaskIndex(old, t)
+	x.updateHolderIndexes(old, t)
+}
+
+// holderIndexFor returns the index that has the holders which q matches, and their hash in it.
+func (x *uniqueKeyTable) holderIndexFor(q KeyQuery) (*index.HashTable, index.Hash) {
+	if scope, ok := q.Scope(); ok {
+		return &x.holderIDByScopedKeyHash, x.holderIDByScopedKeyHash.HashKey(q.Key) ^ index.Hash(scope.Hash())
+	}
+	return &x.holderIDsByKeyHash, x.holderIDsByKeyHash.HashKey(q.Key)
+}
+
+// indexHolder adds the holder of a key to the indexes if holds is set, and otherwise removes it.
+func (x *uniqueKeyTable) indexHolder(key string, scope KeyScope, id uint64, holds bool) {
+	for _, q := range [...]KeyQuery{{Key: key}, KeyQuery{Key: key}.In(scope)} {
+		if table, hash := x.holderIndexFor(q); holds {
+			table.Add(hash, id)
+		} else {
+			table.Remove(hash, id)
+		}
+	}
+}
+
+// updateHolderIndexes updates the indexes of the holders when t replaces old. Either task may be
+// record.Absent.
+func (x *uniqueKeyTable) updateHolderIndexes(old, t *Task) {
 	oldKey, newKey := heldUniqueKey(old), heldUniqueKey(t)
-	switch {
-	case oldKey == newKey:
-	case newKey != "":
-		x.holderIDByKeyHash.Add(x.holderIDByKeyHash.HashKey(newKey), t.ID)
-	default:
-		x.holderIDByKeyHash.Remove(x.holderIDByKeyHash.HashKey(oldKey), t.ID)
+	if oldKey == newKey && (oldKey == "" || old.KeyScope() == t.KeyScope()) {
+		return
+	}
+	if oldKey != "" {
+		x.indexHolder(oldKey, old.KeyScope(), old.ID, false)
+	}
+	if newKey != "" {
+		x.indexHolder(newKey, t.KeyScope(), t.ID, true)
 	}
 }
 
@@ -64,9 +93,7 @@ func (x *uniqueKeyTable) indexTask(old, t *Task) {
 func (x *uniqueKeyTable) removeTask(t *Task) {
 	x.updateFormerHolderIndex(t, &record.Absent)
 	x.updateFinishedTaskIndex(t, &record.Absent)
-	if key := heldUniqueKey(t); key != "" {
-		x.holderIDByKeyHash.Remove(x.holderIDByKeyHash.HashKey(key), t.ID)
-	}
+	x.updateHolderIndexes(t, &record.Absent)
 }
 
 // updateFinishedTaskIndex updates the index of the finished tasks that have a unique key, when t
@@ -94,7 +121,7 @@ func finishedKey(uniqueKey string, id uint64) index.Key {
 // updateFormerHolderIndex updates the index of the tasks that no longer hold their unique key but
 // could still run, when t replaces old. Either task may be record.Absent.
 func (x *uniqueKeyTable) updateFormerHolderIndex(old, t *Task) {
-	switch was, is := isOlderVersion(old), isOlderVersion(t); {
+	switch was, is := isFormerHolder(old), isFormerHolder(t); {
 	case was == is:
 	case is:
 		if x.formerHolderIDsByKey[t.Extras.UniqueKey] == nil {

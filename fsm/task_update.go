@@ -49,6 +49,9 @@ func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	if c == nil || !t.IsPending() || !allowsChange(t, c) || (t.Steps().Parked && changesStart(c)) {
 		return NotChangeable
 	}
+	if m.startsTooLate(c, t.Expiry()) {
+		return NeverRuns
+	}
 	if changesQueue(t, c) {
 		if o := m.checkRetryOrMove(t, c, mover); o != Accepted {
 			return o
@@ -69,15 +72,26 @@ func allowsChange(t *Task, c *fsmpb.Change) bool {
 	return t.Broadcast() == nil && t.Target() == nil && !(changesQueue(t, c) && t.ContentType == SealedType)
 }
 
-// StartsEarlyOnRetry reports whether a finished task has never started, and a retry at the time now
-// would start it before it was due.
-func StartsEarlyOnRetry(t *Task, now int64) bool { return t.Attempts == 0 && t.EligibleAt > now }
+// startsTooLate reports whether c, which may be nil, postpones a task to its expiry or beyond. An expiry
+// of 0 means never.
+func (m *Machine) startsTooLate(c *fsmpb.Change, expiry int64) bool {
+	if c == nil || expiry == 0 || !m.atLevel(feature.KeptTimes) {
+		return false
+	}
+	return m.startTimeOf(c) >= max(expiry, m.now+1)
+}
+
+// startTimeOf returns the start time that c sets, or else the current time.
+func (m *Machine) startTimeOf(c *fsmpb.Change) int64 {
+	return cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
+}
 
 // resolveKeepStartOption implements the option c.KeepStart, with which a retried task keeps its
 // original start time. It returns a copy of c with that start time if t has never started and is
-// not due yet. It returns c itself in all other cases, and if c sets a start time of its own.
+// not due yet. It returns c itself in all other cases, and if c sets a start time of its own. From
+// feature level 8 on, retryTask keeps the start time without the option.
 func (m *Machine) resolveKeepStartOption(c *fsmpb.Change, t *Task) *fsmpb.Change {
-	if !c.KeepStart || changesStart(c) || !StartsEarlyOnRetry(t, m.now) {
+	if !c.KeepStart || changesStart(c) || t.Attempts > 0 || t.EligibleAt <= m.now {
 		return c
 	}
 	resolved := proto.CloneOf(c)
@@ -97,7 +111,7 @@ func changesQueue(t *Task, c *fsmpb.Change) bool {
 func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
 	q := from
-	start := cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
+	start := m.startTimeOf(c)
 	if changesQueue(old, c) {
 		q = m.ensureQueue(queueName(*c.Queue))
 	}
@@ -109,6 +123,9 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	}
 	t, o := new(*old), *old.Options
 	o.Queue = q.rec.name
+	if q != from && t.Extras != nil && t.Extras.UniqueKey != "" && m.atLevel(feature.KeyScopes) {
+		keepKeyScope(t, o.Queue)
+	}
 	o.Priority = firstSet(c.Priority, nil, o.Priority)
 	o.Timeout = max(firstSet(c.Timeout, nil, o.Timeout), 1)
 	if c.Timeout != nil {
@@ -158,6 +175,16 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	set := base.Bit(q != from) | base.Bit(c.Priority != nil)<<1 | base.Bit(c.Timeout != nil)<<2 | base.Bit(c.MaxAttempts != nil)<<3 |
 		base.Bit(starts)<<4 | base.Bit(c.Payload != nil)<<5
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
+}
+
+// keepKeyScope lets t keep the scope of its unique key, before it moves to another queue. t must be a
+// modifiable copy of the stored task.
+func keepKeyScope(t *Task, destination string) {
+	keyQueue := t.KeyScope().Queue
+	if keyQueue == destination {
+		keyQueue = ""
+	}
+	t.EditExtras().KeyQueue = keyQueue
 }
 
 // storeChangedFinishedTask stores t in place of old, a finished task whose queue, options or

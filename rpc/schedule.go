@@ -61,7 +61,8 @@ func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.S
 	if !set.Replace || set.Task == nil || set.Revision != "" {
 		return
 	}
-	s.readForWarnings(ctx, func(m *fsm.Machine) {
+	// If the read fails, only a warning is lost.
+	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		old := m.Schedule(m.StoredScheduleName(set))
 		if old == nil {
 			return

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
 	"github.com/taskraft/taskraft/internal/codec/slab"
@@ -79,14 +80,18 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 		v.add("broadcast", "cannot be combined with require, needs or concurrency_key: its selector chooses the workers, and each runs it once")
 	}
 	v.parseOnExisting(in, out)
-	if in.GetDeadline() != nil {
-		v.checkDeadline(out)
+	if out.Broadcast != nil && in.GetDeadline() != nil {
+		v.add("deadline", "cannot be combined with broadcast, which has a deadline of its own")
 	}
-	if out.ExpiresIn != 0 {
-		v.warnOfEarlyExpiry(out)
+	if out.ExpiresIn|out.Deadline != 0 {
+		v.checkStartBeforeLimits(out)
 	}
 	if out.RequestId != "" {
 		out.ContentDigest = specDigest(appendContent, out)
+	}
+	// It comes after the digest, because the same submit may be repeated from elsewhere.
+	if in.GetSubmittedBy() != 0 && out.UniqueKey != "" && !s.isBelowLevel(v, feature.Successors) {
+		out.SubmittedBy = in.GetSubmittedBy()
 	}
 	return out
 }
@@ -102,13 +107,23 @@ func (s *Server) finalizeSpecs(specs ...*fsmpb.TaskSpec) {
 	s.node.ConvertStartTimes(specs)
 }
 
-// checkDeadline validates the task's overall time limit against its other options.
-func (v *violations) checkDeadline(out *fsmpb.TaskSpec) {
-	switch {
-	case out.Broadcast != nil:
-		v.add("deadline", "cannot be combined with broadcast, which has a deadline of its own")
-	case out.Deadline != 0 && out.Deadline <= out.Delay:
-		v.add("deadline", "got %v, want more than the delay of %v: both count from the submit", time.Duration(out.Deadline), time.Duration(out.Delay))
+// checkStartBeforeLimits rejects a task that would expire, or reach its deadline, before it is due.
+func (v *violations) checkStartBeforeLimits(spec *fsmpb.TaskSpec) {
+	wait, start := time.Duration(spec.Delay), "the delay of %v"
+	if spec.RunAt != 0 {
+		// The limits of a follow-up count from a later submit, whose time is unknown.
+		if v.inFollowUp {
+			return
+		}
+		wait, start = time.Until(time.Unix(0, spec.RunAt)), "the %v until run_at"
+	}
+	for _, limit := range [...]struct {
+		field string
+		value int64
+	}{{"expires_in", spec.ExpiresIn}, {"deadline", spec.Deadline}} {
+		if d := time.Duration(limit.value); d != 0 && d <= wait {
+			v.add(limit.field, "got %v, want more than "+start+": it counts from the submit, so the task would never run", d, wait.Round(time.Millisecond))
+		}
 	}
 }
 
@@ -139,6 +154,9 @@ func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.Ta
 			return nil
 		}
 	}
+	wasInFollowUp := v.inFollowUp
+	v.inFollowUp = true
+	defer func() { v.inFollowUp = wasInFollowUp }()
 	return s.parseSpawned(v, field, in)
 }
 

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -49,13 +48,11 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 	trace := s.startSubmitTrace(ctx)
 	trace.setContexts([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
 	s.finalizeSpecs(specs...)
-	s.warnIfReplacingOtherKind(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
 	trace.end(res, err)
 	if err != nil {
 		return nil, err
 	}
-	s.warnOfKeyCollisions(ctx, &v, specs, res)
 	return &taskraftv1.SubmitTaskResponse{
 		Id: res.IDs[0], Existing: isExisting(res, 0), Replaced: isReplaced(res, 0), Position: s.position(pos), Warnings: v.warnings,
 	}, nil
@@ -85,13 +82,11 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	trace := s.startSubmitTrace(ctx)
 	trace.setContexts(req.GetTasks(), specs)
 	s.finalizeSpecs(specs...)
-	s.warnIfReplacingOtherKind(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
 	trace.end(res, err)
 	if err != nil {
 		return nil, err // do not reuse the slab: the tasks may still be on their way into the log
 	}
-	s.warnOfKeyCollisions(ctx, &v, specs, res)
 	storage.Reset()
 	specSlabs.Put(storage)
 	grpccodec.ReleaseRequest(req)
@@ -164,7 +159,7 @@ func isReplaced(res fsm.Result, i int) bool {
 // GetTask returns one task.
 func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*taskraftv1.GetTaskResponse, error) {
 	var v violations
-	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
+	key := v.parseIDOrKey(req, req.Kind)
 	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	if err := v.err(); err != nil {
 		return nil, err
@@ -177,8 +172,12 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	var behind, errorGroup uint64
 	var stuck []fsm.StuckHandler
 	var archiveFor int64
+	var keyErr error
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
-		id := cmp.Or(req.GetId(), m.TaskOfUniqueKey(req.GetUniqueKey()))
+		id := req.GetId()
+		if id == 0 {
+			id, keyErr = visibleKeyHolder(ctx, m, key)
+		}
 		found, known = m.Task(id)
 		found = m.WithNextRetryPolicy(found)
 		waits, archiveFor = m.PendingParents(id), m.ArchiveFor()
@@ -194,8 +193,8 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	if err != nil {
 		return nil, s.toStatus(err)
 	}
-	if req.GetUniqueKey() != "" && (found == nil || !canSeeTask(ctx, found)) {
-		return nil, keyNotFoundError(req.GetUniqueKey())
+	if keyErr != nil {
+		return nil, keyErr
 	}
 	if found == nil {
 		r, err := s.readArchivedTask(ctx, req.GetId(), known)
@@ -372,7 +371,7 @@ func (s *Server) keyTakenError(ctx context.Context, id uint64) error {
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		holder = m.KeyHolder(id)
 		if archived && r.Extras != nil {
-			holder, _ = m.Task(m.TaskOfUniqueKey(r.Extras.UniqueKey))
+			holder, _ = m.Task(m.TaskOfUniqueKey(m.UniqueKeyOf(r.Task)))
 		}
 		blocked = holder != nil && m.WaitsBehind(holder) == id
 	})

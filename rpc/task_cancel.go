@@ -35,7 +35,7 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if len(filter.States) == 0 {
 		filter.States = unfinishedStates
 	}
-	r, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueReque
 	if !known {
 		return nil, outcomeError(fsm.NoQueue, map[string]string{"queue": req.GetName()})
 	}
-	r, err := s.startSweep(ctx, &v, cmd, &taskFilter{TaskFilter: filter}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, cmd, &taskFilter{TaskFilter: filter}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -78,12 +78,9 @@ type sweepResult struct {
 
 // startSweep starts a bulk operation on the tasks that match filter. If countOnly is set, it only
 // counts those tasks.
-func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (r sweepResult, err error) {
+func (s *Server) startSweep(ctx context.Context, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (r sweepResult, err error) {
 	if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
 		return r, err
-	}
-	if sweep.Action == uint32(fsm.SweepRetry) && !setsStartTime(sweep.Change) {
-		s.warnIfRetryStartsEarly(ctx, v, sweep.What)
 	}
 	if countOnly {
 		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

@@ -34,12 +34,12 @@ var termAliases = map[string]string{"since=": "time>=", "until=": "time<"}
 type taskFilter struct {
 	*fsmpb.TaskFilter
 	text      *textsearch.Needle // nil if the filter has no text term
-	uniqueKey string
+	uniqueKey fsm.KeyQuery
 	archived  *bool // nil matches tasks both in the state and in the archive
 }
 
 // needsScan reports whether the filter has a term that requires reading each task.
-func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey != "" }
+func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey.Key != "" }
 
 // parseFilter parses a filter expression. It consists of terms that are separated by whitespace or
 // AND, all of which must match:
@@ -240,7 +240,7 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 	case "text=":
 		f.text = textsearch.New(value)
 	case "unique=":
-		f.uniqueKey = value
+		f.uniqueKey.Key = value
 	case "archived=":
 		is, parseErr := strconv.ParseBool(value)
 		f.archived = &is

@@ -59,9 +59,6 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 			return nil, err
 		}
 	}
-	if err == nil && !setsStartTime(change) && fsm.StartsEarlyOnRetry(r.Task, s.node.Now()) {
-		v.warn("the task was due later, and starts now: " + keepStartRemedy)
-	}
 	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
 	if s.hasFeatureLevel(ctx, feature.RetryDependents) {
 		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
@@ -76,7 +73,6 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	if err != nil {
 		return nil, err
 	}
-	v.warnIfPostponedPastDeadline(t)
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 

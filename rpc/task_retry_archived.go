@@ -73,11 +73,13 @@ func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) erro
 		return nil
 	}
 	var held, complete, deleted bool
+	var key fsm.KeyQuery
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		held, complete = m.TaskOfUniqueKey(t.Extras.UniqueKey) != 0, m.ArchivesSuccessOf(t)
+		key = m.UniqueKeyOf(t)
+		held, complete = m.TaskOfUniqueKey(key) != 0, m.ArchivesSuccessOf(t)
 		deleted = m.MayHaveDeletedSuccessor(t)
 	})
-	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, uniqueKey: t.Extras.UniqueKey}
+	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, uniqueKey: key}
 	q := &taskSearch{lowestSearchedID: math.MaxUint64}
 	for err == nil && !held && len(q.tasks) == 0 && q.lowestSearchedID > later.First {
 		q = &taskSearch{filter: later, before: q.lowestSearchedID, size: 1}
@@ -88,6 +90,7 @@ func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) erro
 	switch {
 	case err != nil:
 		return s.toStatus(err)
+	case t.Extras.HasSuccessor && !held:
 	case deleted && !held:
 		detail = "a later task that was deleted may have had its unique key"
 	// If an unfinished task holds the key, the state machine finds that task itself when it applies

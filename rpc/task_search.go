@@ -33,7 +33,7 @@ const incompleteArchiveWarning = "this master lacks a part of the archive, and n
 
 // matchesKey reports whether t has the filter's unique key, or the filter has none.
 func (f *taskFilter) matchesKey(t *fsm.Task) bool {
-	return f.uniqueKey == "" || (t.Extras != nil && t.Extras.UniqueKey == f.uniqueKey)
+	return f.uniqueKey.Key == "" || f.uniqueKey.Matches(t)
 }
 
 // matcher returns a predicate for the terms that need a scan. It never searches encrypted data, and
@@ -100,7 +100,7 @@ func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 	}
 	match, start := q.filter.candidateMatcher(), time.Now()
 	found, err := s.node.SearchArchive(ctx, archive.Query{
-		Low: q.lowestSearchedID, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey, Limit: q.size + 1, For: searchTimeout,
+		Low: q.lowestSearchedID, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey.Key, Limit: q.size + 1, For: searchTimeout,
 		Match: func(t *fsm.Task) bool { return q.visible.allowsQueue(t.Queue) && match(t) },
 	})
 	if err != nil {

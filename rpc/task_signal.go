@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -22,8 +23,7 @@ const maxSignalNames = 2 * fsm.MaxSteps
 
 // signalRequest has the fields that SignalTaskRequest and AskTaskRequest share.
 type signalRequest interface {
-	GetId() uint64
-	GetUniqueKey() string
+	keyedRequest
 	GetName() string
 	GetPayload() []byte
 	GetContentType() string
@@ -35,36 +35,60 @@ type signalRequest interface {
 // SignalTask sends a signal to a task, which may already be waiting for it or may wait for it
 // later.
 func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskRequest) (*taskraftv1.SignalTaskResponse, error) {
-	return s.sendSignal(ctx, req, false)
+	signal, start, err := s.parseSignal(ctx, req, req.Kind)
+	if err != nil {
+		return nil, err
+	}
+	return s.sendSignal(ctx, req, signal, start)
 }
 
-// sendSignal validates and proposes a signal. ask means that the sender waits for an answer.
-func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_ *taskraftv1.SignalTaskResponse, err error) {
+// parseSignal validates and converts a signal. kind is the request's optional kind. start is the task of a
+// signal-with-start, or nil.
+func (s *Server) parseSignal(ctx context.Context, req signalRequest, kind *string) (_ *fsmpb.Signal, start *fsmpb.TaskSpec, _ error) {
 	var v violations
-	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
+	key := v.parseIDOrKey(req, kind)
 	v.checkStepName("name", req.GetName())
 	if n := len(req.GetPayload()); n > s.cfg.MaxPayload {
 		v.add("payload", "got %d bytes, want at most %d", n, s.cfg.MaxPayload)
 	}
 	v.text("content_type", req.GetContentType(), tasklimit.MaxContentType)
 	v.text("request_id", req.GetRequestId(), tasklimit.MaxRequestID)
-	start := s.parseStartSpec(&v, req)
-	cmd := newCommand(ctx, &v, req.GetCall())
-	if err := v.err(); err != nil {
-		return nil, err
+	start = s.parseStartSpec(&v, req)
+	if start != nil {
+		if (key.Queue != "" && key.Queue != start.Queue) || (key.HasKind && key.Kind != start.Kind) {
+			v.add("start", "want the queue and kind that the request names for its unique key")
+		}
+		key = key.In(fsm.KeyScope{Queue: start.Queue, Kind: start.Kind})
 	}
-	if !s.hasFeatureLevel(ctx, feature.Steps) {
-		return nil, featureLevelError(feature.Steps, "a signal")
-	}
-	if req.GetUniqueKey()+req.GetRequestId() != "" && !s.hasFeatureLevel(ctx, feature.Workflows) {
-		return nil, featureLevelError(feature.Workflows, "a signal's unique_key or request_id")
-	}
-	if start != nil && !s.hasFeatureLevel(ctx, feature.PendingSignals) {
-		return nil, featureLevelError(feature.PendingSignals, "signal-with-start")
+	switch err := v.err(); {
+	case err != nil:
+		return nil, nil, err
+	case !s.hasFeatureLevel(ctx, feature.Steps):
+		return nil, nil, featureLevelError(feature.Steps, "a signal")
+	case req.GetUniqueKey()+req.GetRequestId() != "" && !s.hasFeatureLevel(ctx, feature.Workflows):
+		return nil, nil, featureLevelError(feature.Workflows, "a signal's unique_key or request_id")
+	case start != nil && !s.hasFeatureLevel(ctx, feature.PendingSignals):
+		return nil, nil, featureLevelError(feature.PendingSignals, "signal-with-start")
 	}
 	signal := &fsmpb.Signal{
 		Task: req.GetId(), Name: req.GetName(), Payload: req.GetPayload(), ContentType: req.GetContentType(),
-		UniqueKey: req.GetUniqueKey(), RequestId: req.GetRequestId(), Ask: ask,
+		UniqueKey: key.Key, RequestId: req.GetRequestId(),
+	}
+	if (key.Queue != "" || key.HasKind) && !s.isBelowLevel(&v, feature.KeyScopes) {
+		signal.Queue = key.Queue
+		if key.HasKind {
+			signal.Kind = &key.Kind
+		}
+	}
+	return signal, start, nil
+}
+
+// sendSignal proposes the signal of a request, and its task start unless that is nil.
+func (s *Server) sendSignal(ctx context.Context, req signalRequest, signal *fsmpb.Signal, start *fsmpb.TaskSpec) (_ *taskraftv1.SignalTaskResponse, err error) {
+	var v violations
+	cmd := newCommand(ctx, &v, req.GetCall())
+	if err := v.err(); err != nil {
+		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Signal{Signal: signal}
 	var res fsm.Result
@@ -87,6 +111,9 @@ func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_
 	id := req.GetId()
 	if len(res.IDs) == 1 {
 		id = res.IDs[0]
+	}
+	if res.Outcome == fsm.KeyAmbiguous {
+		return nil, s.explainAmbiguousSignal(ctx, signal)
 	}
 	if res.Outcome != fsm.Accepted && res.Outcome != fsm.Duplicate {
 		return nil, s.explainRemovedTask(ctx, id, signalError(res.Outcome, id, req))
@@ -126,6 +153,14 @@ func (v *violations) parseReceivedSignals(in []*taskraftv1.ReceivedSignals) (out
 	return out
 }
 
+// explainAmbiguousSignal returns the error for a signal whose unique key has no single recipient.
+func (s *Server) explainAmbiguousSignal(ctx context.Context, signal *fsmpb.Signal) error {
+	err := outcomeError(fsm.KeyAmbiguous, keyMetadata(signal.GetUniqueKey()))
+	read := func(m *fsm.Machine) { err = ambiguousKeyError(ctx, m, fsm.KeyOfSignal(signal)) }
+	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, read) // if the read fails, the error names no scopes
+	return err
+}
+
 // signalError returns the status for a signal that a task has rejected.
 func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 	id := strconv.FormatUint(task, 10)
@@ -148,19 +183,4 @@ func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 		delete(meta, "id")
 	}
 	return outcomeError(o, meta)
-}
-
-// checkIDOrKey checks that a request names a task by either an id or a unique key.
-func (v *violations) checkIDOrKey(id uint64, uniqueKey string) {
-	switch {
-	case uniqueKey == "":
-		v.checkID(id)
-	case id != 0:
-		v.add("unique_key", "cannot be combined with id")
-	}
-	v.text("unique_key", uniqueKey, tasklimit.MaxUniqueKey)
-}
-
-func keyNotFoundError(key string) error {
-	return statusError(codes.NotFound, reason.TaskNotFound, "no unfinished task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxIDBytes)})
 }

@@ -35,7 +35,6 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 	if err != nil {
 		return nil, err
 	}
-	v.warnIfPostponedPastDeadline(t)
 	return &taskraftv1.UpdateTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
@@ -55,7 +54,7 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	if !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "updating tasks")
 	}
-	r, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, cmd, filter, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +74,7 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "a retry by filter")
 	}
-	r, err := s.startSweep(ctx, &v, cmd, filter, retry, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, cmd, filter, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -124,9 +123,15 @@ func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.
 	case *taskraftv1.TaskChanges_RunAt:
 		out.RunAt = s.node.ToStateTime(v.parseRunAt("changes.run_at", start.RunAt))
 	case *taskraftv1.TaskChanges_KeepStart:
-		out.KeepStart = start.KeepStart
-		if out.KeepStart && s.isBelowLevel(v, feature.KeptStarts) {
+		switch {
+		case !start.KeepStart:
+			out.Delay = new(int64(0))
+		case s.isBelowLevel(v, feature.KeptStarts):
 			v.add("changes.keep_start", "%s", featureLevelMessage(feature.KeptStarts, "keeping the start time"))
+		case s.isBelowLevel(v, feature.KeptTimes):
+			out.KeepStart = true
+		case proto.Size(out) == 0: // every retry keeps the start time, even that of a broadcast, which allows no change
+			return nil
 		}
 	}
 	return out
@@ -134,12 +139,16 @@ func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.
 
 // parseUpdateChanges is parseChanges for an update, which must have at least one change.
 func (s *Server) parseUpdateChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
+	if _, ok := in.GetStart().(*taskraftv1.TaskChanges_KeepStart); ok {
+		if in.GetKeepStart() {
+			v.add("changes.keep_start", "allowed only in a retry: an update keeps the start time anyway")
+			return nil
+		}
+		in.Start = nil
+	}
 	out := s.parseChanges(v, in)
 	if out == nil {
 		v.add("changes", "nothing is set: want queue, priority, delay, run_at, timeout or max_attempts")
-	}
-	if out.GetKeepStart() {
-		v.add("changes.keep_start", "allowed only in a retry: an update keeps the start time anyway")
 	}
 	return out
 }

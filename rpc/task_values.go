@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -27,7 +27,7 @@ import (
 // from AskTask. If the request has a timeout, GetValue waits up to that long for the value.
 func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) (*taskraftv1.GetValueResponse, error) {
 	var v violations
-	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
+	key := v.parseIDOrKey(req, req.Kind)
 	v.checkStepName("name", req.GetName())
 	v.text("request_id", req.GetRequestId(), tasklimit.MaxRequestID)
 	if req.GetRequestId() != "" && req.GetAfter() != 0 {
@@ -43,7 +43,7 @@ func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) 
 	id := req.GetId()
 	if id == 0 {
 		var err error
-		if id, err = s.latestTaskWithKey(ctx, req.GetUniqueKey()); err != nil {
+		if id, err = s.latestTaskWithKey(ctx, key); err != nil {
 			return nil, err
 		}
 	}
@@ -62,13 +62,18 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	}
 	req.RequestId = cmp.Or(req.GetRequestId(), newRequestID(req.GetCall()))
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
-	sent, err := s.sendSignal(ctx, req, true)
+	signal, start, err := s.parseSignal(ctx, req, req.Kind)
+	if err != nil {
+		return nil, err
+	}
+	signal.Ask = true
+	sent, err := s.sendSignal(ctx, req, signal, start)
 	id := sent.GetId()
 	// This call may repeat a request that a task has already received. Its answer can then be
 	// returned even if the task's record has been removed, or there is no capacity for a new
 	// signal.
 	if isTaskMissing(err) || status.Code(err) == codes.ResourceExhausted {
-		id = s.findAskRecipient(ctx, req)
+		id = s.findAskRecipient(ctx, signal)
 	}
 	if err != nil && id == 0 {
 		return nil, askError(err)
@@ -114,73 +119,30 @@ func errorAfterDelivery(err error) error {
 	return err
 }
 
-// findAskRecipient returns the id of the task that has already received req, from an earlier try
+// findAskRecipient returns the id of the task that has already received ask, from an earlier try
 // with the same request id. It finds the task even if its record has left the state. It returns 0
 // if there is none.
-func (s *Server) findAskRecipient(ctx context.Context, req *taskraftv1.AskTaskRequest) (id uint64) {
+func (s *Server) findAskRecipient(ctx context.Context, ask *fsmpb.Signal) (id uint64) {
 	stale := leader.ReadOptions{Level: leader.Stale} // sufficient, because the leader has just rejected the request
-	if req.GetId() == 0 {
-		read := func(m *fsm.Machine) { id = m.TaskOfAsk(req.GetUniqueKey(), req.GetName(), req.GetRequestId()) }
+	if ask.GetTask() == 0 {
+		read := func(m *fsm.Machine) { id = m.TaskOfAsk(ask) }
 		_, _ = s.node.Read(ctx, stale, read) // if the read fails, the rejection stands
 		return id
 	}
 	// Try this master's cache of recently removed tasks first, because the archive may have the
 	// task without its steps.
-	t := s.node.Trimmed(req.GetId())
+	t := s.node.Trimmed(ask.GetTask())
 	if t == nil {
-		r, _, err := s.findTask(ctx, stale, req.GetId())
+		r, _, err := s.findTask(ctx, stale, ask.GetTask())
 		if err != nil {
 			return 0
 		}
 		t = r.Task
 	}
-	if !fsm.HasReceived(t, req.GetName(), req.GetRequestId()) {
+	if !fsm.HasReceived(t, ask.GetName(), ask.GetRequestId()) {
 		return 0
 	}
 	return t.ID
-}
-
-// latestTaskWithKey returns the id of the task that holds a unique key, or else of the newest task
-// that had it, even if its record has left the state.
-func (s *Server) latestTaskWithKey(ctx context.Context, key string) (uint64, error) {
-	var latest *fsm.Task
-	read := func(m *fsm.Machine) { latest, _ = m.Task(m.LatestOfUniqueKey(key)) }
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
-		return 0, s.toStatus(err)
-	}
-	// Retention may have removed a newer task with this key. For example, it can remove a task that
-	// succeeded before it removes an older DEAD one.
-	if latest == nil || latest.State.Terminal() {
-		var err error
-		if latest, err = s.newestRemovedWithKey(ctx, key, latest); err != nil {
-			return 0, err
-		}
-	}
-	if latest == nil || !canSeeTask(ctx, latest) {
-		return 0, statusError(codes.NotFound, reason.TaskNotFound, "no task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxIDBytes)})
-	}
-	return latest.ID, nil
-}
-
-// newestRemovedWithKey searches the tasks that retention has removed for the newest one with a
-// unique key. The argument known is the newest task with that key that the caller has found so far,
-// or nil. It is returned if no removed task is newer.
-func (s *Server) newestRemovedWithKey(ctx context.Context, key string, known *fsm.Task) (*fsm.Task, error) {
-	q := archive.Query{High: math.MaxUint64, UniqueKey: key, Limit: 1}
-	if t := s.node.TrimmedWithKey(key); t != nil && (known == nil || t.ID > known.ID) {
-		known = t
-	}
-	if known != nil {
-		q.Low = known.ID + 1
-	}
-	found, err := s.node.SearchArchive(ctx, q)
-	if err != nil {
-		return nil, s.toStatus(err)
-	}
-	if len(found.Records) > 0 {
-		return found.Records[0].Task, nil
-	}
-	return known, nil
 }
 
 // awaitValue returns the published value or the answer that q selects from a task. It blocks until

@@ -48,6 +48,7 @@ type violations struct {
 	// levelCache records whether the cluster has reached each feature level. An element is nil
 	// until that level has been checked.
 	levelCache [feature.Newest + 1]*bool
+	inFollowUp bool // the spec that is being parsed is submitted when another task finishes
 }
 
 func (v *violations) add(field, format string, args ...any) {
@@ -175,3 +176,7 @@ func quoted(s string) string {
 	}
 	return fmt.Sprintf("%+q", s)
 }
+
+// maxUsualDelay is the longest delay that causes no warning: a leap year, plus a day for daylight
+// saving time. A longer delay is often in the wrong unit.
+const maxUsualDelay = 367 * 24 * time.Hour

@@ -163,10 +163,20 @@ func (e *Engine) Trimmed(id uint64) *fsm.Task {
 	return e.trimmed.get(id)
 }
 
-// TrimmedWithKey returns the newest task with the given unique key among those that retention has
-// recently removed, or nil.
-func (e *Engine) TrimmedWithKey(key string) *fsm.Task {
+// TrimmedWithKey returns the newest matching task with the given unique key among those that retention
+// has recently removed, or nil. match must check the key too.
+func (e *Engine) TrimmedWithKey(key string, match func(*fsm.Task) bool) *fsm.Task {
 	e.state.mu.RLock()
 	defer e.state.mu.RUnlock()
-	return e.trimmed.get(e.trimmed.byKey[key])
+	newest := e.trimmed.get(e.trimmed.byKey[key])
+	if newest == nil || match(newest) {
+		return newest
+	}
+	newest = nil // that task is in another scope
+	for _, slot := range e.trimmed.slots {
+		if slot.hasUniqueKey && (newest == nil || slot.task.ID > newest.ID) && match(slot.task) {
+			newest = slot.task
+		}
+	}
+	return newest
 }

@@ -2,6 +2,7 @@ package stateview
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -18,19 +19,24 @@ func (v View) Task(id uint64) (t *fsm.Task, known bool) {
 	return v.redact(t), true
 }
 
-// TaskOfRequest returns the id of the task with an idempotency key, or 0.
-func (v View) TaskOfRequest(key string) uint64 { return v.idIfVisible(v.m.TaskOfRequest(key)) }
+// TasksOfRequest returns the ids of the tasks with an idempotency key, in any queue and kind.
+func (v View) TasksOfRequest(key string) []uint64 {
+	return slices.DeleteFunc(v.m.TasksOfRequest(key), v.isHidden)
+}
 
-// TaskOfUniqueKey returns the id of the task that holds a unique key, or 0.
-func (v View) TaskOfUniqueKey(key string) uint64 { return v.idIfVisible(v.m.TaskOfUniqueKey(key)) }
-
-// idIfVisible returns id, or 0 if the task may belong to another tenant. That includes a task whose
-// record has been removed, because its queue is unknown.
-func (v View) idIfVisible(id uint64) uint64 {
-	if t, _ := v.Task(id); t == nil && !v.scope.All() {
-		return 0
+// TasksOfUniqueKey returns the ids of the tasks that hold a unique key, in any queue and kind.
+func (v View) TasksOfUniqueKey(key string) (ids []uint64) {
+	for _, t := range v.m.KeyHolders(fsm.KeyQuery{Key: key}) {
+		ids = append(ids, t.ID)
 	}
-	return id
+	return slices.DeleteFunc(ids, v.isHidden)
+}
+
+// isHidden reports whether a task may belong to another tenant. That includes a task whose record has
+// been removed, because its queue is unknown.
+func (v View) isHidden(id uint64) bool {
+	t, _ := v.Task(id)
+	return t == nil && !v.scope.All()
 }
 
 // Find yields the matching tasks with id < before (0: from the newest), newest first.

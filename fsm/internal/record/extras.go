@@ -33,8 +33,8 @@ type RareExtras struct {
 
 	Require []Label  // the labels that a session must have; sorted, without duplicates
 	Needs   []Amount // resource requests; sorted, without duplicates or zeros
-	// UniqueKey prevents duplicates. No other task with the same key is accepted until this task
-	// releases the key.
+	// UniqueKey prevents duplicates. No other task with the same key and KeyScope is accepted until
+	// this task releases the key.
 	UniqueKey  string
 	UntilStart bool // the task releases UniqueKey when it starts, instead of when it finishes
 	// UntilResolved means that the task keeps UniqueKey while it is Dead. It requires feature level 7.
@@ -104,6 +104,12 @@ type RareExtras struct {
 
 	// LastProgress requires feature level 7. See Task.LastProgress.
 	LastProgress *fsmpb.AttemptProgress
+
+	// The following fields require feature level 8.
+	// KeyQueue is the queue that UniqueKey belongs to, or "" if that is the task's current queue.
+	KeyQueue string
+	// HasSuccessor means that a later task has taken UniqueKey. A manual retry clears it.
+	HasSuccessor bool
 }
 
 // NoRareExtras is shared by all tasks that have a TaskExtras, but set none of its rarely used

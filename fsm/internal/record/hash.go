@@ -111,6 +111,9 @@ func (t *Task) HashChanging() base.Hash {
 		if x.ReplacedBy != 0 {
 			h = h.Word(x.ReplacedBy)
 		}
+		if x.KeyQueue != "" || x.HasSuccessor {
+			h = h.Text(x.KeyQueue).Word(base.Bit(x.HasSuccessor))
+		}
 		if x.Revision|x.Depth != 0 {
 			h = h.Word(uint64(x.Revision) | uint64(x.Depth)<<32)
 		}

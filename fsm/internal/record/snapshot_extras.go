@@ -16,7 +16,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
 		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
-		LastProgress: x.LastProgress, UniqueUntilResolved: x.UntilResolved,
+		LastProgress: x.LastProgress, UniqueUntilResolved: x.UntilResolved, KeyQueue: x.KeyQueue, HasSuccessor: x.HasSuccessor,
 	}
 	if f := x.FanOut; f != nil {
 		r.FanOut = f.Group
@@ -80,6 +80,7 @@ func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
 		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral,
 		CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids), LastProgress: r.LastProgress,
+		KeyQueue: r.KeyQueue, HasSuccessor: r.HasSuccessor,
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

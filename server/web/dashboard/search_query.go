@@ -105,10 +105,18 @@ func (s *searcher) findTasksByID(m stateview.View) searchGroup {
 	}
 	id, _ := strconv.ParseUint(s.text, 10, 64)
 	seen := make(map[uint64]bool)
-	for _, by := range []struct {
+	type match struct {
 		id   uint64
 		note string
-	}{{id, ""}, {m.TaskOfRequest(s.text), "by its idempotency key"}, {m.TaskOfUniqueKey(s.text), "by its unique key"}} {
+	}
+	matches := []match{{id, ""}}
+	for _, id := range m.TasksOfRequest(s.text) {
+		matches = append(matches, match{id, "by its idempotency key"})
+	}
+	for _, id := range m.TasksOfUniqueKey(s.text) {
+		matches = append(matches, match{id, "by its unique key"})
+	}
+	for _, by := range matches {
 		t, known := m.Task(by.id)
 		if !known || seen[by.id] {
 			continue
