@@ -126,7 +126,7 @@ test("an input that does not fit its schema is not submitted", async () => {
 test("an option or a value that would be dropped is an error at the call", async () => {
   const handler = (): number => 1;
   const js = (value: unknown): any => value;
-  const plain = task("plain", (_: any) => 1);
+  const plain = task("plain", (input: any) => input);
   class Money {
     cents = 1;
     format(): string {
