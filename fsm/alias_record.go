@@ -231,3 +231,11 @@ type (
 	KeyScope = record.KeyScope
 	KeyQuery = record.KeyQuery
 )
+
+// The bits of Options.Defaults.
+const (
+	UnsetMaxAttempts = record.UnsetMaxAttempts
+	UnsetBackoffBase = record.UnsetBackoffBase
+	UnsetBackoffMax  = record.UnsetBackoffMax
+	UnsetTimeout     = record.UnsetTimeout
+)

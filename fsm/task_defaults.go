@@ -24,22 +24,22 @@ func (m *Machine) unsetOptions(spec *fsmpb.TaskSpec, settings *fsmpb.QueueSettin
 		return 0
 	}
 	if spec.MaxAttempts == nil {
-		unset |= record.UnsetMaxAttempts
+		unset |= UnsetMaxAttempts
 	}
 	if spec.BackoffBase == nil {
-		unset |= record.UnsetBackoffBase
+		unset |= UnsetBackoffBase
 	}
 	if spec.BackoffMax == nil {
-		unset |= record.UnsetBackoffMax
+		unset |= UnsetBackoffMax
 	}
 	if spec.Timeout == nil && settings.Timeout == nil {
-		unset |= record.UnsetTimeout
+		unset |= UnsetTimeout
 	}
 	return unset
 }
 
 // HasDefaultTimeout reports whether neither t nor its queue has set t's timeout.
-func HasDefaultTimeout(t *Task) bool { return t.Defaults&record.UnsetTimeout != 0 }
+func HasDefaultTimeout(t *Task) bool { return t.Defaults&UnsetTimeout != 0 }
 
 // retryPolicy holds the options that decide whether and when a failed task runs again.
 type retryPolicy struct {
@@ -52,13 +52,13 @@ type retryPolicy struct {
 func (q *queueState) changedRetryPolicy(t *Task) *Options {
 	stored := retryPolicy{t.MaxAttempts, t.BackoffBase, t.BackoffMax}
 	current, settings := stored, q.rec.settings
-	if t.Defaults&record.UnsetMaxAttempts != 0 {
+	if t.Defaults&UnsetMaxAttempts != 0 {
 		current.maxAttempts = max(firstSet(nil, settings.MaxAttempts, DefaultMaxAttempts), t.Failures+1)
 	}
-	if t.Defaults&record.UnsetBackoffBase != 0 {
+	if t.Defaults&UnsetBackoffBase != 0 {
 		current.backoffBase = firstSet(nil, settings.BackoffBase, DefaultBackoffBase)
 	}
-	if t.Defaults&record.UnsetBackoffMax != 0 {
+	if t.Defaults&UnsetBackoffMax != 0 {
 		current.backoffMax = firstSet(nil, settings.BackoffMax, DefaultBackoffMax)
 	}
 	if current == stored {

@@ -129,10 +129,10 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	o.Priority = firstSet(c.Priority, nil, o.Priority)
 	o.Timeout = max(firstSet(c.Timeout, nil, o.Timeout), 1)
 	if c.Timeout != nil {
-		o.Defaults &^= record.UnsetTimeout
+		o.Defaults &^= UnsetTimeout
 	}
 	if c.MaxAttempts != nil {
-		o.Defaults &^= record.UnsetMaxAttempts
+		o.Defaults &^= UnsetMaxAttempts
 	}
 	if t.State.Terminal() && c.MaxAttempts != nil {
 		t.Failures = min(t.Failures, max(*c.MaxAttempts, 1))

@@ -231,6 +231,8 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 	// worker.
 	t.Alone = t.Crashes >= crashesBeforeSolo && t.Of == 0
 	t.SelfFence = m.queues[t.Queue].settings.GetSelfFence()
+	t.Supervised = s.supervises
+	m.followQueuePolicy(t)
 	t.Attempts++
 	t.started = true
 	// If the task already has child tasks at its first attempt, it was retried manually. From
@@ -239,5 +241,20 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 		for _, w := range t.calls() {
 			m.scheduleReconcile(w.task, t.ID)
 		}
+	}
+}
+
+// followQueuePolicy gives a starting task the current retry settings of its queue, where the task has none
+// of its own. The attempt that starts is allowed in any case.
+func (m *Machine) followQueuePolicy(t *Task) {
+	settings := m.queues[t.Queue].settings
+	if t.FollowsAttempts {
+		t.MaxAttempts = max(pickOption(nil, settings.MaxAttempts, 3), t.Failures+1)
+	}
+	if t.FollowsBackoffBase {
+		t.BackoffBase = pickOption(nil, settings.BackoffBase, second)
+	}
+	if t.FollowsBackoffMax {
+		t.BackoffMax = pickOption(nil, settings.BackoffMax, 10*minute)
 	}
 }

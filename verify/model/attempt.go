@@ -107,11 +107,17 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
 		t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "complete", i.GetDigest()})
+		hasBlobs := current && m.attemptUploaded(t, collectRefs(i.GetAttachments(), i.GetResultBlob()))
+		// A supervised handler that has finished after its timeout has not failed after all.
+		isLateSuccess := hasBlobs && t.Stop == "timed_out" && t.Supervised
+		if isLateSuccess {
+			t.Failures--
+		}
 		switch {
 		case !current:
-		case t.State == Stopping:
+		case t.State == Stopping && !isLateSuccess:
 			outcome = m.confirmStop(t)
-		case !m.attemptUploaded(t, collectRefs(i.GetAttachments(), i.GetResultBlob())):
+		case !hasBlobs:
 			outcome = "CONFLICT"
 			m.failWithoutBlob(t, i.GetDigest())
 		case m.level >= 5 && !t.markUnreadSignals(i.GetSignals()):

@@ -126,9 +126,9 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 //   - the task in the state that holds the unique key, if the caller may see that task
 //   - 0 in all other cases, as when an earlier spec has the same key or the queue is full
 func (m *Machine) forEachRejection(specs []*fsmpb.TaskSpec, checkParents bool, reject func(i int, outcome string, id uint64)) {
-	seen, added := make(map[string]bool), make(queueLoads)
+	seen, added := make(map[scopedKey]bool), make(queueLoads)
 	for i, s := range specs {
-		key := s.GetUniqueKey()
+		key := m.specKey(s)
 		if parent, missing := m.findMissingParent(s); missing && checkParents {
 			reject(i, "NO_PARENT", parent)
 			continue
@@ -142,7 +142,7 @@ func (m *Machine) forEachRejection(specs []*fsmpb.TaskSpec, checkParents bool, r
 		} else if full := m.chargeTask(added, s); full != "" {
 			reject(i, full, 0)
 		}
-		seen[key] = key != ""
+		seen[key] = key.text != ""
 	}
 }
 

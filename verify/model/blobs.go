@@ -160,7 +160,7 @@ func (m *Machine) attemptUploaded(t *Task, blobs []string) bool {
 func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
 	var needed []string
 	for _, s := range specs {
-		if old := m.requests[s.GetRequestId()]; batched || old == nil || m.windowEnd(old) <= m.now {
+		if old := m.findRequest(m.requestKey(s)); batched || old == nil || m.windowEnd(old) <= m.now {
 			needed = append(needed, specBlobs(s)...)
 		}
 	}

@@ -19,6 +19,19 @@ func (m *Machine) noteUndelivered(t *Task) {
 	}
 }
 
+// takeBack ends an attempt that its worker will never start.
+func (m *Machine) takeBack(t *Task) {
+	if t.State == Stopping {
+		m.noteUndelivered(t)
+		m.finishStopping(t)
+		return
+	}
+	m.touch(t)
+	t.endAttempt(m.now, "released", "", 0)
+	t.clearAttempt()
+	t.State = Ready
+}
+
 // loseUnconfirmed ends an unconfirmed attempt. It counts as a crash instead of a failure, and the
 // task returns to its previous position in the queue.
 func (m *Machine) loseUnconfirmed(t *Task) {

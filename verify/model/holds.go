@@ -73,9 +73,10 @@ func (m *Machine) reportKeyHold(q *queue, t *Task, until int64) {
 func (m *Machine) holdForSnooze(t *Task, f *fsmpb.Failure) {
 	q, length := m.queues[t.Queue], min(f.GetRetryAfter(), maxHold)
 	until := m.now + length
+	holdsQueue := f.GetHold() == holdQueue || (f.GetHold() == holdKey && t.Key == "" && m.level >= 8)
 	switch {
 	case t.Of != 0 || length <= 0:
-	case f.GetHold() == holdQueue && until > q.hold.Until:
+	case holdsQueue && until > q.hold.Until:
 		if m.now >= q.hold.Until+minute {
 			q.hold.Since = m.now
 		}

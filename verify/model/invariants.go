@@ -14,7 +14,7 @@ type invariantHistory struct {
 	keyStarts map[orderKey]keyStart
 	// versions maps each unique key to the number of its newest debounced submit whose task has
 	// started.
-	versions map[string]int
+	versions map[scopedKey]int
 	submits  int // the number of debounced submits so far
 
 	// failed holds the ids of removed tasks that did not succeed, and droppedBatches those of
@@ -184,28 +184,28 @@ func (m *Machine) checkVersion(t *Task) {
 	if t.version == 0 {
 		return
 	}
-	if newest := m.history.versions[t.Unique]; newest > t.version {
+	if newest := m.history.versions[m.taskKey(t)]; newest > t.version {
 		violatef("S28", "task %d starts with version %d of key %q after version %d", t.ID, t.version, t.Unique, newest)
 	}
 	for _, o := range m.live {
-		if o.Unique == t.Unique && o.version != 0 && o.version < t.version && o.isHeld() {
+		if m.taskKey(o) == m.taskKey(t) && o.version != 0 && o.version < t.version && o.isHeld() {
 			violatef("S28", "task %d starts while task %d runs an older version of key %q", t.ID, o.ID, t.Unique)
 		}
 	}
-	m.history.versions[t.Unique] = t.version
+	m.history.versions[m.taskKey(t)] = t.version
 }
 
 // checkUniqueKeys checks that at most one task with a given unique key waits for its first attempt,
 // or keeps that key while it is dead (S20).
 func (m *Machine) checkUniqueKeys() {
-	waiting := make(map[string]uint64)
+	waiting := make(map[scopedKey]uint64)
 	for _, t := range m.live {
 		if !t.isUnresolved() && (t.Unique == "" || t.Terminal() || t.started || t.ReplacedBy != 0) {
 			continue
 		}
-		if other := waiting[t.Unique]; other != 0 {
+		if other := waiting[m.taskKey(t)]; other != 0 {
 			violatef("S20", "tasks %d and %d both wait with the unique key %q", other, t.ID, t.Unique)
 		}
-		waiting[t.Unique] = t.ID
+		waiting[m.taskKey(t)] = t.ID
 	}
 }

@@ -45,7 +45,7 @@ type Machine struct {
 	queues   map[string]*queue
 	sessions map[uint64]*session
 	workers  map[string]*Worker
-	requests map[string]*requestRecord
+	requests map[scopedKey]*requestRecord
 	clients  map[string]*clientCalls
 
 	schedules       map[string]*Schedule
@@ -134,9 +134,9 @@ func New() *Machine {
 		queues:      make(map[string]*queue),
 		sessions:    make(map[uint64]*session),
 		workers:     make(map[string]*Worker),
-		requests:    make(map[string]*requestRecord),
+		requests:    make(map[scopedKey]*requestRecord),
 		clients:     make(map[string]*clientCalls),
-		history:     invariantHistory{failed: make(map[uint64]bool), droppedBatches: make(map[uint64]bool), keyStarts: make(map[orderKey]keyStart), versions: make(map[string]int)},
+		history:     invariantHistory{failed: make(map[uint64]bool), droppedBatches: make(map[uint64]bool), keyStarts: make(map[orderKey]keyStart), versions: make(map[scopedKey]int)},
 		archive:     archive{records: make(map[uint64]*Task), loaded: make(map[archivedID]bool), callers: make(map[uint64]*Task)},
 		touched:     make(map[uint64]bool),
 		recordNeeds: make(map[uint64]recordNeed), batchNeeds: make(map[uint64]recordNeed),

@@ -83,11 +83,11 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	if c.Settings != nil || len(c.GetUnset()) > 0 {
 		m.reconfigureTurns(q, settings.GetShare())
 	}
-	oldGrace := m.stopGrace(q.name)
+	oldSettings := q.settings
 	q.settings = settings
 	// A new grace period also applies to the attempts that are already stopping.
 	for _, t := range slices.Clone(m.live) {
-		if change := m.stopGrace(q.name) - oldGrace; change != 0 && t.Queue == q.name && t.State == Stopping && t.broadcast == nil {
+		if change := stopGraceUnder(settings, t) - stopGraceUnder(oldSettings, t); change != 0 && t.Queue == q.name && t.State == Stopping && t.broadcast == nil {
 			m.touch(t)
 			t.Deadline += change
 		}

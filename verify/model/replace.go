@@ -35,11 +35,14 @@ func (t *Task) isInProgress() bool { return t.isHeld() || (!t.Terminal() && t.is
 // queue's limits, or "". The other arguments track the earlier specs of the same submit.
 // pendingSpecs maps each unique key to the spec that its task will have, and added holds the load
 // that those specs add to each queue.
-func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*fsmpb.TaskSpec, added queueLoads) (outcome string, id uint64) {
-	key := s.GetUniqueKey()
+func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[scopedKey]*fsmpb.TaskSpec, added queueLoads) (outcome string, id uint64) {
+	key := m.specKey(s)
 	t, earlier := m.uniqueKeyHolder(key), pendingSpecs[key]
-	if key == "" {
+	if key.text == "" {
 		return m.chargeTask(added, s), 0
+	}
+	if m.comesFromHolder(s, t) {
+		t = nil
 	}
 	if t != nil && m.isHiddenFromCaller(t.ID, t.Maker) {
 		return "KEY_TAKEN", 0
@@ -60,6 +63,7 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 		if m.caller != nil && m.caller.Number != t.Maker && !m.caller.hasRole("operate", queue) {
 			return "KEY_TAKEN", 0
 		}
+		queue = t.KeyQueue
 	}
 	if queue != s.GetQueue() {
 		if t != nil {
@@ -72,7 +76,7 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 	switch {
 	case earlier != nil:
 		more = queueLoad{0, more.bytes - specLoad(earlier).bytes}
-	case !t.isInProgress():
+	case !t.isInProgress() && t.Queue == queue:
 		more = queueLoad{0, more.bytes - len(t.Payload) - totalBlobSize(collectRefs(t.Attachments, t.PayloadBlob)...)}
 	}
 	return m.chargeLoad(added, queue, more), 0
@@ -81,17 +85,17 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 // debounce makes a submit supersede all older tasks with its unique key (S28). It is used from
 // feature level 4 on.
 //
-// If the task that holds the key has never started, it is replaced in place, unless it could then
-// overtake an older task with the key. Otherwise a new task is created. The older tasks are marked
+// If the task that holds the key has never started, it is replaced in place, unless it has
+// moved to another queue, or could then overtake an older task with the key. Otherwise a new task is created. The older tasks are marked
 // as replaced. The new task waits for those that are in progress, and the other unfinished ones are
 // cancelled.
 func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
-	holder := m.uniqueKeyHolder(s.GetUniqueKey())
+	holder := m.uniqueKeyHolder(m.specKey(s))
 	older := m.all.sorted(func(t *Task) bool {
-		return t.Unique == s.GetUniqueKey() && t != holder && t.State != Succeeded && m.canBeReplaced(t) &&
+		return m.taskKey(t) == m.specKey(s) && t != holder && t.State != Succeeded && m.canBeReplaced(t) &&
 			(m.caller == nil || m.caller.Number == t.Maker || m.caller.hasRole("operate", t.Queue))
 	}, byID)
-	inPlace := holder != nil && holder.isUnstartedPlainTask() && !slices.ContainsFunc(older, func(t *Task) bool { return t.isInProgress() && !holder.pendingParents[t.ID] })
+	inPlace := holder != nil && holder.isUnstartedPlainTask() && holder.Queue == holder.KeyQueue && !slices.ContainsFunc(older, func(t *Task) bool { return t.isInProgress() && !holder.pendingParents[t.ID] })
 	outcome, id = "ACCEPTED", m.lastTask+1
 	if inPlace {
 		outcome, id = "REPLACED", holder.ID
@@ -154,12 +158,12 @@ func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
 	n.readsInputs, n.round = t.readsInputs, t.round
 	n.displaced = t.displaced || n.Key != t.Key
 	m.expireTaskRequest(t)
-	if r := m.requests[t.RequestID]; r != nil && r.task == t.ID {
+	if _, r := m.requestOfTask(t.RequestID, t.ID); r != nil {
 		r.detached = true
 	}
 	if n.RequestID != "" {
-		m.requests[n.RequestID] = m.newRequestRecord(n, s)
-		m.requests[n.RequestID].creator = m.caller.number()
+		m.requests[m.requestKey(s)] = m.newRequestRecord(n, s)
+		m.requests[m.requestKey(s)].creator = m.caller.number()
 	}
 	*t = *n
 	m.touch(t)

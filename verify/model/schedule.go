@@ -25,9 +25,12 @@ type Schedule struct {
 	From    int64  // all fire times up to this one are decided
 	InARow  uint32
 
+	Overlap uint32
+
 	App, Revision  string
-	DormantSince   int64 // 0: the schedule is not dormant
-	StartAt, EndAt int64 // 0: no limit
+	DeclaredName   string // the name that its first request had
+	DormantSince   int64  // 0: the schedule is not dormant
+	StartAt, EndAt int64  // 0: no limit
 	RunAtCreate    bool
 
 	LastFire int64
@@ -37,6 +40,11 @@ type Schedule struct {
 
 	History []Run // oldest first
 	LastRun Run
+
+	// isInNewestCode is set by a declaration, and by a new session that has the schedule. A new session
+	// that lacks it clears the flag.
+	isInNewestCode bool
+	regularRuns    []uint64 // the tasks of fire times that the overlap policy latest has submitted
 
 	spec *fsmpb.SetSchedule
 	rule *Rule
@@ -59,7 +67,11 @@ func violatef(id, format string, args ...any) { panic(&Violation{id, fmt.Sprintf
 // setSchedule creates or replaces a schedule, with immediate effect.
 func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	spec := proto.CloneOf(c)
-	spec.Replace = false
+	spec.Schedule = m.storedName(c)
+	spec.Replace, spec.KeepOwner, spec.DefaultOverlap = false, false, false
+	if spec.App == "" {
+		spec.Revision = ""
+	}
 	if spec.Task == nil {
 		spec.Task = new(fsmpb.TaskSpec)
 	}
@@ -75,18 +87,34 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	if m.level < 4 {
 		template.OnSuccess, template.OnDead = nil, nil
 	}
-	s := m.schedules[c.GetSchedule()]
+	s := m.schedules[spec.GetSchedule()]
+	if c.GetDefaultOverlap() {
+		spec.Overlap = defaultOverlap(c, s)
+	}
 	if s != nil && m.level >= 2 { // a new definition never resumes a paused schedule
 		spec.Paused = s.spec.GetPaused() || (c.GetPaused() && c.GetReplace())
 	}
 	isNew := s == nil
-	if isNew {
-		s = new(Schedule)
-		m.schedules[c.GetSchedule()] = s
-	} else if outcome := m.redefinitionOutcome(s, spec, c.GetReplace()); outcome != "" {
+	maker, outcome := m.caller.number(), ""
+	switch {
+	case isNew:
+		s = &Schedule{DeclaredName: c.GetSchedule()}
+		m.schedules[spec.GetSchedule()] = s
+	case c.GetApp() != "":
+		spec, outcome = m.declare(s, spec, c)
+	case c.GetKeepOwner() && s.App != "":
+		maker, outcome = m.edit(s, spec, c.GetReplace())
+	default:
+		outcome = m.redefinitionOutcome(s, spec, c.GetReplace())
+	}
+	if c.GetApp() != "" && m.level >= 8 && (outcome == "" || outcome == "EXISTING") {
+		s.isInNewestCode = true
+	}
+	if outcome != "" {
+		m.updateDormancy()
 		return Result{Outcome: outcome}
 	}
-	rule, err := ParseRule(c.GetCron(), c.GetTimeZone())
+	rule, err := ParseRule(spec.GetCron(), spec.GetTimeZone())
 	if err != nil {
 		panic(unmodelled(err.Error()))
 	}
@@ -103,7 +131,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	s.StartAt, s.EndAt = spec.GetStartAt(), spec.GetEndAt()
 	s.RunAtCreate = spec.GetRunAtCreate()
 	s.rule = rule.Between(s.StartAt, s.EndAt)
-	s.Maker = m.caller.number()
+	s.Maker, s.Overlap = maker, spec.GetOverlap()
 	m.markQueueUsed(spec.GetTask().GetQueue())
 	if continues {
 		m.lastVersion++
@@ -118,12 +146,9 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// redefinitionOutcome returns the outcome of a request for an existing schedule, or "" if the
-// request replaces the schedule. spec is the request in its stored form.
+// redefinitionOutcome returns the outcome of a request without an application for an existing schedule,
+// or "" if the request replaces the schedule. spec is the request in its stored form.
 func (m *Machine) redefinitionOutcome(s *Schedule, spec *fsmpb.SetSchedule, replace bool) string {
-	if spec.GetApp() != "" {
-		return m.declarationOutcome(s, spec, replace)
-	}
 	definition := proto.CloneOf(s.spec)
 	definition.App, definition.Revision = "", ""
 	same, mayReplace := proto.Equal(definition, spec), !m.isProtectedFromCaller(s)
@@ -277,6 +302,7 @@ func (s *Schedule) allowsLateFire(next, now int64) bool {
 const (
 	misfireSkip, misfireAll                     = 1, 2
 	overlapAllow, overlapSkip, overlapCancelOld = 0, 1, 2
+	overlapQueue, overlapLatest                 = 3, 4
 )
 
 // checkFireDecision compares the leader's decision with the rule. The leader must not skip a time
@@ -337,6 +363,12 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		}
 		return "SCHEDULE_BUSY", []uint64{open[0].ID}
 	}
+	isLatest := s.spec.GetOverlap() == overlapLatest && !manual
+	if isLatest && !m.lacksPermission(s) {
+		if t := m.supersede(s, times[0]); t != nil {
+			return "ACCEPTED", []uint64{t.ID}
+		}
+	}
 	outcome = m.checkScheduleSubmit(s, len(times), manual)
 	if outcome != "" {
 		if !manual {
@@ -373,6 +405,9 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		}
 		s.LastTask, ids = t.ID, append(ids, t.ID)
 		s.Fired++
+		if isLatest {
+			s.regularRuns = append(s.regularRuns, t.ID)
+		}
 		m.activate(t)
 	}
 	return "ACCEPTED", ids
@@ -415,7 +450,7 @@ func (m *Machine) checkScheduleSubmit(s *Schedule, n int, manual bool) string {
 	if !manual && m.lacksPermission(s) {
 		return "TOKEN_CHANGED"
 	}
-	switch t := m.uniqueKeyHolder(task.GetUniqueKey()); {
+	switch t := m.uniqueKeyHolder(m.specKey(task)); {
 	case t != nil && m.isHiddenFromCaller(t.ID, t.Maker):
 		return "KEY_TAKEN"
 	case t != nil, n > 1 && task.GetUniqueKey() != "":

@@ -1,7 +1,10 @@
 package model
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,54 +23,139 @@ func (m *Machine) Declarations(session uint64) (app string, revisions map[string
 	return m.sessions[session].app, m.sessions[session].declared
 }
 
-// declarationOutcome returns the outcome of a request with an application for an existing schedule,
-// or "" if the request replaces the schedule. spec is the request in its stored form.
-func (m *Machine) declarationOutcome(s *Schedule, spec *fsmpb.SetSchedule, replace bool) string {
-	switch {
-	case s.spec.GetTask().GetQueue() != spec.GetTask().GetQueue(), s.App != "" && s.App != spec.GetApp():
-		return "SCHEDULE_TAKEN" // the API reports SCHEDULE_EXISTS
-	case proto.Equal(s.spec, spec) && (!m.isOrphaned(s) || m.isProtectedFromCaller(s)):
-		return "EXISTING"
-	case s.Revision != spec.GetRevision() && m.isRevisionDeclared(s) && !replace:
-		return "EXISTING"
-	case m.isProtectedFromCaller(s):
-		return "SCHEDULE_EXISTS"
-	}
-	return ""
-}
+// anyApp is the application of the workers that name none, from feature level 8 on.
+const anyApp = "*"
 
-// appSessions returns the sessions that have a schedule's application and serve its queue.
-func (m *Machine) appSessions(s *Schedule) (sessions []*session) {
-	for o := range maps.Values(m.sessions) {
-		if s.App != "" && o.app == s.App && o.serves(s.spec.GetTask().GetQueue()) {
-			sessions = append(sessions, o)
+// storedName returns the name of the schedule that a request addresses. From feature level 8 on, a
+// declaration gets a longer name if its own belongs to another queue or kind.
+func (m *Machine) storedName(c *fsmpb.SetSchedule) string {
+	name, task := c.GetSchedule(), c.GetTask()
+	if m.level < 8 || (c.GetKeepOwner() && c.GetApp() == "") {
+		return name
+	}
+	qualified := task.GetQueue() + "." + name
+	digest := sha256.Sum256([]byte(task.GetQueue() + "/" + name + "/" + task.GetKind()))
+	if len(qualified) > 119 {
+		panic(unmodelled("a long schedule name"))
+	}
+	names := []string{name, qualified, fmt.Sprintf("%s-%x", qualified, digest[:4])}
+	isNamesake := func(s *Schedule) bool {
+		return s != nil && s.DeclaredName == name && s.spec.GetTask().GetQueue() == task.GetQueue()
+	}
+	isNamed := c.GetApp() != "" && c.GetApp() != anyApp
+	for _, rule := range []func(*Schedule) bool{
+		func(s *Schedule) bool { return isNamesake(s) && s.spec.GetTask().GetKind() == task.GetKind() },
+		func(s *Schedule) bool { return isNamesake(s) && isNamed && s.App != anyApp },
+		func(s *Schedule) bool { return s == nil && c.GetRevision() != "" },
+	} {
+		if i := slices.IndexFunc(names, func(n string) bool { return rule(m.schedules[n]) }); i >= 0 {
+			return names[i]
 		}
 	}
-	return sessions
+	return name
+}
+
+// declare handles a request c with an application for an existing schedule. spec is the request in its
+// stored form. If the outcome is "", the schedule gets the returned spec.
+func (m *Machine) declare(s *Schedule, spec, c *fsmpb.SetSchedule) (_ *fsmpb.SetSchedule, outcome string) {
+	stored := s.spec.GetTask()
+	isOtherSchedule := stored.GetQueue() != spec.GetTask().GetQueue() || s.DeclaredName != c.GetSchedule() ||
+		(spec.GetApp() == anyApp && stored.GetKind() != spec.GetTask().GetKind())
+	hasOtherApp := !slices.Contains([]string{"", anyApp, spec.GetApp()}, s.App) && spec.GetApp() != anyApp
+	if isOtherSchedule || hasOtherApp {
+		return nil, "SCHEDULE_TAKEN" // the API reports SCHEDULE_EXISTS
+	}
+	if m.level >= 8 && s.Revision == spec.GetRevision() && !c.GetReplace() { // an edit stays
+		spec = proto.CloneOf(s.spec)
+		spec.App = c.GetApp()
+	}
+	switch {
+	case proto.Equal(s.spec, spec) && (!m.isOrphaned(s) || m.isProtectedFromCaller(s)):
+		return nil, "EXISTING"
+	case s.Revision != spec.GetRevision() && m.isRevisionDeclared(s) && !c.GetReplace():
+		return nil, "EXISTING"
+	case m.isProtectedFromCaller(s):
+		return nil, "SCHEDULE_EXISTS"
+	}
+	return spec, ""
+}
+
+// edit handles an operator's edit of an application's schedule. It gives spec the schedule's owner, and
+// returns the token that the schedule has afterwards. The outcome is "" if the edit is accepted.
+func (m *Machine) edit(s *Schedule, spec *fsmpb.SetSchedule, replace bool) (maker uint64, outcome string) {
+	spec.App, spec.Revision = s.App, s.Revision
+	mayReplace := replace && !m.isProtectedFromCaller(s)
+	switch stored := s.spec.GetTask(); {
+	case stored.GetQueue() != spec.GetTask().GetQueue(), stored.GetKind() != spec.GetTask().GetKind():
+		return 0, "SCHEDULE_DECLARED"
+	case mayReplace && m.isOrphaned(s):
+		return m.caller.number(), ""
+	case proto.Equal(s.spec, spec):
+		return 0, "EXISTING"
+	case !mayReplace:
+		return 0, "SCHEDULE_EXISTS"
+	}
+	return s.Maker, ""
+}
+
+// speaksFor reports whether a session has a schedule's application, and serves its queue. Without a named
+// application, the session must also run the schedule's kind.
+func (o *session) speaksFor(s *Schedule) bool {
+	task := s.spec.GetTask()
+	lacksKind := s.App == anyApp && len(o.caps.kinds) > 0 && !slices.Contains(o.caps.kinds, task.GetKind())
+	return s.App != "" && o.app == s.App && o.serves(task.GetQueue()) && !lacksKind
+}
+
+// revisionOf returns the revision of a schedule in a session's code, if that has the schedule.
+func (o *session) revisionOf(s *Schedule) (revision string, ok bool) {
+	key := s.spec.GetTask().GetQueue() + "/" + s.DeclaredName + "/"
+	if o.app == anyApp {
+		key += s.spec.GetTask().GetKind()
+	}
+	if _, ok := o.declared[key]; !ok {
+		key = s.DeclaredName
+	}
+	revision, ok = o.declared[key]
+	return revision, ok
 }
 
 // isRevisionDeclared reports whether a session still declares the stored revision of a schedule.
 func (m *Machine) isRevisionDeclared(s *Schedule) bool {
-	for _, o := range m.appSessions(s) {
-		if revision, ok := o.declared[s.spec.GetSchedule()]; ok && revision == s.Revision {
+	for _, o := range m.sessions {
+		if revision, ok := o.revisionOf(s); ok && revision == s.Revision && o.speaksFor(s) {
 			return true
 		}
 	}
 	return false
 }
 
+// noteCode handles a session that has opened or may have changed. before is its earlier state. A new or
+// changed session stands for the newest code.
+func (m *Machine) noteCode(before, o *session) {
+	isSameQueue := func(a, b *fsmpb.QueueWeight) bool { return proto.Equal(a, b) }
+	isSame := before.app == o.app && maps.Equal(before.declared, o.declared) && slices.EqualFunc(before.queues, o.queues, isSameQueue) &&
+		slices.Equal(slices.Sorted(slices.Values(before.caps.kinds)), slices.Sorted(slices.Values(o.caps.kinds)))
+	for _, s := range m.schedules {
+		if m.level >= 8 && !isSame && o.speaksFor(s) {
+			_, s.isInNewestCode = o.revisionOf(s)
+		}
+	}
+	m.updateDormancy()
+}
+
 // updateDormancy decides which schedules are dormant, after a change of a session or a schedule.
 func (m *Machine) updateDormancy() {
-	for name, s := range m.schedules {
-		sessions, declared := m.appSessions(s), false
-		for _, o := range sessions {
-			_, ok := o.declared[name]
-			declared = declared || ok
+	for _, s := range m.schedules {
+		sessions, declared := 0, false
+		for _, o := range m.sessions {
+			if _, ok := o.revisionOf(s); o.speaksFor(s) {
+				sessions, declared = sessions+1, declared || ok
+			}
 		}
 		switch {
-		case declared || s.App == "":
+		case declared || s.App == "" || (sessions == 0 && s.isInNewestCode):
 			s.DormantSince = 0
-		case len(sessions) > 0 && s.DormantSince == 0:
+		case sessions > 0 && s.DormantSince == 0:
 			s.DormantSince = m.now
 		}
 	}

@@ -16,6 +16,7 @@ type session struct {
 	labels       map[string]string
 	slots        int
 	caps         capabilities
+	supervises   bool // the worker reports handlers that hang
 	app          string
 	declared     map[string]string // the revision of each schedule in the worker's code
 	stuck        []uint64          // the invalid fencing tokens whose handlers do not return
@@ -85,6 +86,8 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	w.Token = m.caller.number()
 	s.draining = false
 	s.pull = c.GetPull()
+	before := *s
+	s.supervises = c.GetSupervises()
 	s.app, s.declared = c.GetApp(), c.GetSchedules()
 	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
 	m.setStuck(s, c.GetStuck())
@@ -92,6 +95,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	s.resourcesShrank = s.resourcesShrank || !has.covers(s.resources)
 	s.resources = has
 	m.configureSession(s, c.GetQueues(), c.GetLabels(), c.GetSlots())
+	m.noteCode(&before, s)
 	m.joinBroadcasts(s)
 	return m.attach(s, c.GetHeld(), !c.GetPull() && c.GetPush() == "")
 }
@@ -110,7 +114,6 @@ func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labe
 	for _, q := range s.queues {
 		m.markQueueUsed(q.GetQueue())
 	}
-	m.updateDormancy()
 }
 
 // attach reconciles the fencing tokens that the worker lists with the tasks that its session holds.
@@ -191,7 +194,9 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 		slots = c.GetSlots()
 	}
 	relabelled := !maps.Equal(labels, s.labels)
+	before := *s
 	m.configureSession(s, queues, labels, slots)
+	m.noteCode(&before, s)
 	if c.GetStuck() != nil {
 		m.setStuck(s, c.GetStuck().GetFences())
 	}
@@ -205,6 +210,11 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	for _, t := range m.heldTasks(s) {
 		if t.State == Stopping && slices.Contains(c.GetUnconfirmed(), t.Fence) {
 			m.noteUndelivered(t)
+		}
+	}
+	for _, fence := range c.GetUnreceived() {
+		if i := slices.IndexFunc(m.heldTasks(s), func(t *Task) bool { return t.Fence == fence }); i >= 0 {
+			m.takeBack(m.heldTasks(s)[i])
 		}
 	}
 	r := Result{Outcome: "ACCEPTED", Session: s.id}

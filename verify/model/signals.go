@@ -11,12 +11,15 @@ import (
 // on, the signals of each name are numbered, and the state machine checks the sender's permission.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
-	if t := m.signalRecipient(c); t != nil {
-		id = t.ID
-	}
-	earlierAsk := m.requests[askKey(c)]
-	if earlierAsk != nil {
+	keys := m.addressedKeys(c)
+	earlierAsk := m.findRequest(m.askKey(c))
+	switch {
+	case earlierAsk != nil:
 		id = earlierAsk.task
+	case len(keys) > 1:
+		return Result{Outcome: "KEY_AMBIGUOUS"}
+	case len(keys) == 1 && m.signalRecipient(c, keys[0]) != nil:
+		id = m.signalRecipient(c, keys[0]).ID
 	}
 	t := m.ensureTaskRecord(id)
 	if t == nil && earlierAsk != nil {
@@ -59,7 +62,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		if r.Outcome == "ACCEPTED" {
 			m.deliver(t, s)
 			m.wakeIfNeeded(t, before)
-			if key := askKey(c); key != "" && m.requests[key] == nil {
+			if key := m.askKey(c); key.text != "" && m.findRequest(key) == nil {
 				m.requests[key] = &requestRecord{task: id, created: m.now, creator: m.caller.number(), detached: true, queue: t.Queue}
 			}
 		}
@@ -93,17 +96,42 @@ func (m *Machine) awaitsSignal(t *Task, name string) bool {
 	}
 }
 
+// addressedKeys returns the unique keys, with their queues and kinds, that a signal can mean. If the signal
+// leaves these open, they are those of the tasks that hold the key or are unfinished, and that the caller
+// may signal. If there is no such task, one of the others stands in, so that the signal is rejected.
+func (m *Machine) addressedKeys(c *fsmpb.Signal) (keys []scopedKey) {
+	switch {
+	case c.GetUniqueKey() == "":
+		return nil
+	case m.level < 8 || (c.GetQueue() != "" && c.Kind != nil):
+		return []scopedKey{m.scopeKey(c.GetUniqueKey(), c.GetQueue(), c.GetKind())}
+	}
+	candidates := m.all.sorted(func(t *Task) bool {
+		isInScope := (c.GetQueue() == "" || c.GetQueue() == t.KeyQueue) && (c.Kind == nil || c.GetKind() == t.Kind)
+		return t.Unique == c.GetUniqueKey() && isInScope && (t.holdsKey() || !t.Terminal())
+	}, byID)
+	for _, t := range candidates {
+		if m.maySend(t, c) && !slices.Contains(keys, m.taskKey(t)) {
+			keys = append(keys, m.taskKey(t))
+		}
+	}
+	if i := slices.IndexFunc(candidates, (*Task).holdsKey); len(keys) == 0 && i >= 0 {
+		return []scopedKey{m.taskKey(candidates[i])}
+	}
+	return keys
+}
+
 // signalRecipient returns the task that receives a signal sent by unique key. Several tasks can
 // have that key after debounced submits. From feature level 5 on, the recipient is the one that has
 // already received this signal, or else the oldest that waits for it, or else the newest.
-func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
-	holder := m.uniqueKeyHolder(c.GetUniqueKey())
-	if m.level < 5 || c.GetUniqueKey() == "" {
+func (m *Machine) signalRecipient(c *fsmpb.Signal, key scopedKey) *Task {
+	holder := m.uniqueKeyHolder(key)
+	if m.level < 5 {
 		return holder
 	}
 	versions := m.all.sorted(func(t *Task) bool {
 		started := t != holder && !t.Terminal() && t.broadcast == nil && t.Batch == 0
-		return t.Unique == c.GetUniqueKey() && (t.ReplacedBy != 0 || started) && m.maySend(t, c) && (!t.Terminal() || (holder != nil && slices.Contains(holder.parents, t.ID)))
+		return m.taskKey(t) == key && (t.ReplacedBy != 0 || started) && m.maySend(t, c) && (!t.Terminal() || (holder != nil && slices.Contains(holder.parents, t.ID)))
 	}, byID)
 	for _, t := range append(versions, holder) {
 		if t != nil && t.hasReceived(c) {
@@ -125,7 +153,8 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
 
 // signalOrStart sends a signal by unique key. If no task has the key, it first submits one.
 func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
-	if m.signalRecipient(c) != nil || m.requests[askKey(c)] != nil {
+	keys := m.addressedKeys(c)
+	if len(keys) > 1 || (len(keys) == 1 && m.signalRecipient(c, keys[0]) != nil) || m.findRequest(m.askKey(c)) != nil {
 		return m.signal(c)
 	}
 	if q := m.queues[s.GetQueue()]; q != nil && q.settings.GetRequireSignalRole() && !m.caller.hasRole("signal", s.GetQueue()) {

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,6 +23,26 @@ type requestRecord struct {
 	// answer (an ask).
 	detached bool
 	queue    string // the queue whose idempotency window applies; "": 24 hours
+}
+
+// findRequest returns the record of an idempotency key, or nil. A key that was stored without a queue and
+// kind belongs to all of them.
+func (m *Machine) findRequest(key scopedKey) *requestRecord {
+	return cmp.Or(m.requests[key], m.requests[scopedKey{text: key.text}])
+}
+
+func (m *Machine) requestKey(s *fsmpb.TaskSpec) scopedKey {
+	return m.scopeKey(s.GetRequestId(), s.GetQueue(), s.GetKind())
+}
+
+// requestOfTask returns the idempotency key with this text that refers to a task, and its record or nil.
+func (m *Machine) requestOfTask(text string, task uint64) (scopedKey, *requestRecord) {
+	for key, r := range m.requests {
+		if key.text == text && r.task == task {
+			return key, r
+		}
+	}
+	return scopedKey{}, nil
 }
 
 // newRequestRecord returns the record for the idempotency key of a new task. By default the key is
@@ -50,7 +71,7 @@ func (m *Machine) windowEnd(r *requestRecord) int64 { return r.created + m.idemp
 // finished. It starts with the earliest, and removes keys with the same expiry together, until it
 // has removed at least limit keys.
 func (m *Machine) expireRequests(limit int) {
-	expired := make(map[int64][]string)
+	expired := make(map[int64][]scopedKey)
 	for id, r := range m.requests {
 		t, end := m.tasks[r.task], m.windowEnd(r)
 		if end <= m.now && (t == nil || t.Terminal() || r.detached) {
@@ -153,8 +174,8 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		m.applyPendingCancelsEarly()
 	}
 	submitOrder := checkDependencies(c.GetTasks(), &r)
-	digests := make(map[string]uint64)
-	pendingSpecs := make(map[string]*fsmpb.TaskSpec)
+	digests := make(map[scopedKey]uint64)
+	pendingSpecs := make(map[scopedKey]*fsmpb.TaskSpec)
 	added := make(queueLoads)
 	for _, i := range submitOrder {
 		s := c.GetTasks()[i]
@@ -164,9 +185,9 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 			r.IDs[i] = parent
 			continue
 		}
-		id := s.GetRequestId()
+		id := m.requestKey(s)
 		digest, hasDigest := digests[id]
-		if old := m.requests[id]; old != nil {
+		if old := m.findRequest(id); old != nil {
 			if m.isHiddenFromCaller(old.task, old.creator) {
 				r.Outcome, r.Outcomes[i] = "KEY_TAKEN", "KEY_TAKEN"
 				continue
@@ -182,7 +203,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 				r.IDs[i] = holder
 			}
 		}
-		if id == "" {
+		if id.text == "" {
 			continue
 		}
 		if hasDigest && digest != s.GetContentDigest() {
@@ -196,33 +217,35 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		return r
 	}
 	// the first task of this submit for each unique key, even if it finished immediately
-	firstByKey := make(map[string]uint64)
+	firstByKey := make(map[scopedKey]uint64)
 	for _, i := range submitOrder {
 		s := c.GetTasks()[i]
-		if old := m.requests[s.GetRequestId()]; old != nil {
+		if old := m.findRequest(m.requestKey(s)); old != nil {
 			r.Outcomes[i], r.IDs[i] = "EXISTING", old.task
 			continue
 		}
-		if t := m.uniqueKeyHolder(s.GetUniqueKey()); m.level >= 4 && s.GetUniqueKey() != "" && isReplacing(s) && (t == nil || m.canBeReplaced(t)) {
+		if t := m.uniqueKeyHolder(m.specKey(s)); m.level >= 4 && s.GetUniqueKey() != "" && isReplacing(s) && (t == nil || m.canBeReplaced(t)) {
 			r.Outcomes[i], r.IDs[i] = m.debounce(s)
 			continue
 		}
-		if t := m.uniqueKeyHolder(s.GetUniqueKey()); t != nil && isReplacing(s) && t.isUnstartedPlainTask() {
+		if t := m.uniqueKeyHolder(m.specKey(s)); t != nil && isReplacing(s) && t.isUnstartedPlainTask() {
 			m.replace(t, s)
 			r.Outcomes[i], r.IDs[i] = "REPLACED", t.ID
 			continue
 		}
-		if t := m.uniqueKeyHolder(s.GetUniqueKey()); t != nil {
+		switch t := m.uniqueKeyHolder(m.specKey(s)); {
+		case m.comesFromHolder(s, t):
+			s = m.successorSpec(s, t)
+		case t != nil:
 			r.Outcomes[i], r.IDs[i] = "EXISTING", t.ID
 			continue
-		}
-		if id := firstByKey[s.GetUniqueKey()]; id != 0 {
-			r.Outcomes[i], r.IDs[i] = "EXISTING", id
+		case firstByKey[m.specKey(s)] != 0:
+			r.Outcomes[i], r.IDs[i] = "EXISTING", firstByKey[m.specKey(s)]
 			continue
 		}
 		r.Outcomes[i], r.IDs[i] = "ACCEPTED", m.lastTask+1
 		if s.GetUniqueKey() != "" {
-			firstByKey[s.GetUniqueKey()] = r.IDs[i]
+			firstByKey[m.specKey(s)] = r.IDs[i]
 		}
 		m.createSubmitted(s, func(item uint32) uint64 { return r.IDs[item] })
 		// The task is a copy of an archived task, and the command names the token that owns it.
@@ -250,7 +273,7 @@ func (m *Machine) createSubmitted(s *fsmpb.TaskSpec, resolve itemResolver) {
 	t := m.addTask(s)
 	t.Maker = m.caller.number()
 	if t.RequestID != "" {
-		m.requests[t.RequestID].creator = t.Maker
+		m.requests[m.requestKey(s)].creator = t.Maker
 	}
 	m.linkParents(t, s, resolve)
 	m.activate(t)
@@ -264,6 +287,7 @@ func (m *Machine) addTask(s *fsmpb.TaskSpec) *Task {
 }
 
 func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
+	m.noteSuccessor(m.specKey(s))
 	t := m.buildTask(id, s, at)
 	m.putTask(t)
 	m.markQueueUsed(t.Queue)
@@ -272,7 +296,7 @@ func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 		m.storageLimits[t.Queue] += m.weight(t)
 	}
 	if t.RequestID != "" {
-		m.requests[t.RequestID] = m.newRequestRecord(t, s)
+		m.requests[m.requestKey(s)] = m.newRequestRecord(t, s)
 	}
 	return t
 }
@@ -280,7 +304,7 @@ func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 // buildTask returns the record of a task that was submitted at the given time. It does not add the
 // task.
 func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
-	requireModelledFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67, 68)
+	requireModelledFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69)
 	q := m.ensureQueue(s.GetQueue())
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Queue: s.GetQueue(), Kind: s.GetKind(), Payload: string(s.GetPayload()), Program: s.GetProgram(), labels: s.GetLabels(),
@@ -295,6 +319,14 @@ func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 		Unique: s.GetUniqueKey(), UntilStart: s.GetUniqueUntilStart(), onSuccess: s.GetOnSuccess(), onDead: s.GetOnDead(),
 		UntilResolved: s.GetUniqueUntilResolved() && s.GetUniqueKey() != "" && !s.GetUniqueUntilStart() && s.GetBroadcast() == nil,
 		Submitted:     at, Eligible: max(at, s.GetRunAt(), at+s.GetDelay()),
+	}
+	if t.Unique != "" {
+		t.KeyQueue = t.Queue
+	}
+	if m.level >= 8 && s.GetBroadcast() == nil {
+		t.FollowsAttempts, t.FollowsBackoffBase, t.FollowsBackoffMax = s.MaxAttempts == nil, s.BackoffBase == nil, s.BackoffMax == nil
+		t.HasDefaultTimeout = s.Timeout == nil && q.settings.Timeout == nil
+		t.Timeout = pickOption(s.Timeout, q.settings.Timeout, hour)
 	}
 	if s.GetAtLatest() > 0 {
 		t.Eligible = min(t.Eligible, at+s.GetAtLatest())
@@ -368,19 +400,22 @@ func requireModelledFields(m protoreflect.Message, numbers ...protoreflect.Field
 
 // forgetRequests removes the listed idempotency keys if the caller created them or may submit to
 // their queues. If a key's task has no record, the caller needs that permission in all queues.
+// If that leaves several keys with the same text, none of them is removed.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	before := len(m.requests)
 	for _, id := range c.GetRequestIds() {
-		old := m.requests[id]
-		if old == nil {
-			continue
+		var permitted []scopedKey
+		for key, old := range m.requests {
+			queue := "?" // not a valid queue name
+			if t := m.tasks[old.task]; t != nil {
+				queue = t.Queue
+			}
+			if key.text == id && (old.creator == m.caller.number() || m.caller.hasRole("submit", queue)) {
+				permitted = append(permitted, key)
+			}
 		}
-		queue := "?" // not a valid queue name
-		if t := m.tasks[old.task]; t != nil {
-			queue = t.Queue
-		}
-		if old.creator == m.caller.number() || m.caller.hasRole("submit", queue) {
-			delete(m.requests, id)
+		if len(permitted) == 1 {
+			delete(m.requests, permitted[0])
 		}
 	}
 	freed := uint64(before - len(m.requests))
@@ -400,7 +435,7 @@ func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 // expireTaskRequest removes the idempotency key of a task that has finished or is being replaced,
 // if the key's window has passed.
 func (m *Machine) expireTaskRequest(t *Task) {
-	if r := m.requests[t.RequestID]; t.RequestID != "" && r != nil && r.task == t.ID && m.windowEnd(r) <= m.now {
-		delete(m.requests, t.RequestID)
+	if key, r := m.requestOfTask(t.RequestID, t.ID); r != nil && m.windowEnd(r) <= m.now {
+		delete(m.requests, key)
 	}
 }

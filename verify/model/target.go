@@ -131,7 +131,7 @@ func (m *Machine) retryOutcomeForSteps(t *Task, kept []step, c *fsmpb.Change, to
 		return "NOT_TERMINAL"
 	case owner.broadcast != nil && owner.broadcast.targetsTrimmed():
 		return "FORGOTTEN"
-	case (owner.State == Dead || owner.State == Cancelled) && !owner.isUnresolved() && m.uniqueKeyHolder(owner.Unique) != nil:
+	case (owner.State == Dead || owner.State == Cancelled) && !owner.isUnresolved() && m.uniqueKeyHolder(m.taskKey(owner)) != nil:
 		return "UNIQUE_KEY_TAKEN"
 	case m.checkHistoryMove(t, c, token) != "":
 		return m.checkHistoryMove(t, c, token)

@@ -50,7 +50,13 @@ type Task struct {
 	ContentType   string
 	UntilStart    bool // the unique key is released when the task starts
 	UntilResolved bool // the task keeps the unique key while it is dead
-	Batch         uint64
+	// KeyQueue is the queue that the unique key belongs to. It follows the task below feature level 8.
+	KeyQueue     string
+	HasSuccessor bool // a later task has taken the unique key, and this task was not retried since
+	// These are set if the submit has left the option to the task's queue, at feature level 8 or higher.
+	FollowsAttempts, FollowsBackoffBase, FollowsBackoffMax bool
+	HasDefaultTimeout                                      bool // neither the submit, the queue nor a change has set the timeout
+	Batch                                                  uint64
 	// Follows is the id of the task that submitted this one as a follow-up or as a child task.
 	// FollowsBatch is the id of the batch that submitted it as a follow-up.
 	Follows      uint64
@@ -85,6 +91,7 @@ type Task struct {
 	Redeemable   bool
 	SelfFence    bool
 	Unconfirmed  bool   // the attempt has timed out, perhaps without having reached its worker
+	Supervised   bool   // the worker reports a handler that hangs
 	Stop         string // why the task is stopping
 
 	Result []byte
@@ -223,6 +230,7 @@ func (t *Task) clearAttempt() {
 	t.Stop = ""
 	t.SelfFence = false
 	t.Unconfirmed = false
+	t.Supervised = false
 }
 
 // finish moves the task to a terminal state, which ends its generation.

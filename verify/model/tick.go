@@ -64,12 +64,12 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 		t.State = Stopping
 		t.Stop = "cancelled"
 		t.Reason = reason
-		t.Deadline = m.now + m.stopGrace(t.Queue)
+		t.Deadline = m.now + m.stopGrace(t)
 	case t.State == Stopping: // already stopping after a timeout, and now also cancelled
 		m.touch(t)
 		t.Stop = "cancelled"
 		t.Reason = reason
-		t.Deadline = m.now + m.stopGrace(t.Queue)
+		t.Deadline = m.now + m.stopGrace(t)
 	default:
 		m.finish(t, Cancelled, reason)
 	}
@@ -117,6 +117,9 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 	if outcome := m.retryOutcomeForSteps(t, retried.steps, c.GetChange(), m.caller.number()); outcome != "ACCEPTED" {
 		return outcome, 0
 	}
+	if m.retryStartsTooLate(t, c.GetChange()) {
+		return "NEVER_RUNS", 0
+	}
 	blob := c.GetChange().GetPayloadBlob()
 	if blob != "" && !m.producerUploaded(blob) {
 		return "NO_BLOB", 0
@@ -134,7 +137,11 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 
 // retryTask starts the next generation of a task. Unless immediately is set, the task waits for its
 // unfinished parents.
-func (m *Machine) retryTask(t *Task, immediately bool) {
+func (m *Machine) retryTask(t *Task, immediately bool) { m.retryTaskWithTimes(t, immediately, true) }
+
+// retryTaskWithTimes is retryTask. From feature level 8 on, if keepsTimes is set, a task that has had no
+// attempt keeps a start time and an expiry that are still ahead.
+func (m *Machine) retryTaskWithTimes(t *Task, immediately, keepsTimes bool) {
 	m.checkRetry(t, immediately)
 	if t.Of != 0 {
 		m.retryTarget(t)
@@ -142,7 +149,14 @@ func (m *Machine) retryTask(t *Task, immediately bool) {
 	// A task with a concurrency key does not wait for its schedule's other tasks, because the key
 	// orders it instead.
 	t.heldBack = (t.Key == "" && m.mustWaitForRuns(t.Schedule)) || m.mustWaitInFanOut(t)
+	old := *t
 	m.startGeneration(t)
+	if m.level >= 8 && keepsTimes && old.Attempts == 0 {
+		t.Eligible = max(old.Eligible, m.now)
+		if old.Expires > m.now {
+			t.Expires = old.Expires
+		}
+	}
 	delete(m.pendingReconciles, t.ID)
 	m.updateNesting(t)
 	// Even an immediate retry waits for an unfinished older task with the same unique key, which it
@@ -153,7 +167,7 @@ func (m *Machine) retryTask(t *Task, immediately bool) {
 	}) {
 		m.waitForParentsAgain(t)
 	}
-	if len(t.pendingParents) > 0 || t.heldBack {
+	if len(t.pendingParents) > 0 || t.heldBack || t.Eligible > m.now {
 		t.State = Scheduled
 		return
 	}
@@ -175,6 +189,7 @@ func (m *Machine) startGeneration(t *Task) {
 	t.Crashes = 0
 	t.Solo = 0
 	t.started = false
+	t.HasSuccessor = false
 	t.Result = nil
 	t.ResultBlob = ""
 	t.Error = ""
@@ -199,8 +214,8 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 		}
 		switch {
 		case t == nil && c.GetArchived() && m.missingTaskOutcome(id) == "FORGOTTEN":
-			if q := m.requests[c.GetRequestId()]; q != nil && q.task == id {
-				delete(m.requests, c.GetRequestId())
+			if key, q := m.requestOfTask(c.GetRequestId(), id); q != nil {
+				delete(m.requests, key)
 			}
 		case t == nil:
 			outcome = m.missingTaskOutcome(id)
@@ -212,8 +227,8 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcome = "BATCH_UNFINISHED"
 		default:
 			m.discard(t)
-			if q := m.requests[t.RequestID]; q != nil && q.task == id {
-				delete(m.requests, t.RequestID)
+			if key, q := m.requestOfTask(t.RequestID, id); q != nil {
+				delete(m.requests, key)
 			}
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
@@ -260,7 +275,7 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 			t.State = Stopping
 			t.Stop = "timed_out"
 			t.Reason = "timed_out"
-			t.Deadline = m.now + m.stopGrace(t.Queue)
+			t.Deadline = m.now + m.stopGrace(t)
 			t.Failures++ // the failure counts now (S8), but the next attempt waits for the worker to stop
 			t.Error = "attempt timed out"
 		case t.State == Stopping:
@@ -371,10 +386,14 @@ func (m *Machine) expireMetadata() {
 	}
 }
 
-// stopGrace returns how long the tasks of a queue may stay STOPPING.
-func (m *Machine) stopGrace(queue string) int64 {
-	if q := m.queues[queue]; q != nil && q.settings.StopGrace != nil {
-		return q.settings.GetStopGrace()
+// stopGrace returns how long a task may stay STOPPING.
+func (m *Machine) stopGrace(t *Task) int64 {
+	return stopGraceUnder(m.queues[t.Queue].settings, t)
+}
+
+func stopGraceUnder(settings *fsmpb.QueueSettings, t *Task) int64 {
+	if t.Supervised {
+		return pickOption(nil, settings.StopGrace, hour)
 	}
-	return stopGracePeriod
+	return pickOption(nil, settings.StopGrace, stopGracePeriod)
 }

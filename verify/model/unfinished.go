@@ -148,6 +148,8 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 		return false
 	case op.action == sweepUpdate:
 		return m.updateOutcome(t, op.change, op.token) == "ACCEPTED" && !m.leavesHeadBehind(t, op.change)
+	case (op.action == sweepRetry || op.kind == bulkRetryDead) && (m.isSkippedInBulk(t) || m.retryStartsTooLate(t, op.change)):
+		return false
 	case op.action == sweepRetry:
 		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
 	case op.kind == bulkRetryDead:
@@ -196,7 +198,7 @@ func (m *Machine) isRetriedViaParent(op *bulkOperation, t *Task) bool {
 // closeFullOrderedQueue stops a bulk retry for an ordered queue if it has skipped a task only
 // because that queue is full. Later tasks would otherwise overtake the skipped one.
 func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
-	if t == nil || m.level < 5 || (op.action != sweepRetry && (op.kind != bulkRetryDead || t.State != Dead || t.Finished > op.until)) {
+	if t == nil || m.level < 5 || m.isSkippedInBulk(t) || (op.action != sweepRetry && (op.kind != bulkRetryDead || t.State != Dead || t.Finished > op.until)) {
 		return
 	}
 	queue := cmp.Or(op.change.GetQueue(), t.Queue)

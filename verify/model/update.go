@@ -49,12 +49,26 @@ func (m *Machine) updateOutcome(t *Task, c *fsmpb.Change, token uint64) string {
 	switch {
 	case !t.isWaiting(), !t.acceptsChange(c), t.suspended && (c.Delay != nil || c.RunAt != 0):
 		return "NOT_CHANGEABLE"
+	case m.startsTooLate(c, t.expiryTime()):
+		return "NEVER_RUNS"
 	case m.checkHistoryMove(t, c, token) != "":
 		return m.checkHistoryMove(t, c, token)
 	case pickOption(c.Queue, nil, t.Queue) != t.Queue && !m.fitsAfterChange(t, c):
 		return "QUEUE_FULL"
 	}
 	return "ACCEPTED"
+}
+
+// startsTooLate reports whether a change postpones a task to a limit, or beyond it. From feature level 8
+// on, such a change is rejected. A limit of 0 means none.
+func (m *Machine) startsTooLate(c *fsmpb.Change, limit int64) bool {
+	start := max(c.GetRunAt(), m.now+c.GetDelay())
+	return m.level >= 8 && limit != 0 && start > m.now && start >= limit
+}
+
+// retryStartsTooLate is startsTooLate for a retry, from which the task's deadline counts again.
+func (m *Machine) retryStartsTooLate(t *Task, c *fsmpb.Change) bool {
+	return t.timeLimit != 0 && m.startsTooLate(c, m.now+t.timeLimit)
 }
 
 // checkHistoryMove checks that a token may move a task to another queue together with the task's
@@ -107,7 +121,7 @@ func (m *Machine) fitsAfterChange(t *Task, c *fsmpb.Change) bool {
 func (m *Machine) retryWith(t *Task, immediately bool, c *fsmpb.Change) {
 	due := t.Eligible
 	keepStart := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
-	m.retryTask(t, immediately)
+	m.retryTaskWithTimes(t, immediately, c == nil || (c.Delay == nil && c.RunAt == 0))
 	m.applyChange(t, c)
 	if keepStart {
 		m.applyChange(t, &fsmpb.Change{RunAt: due})
@@ -122,15 +136,14 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 	requireModelledFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
 	m.touch(t)
 	if to := pickOption(c.Queue, nil, t.Queue); to != t.Queue {
-		m.ensureQueue(to)
-		m.markQueueUsed(to)
-		t.Queue, t.displaced = to, true
+		m.move(t, to)
 		t.clearAttempt() // a lost attempt cannot be reclaimed after a move
 		if m.level >= 5 && t.Key != "" {
 			m.updateNestingRecursively(t)
 		}
 	}
-	t.Priority, t.Timeout = pickOption(c.Priority, nil, t.Priority), pickOption(c.Timeout, nil, t.Timeout)
+	t.changePriorityAndTimeout(c)
+	t.FollowsAttempts = t.FollowsAttempts && c.MaxAttempts == nil
 	t.MaxAttempts = max(pickOption(c.MaxAttempts, nil, t.MaxAttempts), t.Failures+1)
 	if c.Payload != nil {
 		input := t.Payload + t.PayloadBlob
@@ -163,6 +176,11 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 	}
 }
 
+func (t *Task) changePriorityAndTimeout(c *fsmpb.Change) {
+	t.Priority, t.Timeout = pickOption(c.Priority, nil, t.Priority), pickOption(c.Timeout, nil, t.Timeout)
+	t.HasDefaultTimeout = t.HasDefaultTimeout && c.Timeout == nil
+}
+
 // changeChild applies the new options of a bulk retry to a finished child task that is left for its
 // parent to resume. It sets the queue, priority, timeout and maximum attempts, but no start time.
 // It returns false if the child cannot be changed.
@@ -176,11 +194,10 @@ func (m *Machine) changeChild(t *Task, op *bulkOperation) bool {
 		m.resumeDeferred(t)
 	}
 	if to := pickOption(c.Queue, nil, t.Queue); to != t.Queue {
-		m.ensureQueue(to)
-		m.markQueueUsed(to)
-		t.Queue, t.displaced = to, true
+		m.move(t, to)
 	}
-	t.Priority, t.Timeout = pickOption(c.Priority, nil, t.Priority), pickOption(c.Timeout, nil, t.Timeout)
+	t.changePriorityAndTimeout(c)
+	t.FollowsAttempts = t.FollowsAttempts && c.MaxAttempts == nil
 	t.MaxAttempts = pickOption(c.MaxAttempts, nil, t.MaxAttempts)
 	t.Failures = min(t.Failures, t.MaxAttempts)
 	return true

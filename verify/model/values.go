@@ -113,10 +113,12 @@ func withoutSupersededValues(steps []step) (kept []step) {
 }
 
 // askKey returns the idempotency key of a signal that is sent by unique key and expects an answer
-// (an ask). It returns "" for any other signal.
-func askKey(c *fsmpb.Signal) string {
-	if c.GetAsk() && c.GetUniqueKey() != "" && c.GetRequestId() != "" {
-		return fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())
+// (an ask). It returns an empty key for any other signal.
+func (m *Machine) askKey(c *fsmpb.Signal) scopedKey {
+	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
+		return scopedKey{}
 	}
-	return ""
+	// Even a signal that names no queue and kind has a scope of its own.
+	text := fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())
+	return m.scopeKey(text, "queue "+c.GetQueue(), c.GetKind())
 }

@@ -37,7 +37,11 @@ func (env *simEnv) deployApps() {
 		if !env.hasApps() {
 			return
 		}
-		next := env.nextRelease("shop")
+		app := "shop"
+		if env.hasFeature(feature.CodeOwners) && env.chance(0.5) {
+			app = fsm.CodeOwner
+		}
+		next := env.nextRelease(app)
 		for _, w := range env.workers {
 			r := next
 			if env.chance(0.2) {
@@ -107,8 +111,14 @@ func (w *worker) addDeclarations(open *fsmpb.OpenSession) {
 		return
 	}
 	open.App, open.Schedules = w.release.app, make(map[string]string)
+	// A worker with a named application may be too old to list queues.
+	listsQueues := w.env.hasFeature(feature.CodeOwners) && (open.App == fsm.CodeOwner || w.env.chance(0.7))
 	for _, s := range w.release.schedules {
-		open.Schedules[s.Schedule] = s.Revision
+		key := s.Schedule
+		if listsQueues {
+			key = fsm.DeclarationKey(open.App, s.Schedule, s.Task.Queue, s.Task.Kind)
+		}
+		open.Schedules[key] = s.Revision
 	}
 }
 
@@ -148,6 +158,13 @@ func (env *simEnv) reapplySchedule() *fsmpb.SetSchedule {
 		s.EndAt = max(s.StartAt, env.stateTime()) + 5*second
 	case p < 0.9:
 		s.Paused = true
+	}
+	if env.hasFeature(feature.CodeOwners) && env.chance(0.4) {
+		s.App = ""
+		s.KeepOwner = env.chance(0.7)
+		if s.KeepOwner {
+			s.Revision = ""
+		}
 	}
 	return s
 }
@@ -200,6 +217,7 @@ func (env *simEnv) coverApps(done *model.Applied) {
 		old, existed := before[name]
 		env.coverIf("schedule became dormant", old.DormantSince == 0 && s.DormantSince != 0)
 		env.coverIf("schedule woke", old.DormantSince != 0 && s.DormantSince == 0 && s.App != "")
+		env.coverIf("schedule stored under a longer name", s.DeclaredName != name)
 		env.coverIf("schedule adopted", existed && old.App == "" && s.App != "")
 		env.coverIf("schedule left its application", old.App != "" && s.App == "")
 		env.coverIf("revision replaced", old.App != "" && s.App != "" && old.Revision != s.Revision)
@@ -214,6 +232,7 @@ func (env *simEnv) coverApps(done *model.Applied) {
 			env.coverIf("declared revision kept", outcome == "EXISTING" && s.Revision != set.Revision)
 			env.coverIf("declared by another application", outcome == "SCHEDULE_TAKEN" && s.App != "" && s.App != set.App)
 		}
+		env.coverIf("declared schedule edited", set.GetKeepOwner() && outcome == "ACCEPTED" && env.schedules[set.GetSchedule()].App != "")
 		for _, item := range c.GetFire().GetItems() {
 			env.coverIf("dormant schedule not fired", env.schedules[item.Schedule].DormantSince != 0)
 		}

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/verify/model"
 )
@@ -33,6 +35,10 @@ func toModelTask(t *fsm.Task) model.Task {
 		PayloadBlob: t.Blobs().GetPayload(), ResultBlob: t.Blobs().GetResult(), Attachments: t.Blobs().GetAttachments(),
 		ProgressFence: t.LastProgress().GetFence(), ProgressDone: t.LastProgress().GetDone(),
 	}
+	out.Supervised, out.HasDefaultTimeout = t.Supervised, fsm.HasDefaultTimeout(t)
+	out.FollowsAttempts = t.Defaults&fsm.UnsetMaxAttempts != 0
+	out.FollowsBackoffBase = t.Defaults&fsm.UnsetBackoffBase != 0
+	out.FollowsBackoffMax = t.Defaults&fsm.UnsetBackoffMax != 0
 	for s := range t.Steps().InReplayOrder(0) {
 		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task) + model.DescribeReplay(s.Ordinal)
 		if s.Verdict == fsm.VerdictAnswered || s.Verdict == fsm.VerdictRejected {
@@ -49,7 +55,10 @@ func toModelTask(t *fsm.Task) model.Task {
 	if t.Extras != nil {
 		out.Key, out.ReplacedBy = t.Extras.ConcurrencyKey, t.Extras.ReplacedBy
 		out.Unique, out.UntilStart = t.Extras.UniqueKey, t.Extras.UntilStart
-		out.UntilResolved = t.Extras.UntilResolved
+		out.UntilResolved, out.HasSuccessor = t.Extras.UntilResolved, t.Extras.HasSuccessor
+		if out.Unique != "" {
+			out.KeyQueue = t.KeyScope().Queue
+		}
 		out.Batch = t.Extras.Batch
 		out.Follows = t.Extras.Follows
 		out.FollowsBatch = t.Extras.FollowsBatch
@@ -82,6 +91,7 @@ func toModelSchedule(s *fsm.Schedule) model.Schedule {
 		History: history, LastRun: toModelRun(s.LastRun),
 		Version: s.Version, Maker: s.Maker, Paused: s.Paused, Planned: s.Planned, Next: s.NextFire, From: s.PlanFrom, InARow: s.CaughtUp,
 		App: s.App, Revision: s.Revision, DormantSince: s.DormantSince, StartAt: s.StartAt, EndAt: s.EndAt, RunAtCreate: s.RunAtCreate,
+		DeclaredName: cmp.Or(s.DeclaredName, s.Name), Overlap: uint32(s.Overlap),
 		LastFire: s.LastFire, LastTask: s.LastTask,
 		Fired: s.FiredTotal, LeftOut: s.MisfiresTotal, Overlapped: s.OverlapsTotal, Refused: s.RefusedTotal,
 	}

@@ -178,6 +178,7 @@ func (env *simEnv) play() {
 	env.undoCancellations()
 	env.changePausesAndKeyRates()
 	env.deployApps()
+	env.changeRetryPolicies()
 	for _, w := range env.workers {
 		env.after(env.rng.Int64N(second), w.start)
 	}

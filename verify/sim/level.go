@@ -131,6 +131,7 @@ func (c *client) createOrDeleteQueue() *fsmpb.Command {
 // coverFeatureLevel2 records the coverage of situations that exist from feature level 2 on.
 func (env *simEnv) coverFeatureLevel2(e fsm.Event, c *fsmpb.Command) {
 	env.coverRuns(e, c)
+	env.coverFeatureLevel8(e, c)
 	switch {
 	case e.Kind == fsm.TaskTrimmed && e.Trim == fsm.TrimCount:
 		if q := env.table.Queue(e.Task.Queue); q != nil && q.Settings.RetainCount == nil {

@@ -237,6 +237,7 @@ func (c *client) randomSchedule(name string) *fsmpb.SetSchedule {
 	if env.hasApps() {
 		env.addSpan(s)
 	}
+	env.addLatestOptions(s)
 	return s
 }
 

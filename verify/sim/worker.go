@@ -135,6 +135,9 @@ func (w *worker) freeze() {
 	}
 	w.env.cover["worker frozen"]++
 	w.frozenUntil = w.env.now + w.env.rng.Int64N(30*second)
+	if w.env.hasFeature(feature.Supervision) && w.env.chance(0.5) {
+		w.env.after(second, w.reportBlocked)
+	}
 }
 
 // attach opens the session, and lists the attempts that the process holds.
@@ -152,6 +155,7 @@ func (w *worker) attach() {
 	}
 	w.addCapabilities(open)
 	w.addDeclarations(open)
+	open.Supervises = w.supervises()
 	open.Blobs = w.env.hasBlobs() && (w.env.faultsOver || w.env.chance(0.8))
 	open.Steps = w.steps && w.env.atLevel2()
 	if w.env.atLevel2() {
@@ -283,6 +287,7 @@ func (w *worker) receive(boot string, tasks []*fsm.Task) {
 				j.digest = 0
 			}
 			w.runSteps(j, t)
+			w.maybeSubmitSuccessor(t)
 			w.jobs = append(w.jobs, j)
 			if t.ID%97 == 5 && !w.env.faultsOver { // this task kills every process that runs it
 				w.after(w.env.rng.Int64N(100*millisecond), w.crash)

@@ -214,8 +214,10 @@ func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	}
 	if s.UniqueKey != "" && env.hasFeature(feature.PendingSignals) && env.chance(0.5) {
 		start := &fsmpb.TaskSpec{Queue: c.randomQueue(), Kind: "k", UniqueKey: s.UniqueKey}
+		c.addKeyScope(s, start)
 		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{start}, Signal: s}}}
 	}
+	c.addKeyScope(s, nil)
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 }
 
