@@ -44,7 +44,7 @@ func (c *Client) Ask(ctx context.Context, s Signal) (Value, error) {
 	}
 	resp, err := sendSignal(ctx, c, op, s, func(ctx context.Context, conn grpc.ClientConnInterface, req *taskraftv1.SignalTaskRequest) (*taskraftv1.AskTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).AskTask(ctx, &taskraftv1.AskTaskRequest{
-			Id: req.Id, UniqueKey: req.UniqueKey, Name: req.Name, Payload: req.Payload, ContentType: req.ContentType,
+			Id: req.Id, UniqueKey: req.UniqueKey, Queue: req.Queue, Kind: req.Kind, Name: req.Name, Payload: req.Payload, ContentType: req.ContentType,
 			RequestId: req.RequestId, Start: req.Start, Call: req.Call, Timeout: durationpb.New(askCallTimeout),
 		})
 	})

@@ -98,6 +98,7 @@ type ReadOption func(*readOptions)
 type readOptions struct {
 	consistency taskraftv1.Consistency
 	minIndex    uint64
+	scope       KeyScope
 }
 
 // WithStale lets any master serve the read from its local state, which may lag behind the leader's.

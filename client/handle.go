@@ -67,6 +67,7 @@ func (c *Client) startSubmit(ctx context.Context, h *Handle) {
 		return
 	}
 	h.ctx = ctx
+	h.task.SubmittedBy = h.task.submitterID(ctx)
 	payloadBytes, needsOwnCall := len(h.task.Payload), h.task.mayHaveBlobs()
 	if _, span := c.startSpan(ctx); span != nil {
 		h.span = span

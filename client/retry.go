@@ -39,7 +39,7 @@ type Payload struct {
 
 // Retry runs a DEAD or CANCELLED task again, with a fresh set of attempts. The task waits for its
 // unfinished dependencies. If a dependency has finished without success, the call fails with
-// PARENT_FAILED.
+// PARENT_FAILED. A task that has never started keeps a start time that is still ahead.
 func (c *Client) Retry(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
 	return c.RetryWith(ctx, id, RetryOptions{})
 }
@@ -90,8 +90,9 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 }
 
 // RetryAll retries the tasks that match a filter, in the order of their ids. It retries DEAD tasks,
-// unless the filter names the state CANCELLED. Tasks that cannot be retried are skipped. It returns
-// an id for [Client.Sweep], and the number of matching tasks.
+// unless the filter names the state CANCELLED. It skips the tasks that cannot be retried, that have
+// expired, or whose unique key a later task has had. It returns an id
+// for [Client.Sweep], and the number of matching tasks.
 //
 // Only the options Dependents and Changes are allowed. It requires feature level 4.
 func (c *Client) RetryAll(ctx context.Context, filter string, o RetryOptions) (sweep, count uint64, err error) {

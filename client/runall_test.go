@@ -108,7 +108,7 @@ func TestRunAllIsolatesErrors(t *testing.T) {
 			return ok && e.Reason == reason.RequestIDConflict
 		}},
 		{task: client.Task{Payload: []byte("first"), RequestID: "r"}},
-		{task: client.Task{ExpiresIn: time.Millisecond, Delay: time.Hour}, want: func(err error) bool { return errors.Is(err, client.ErrCancelled) }},
+		{task: client.Task{ExpiresIn: time.Millisecond, Queue: "unserved"}, want: func(err error) bool { return errors.Is(err, client.ErrCancelled) }},
 		{task: client.Task{Payload: []byte("c")}},
 	}
 	seen := 0

@@ -25,10 +25,15 @@ type Schedule struct {
 
 	Misfire     taskraftv1.MisfirePolicy // default MISFIRE_LAST
 	MaxMisfires int                      // with MISFIRE_ALL: 1…1,000, default 10
-	Overlap     taskraftv1.OverlapPolicy // default OVERLAP_ALLOW
+	// Overlap defaults to OVERLAP_LATEST: one run at a time, and at most one waiting. With
+	// MISFIRE_ALL it defaults to OVERLAP_QUEUE. A stored OVERLAP_ALLOW stays unless you set Overlap.
+	Overlap taskraftv1.OverlapPolicy
 
 	Replace bool // overwrite an existing schedule with this name
 	Paused  bool // create the schedule paused
+	// KeepOwner makes Replace an operator's edit. A schedule that workers declare then stays theirs,
+	// and keeps the edit until its declaration changes. It has no effect below feature level 8.
+	KeepOwner bool
 
 	// Jitter delays the task of each fire time by a random duration that is less than Jitter. It is
 	// at most 24 hours.
@@ -88,6 +93,12 @@ func (s *Schedule) featureLevel() uint32 {
 	if s.App != "" {
 		level = max(level, feature.AppSchedules)
 	}
+	if s.App == "*" {
+		level = max(level, feature.CodeOwners)
+	}
+	if s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_LATEST {
+		level = max(level, feature.LatestRuns)
+	}
 	return level
 }
 
@@ -107,7 +118,7 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 		return ScheduleReceipt{}, invalidArgument(op, bad...)
 	}
 	ctx = withRequiredLevel(ctx, s.featureLevel())
-	req := taskraftv1.CreateScheduleRequest{Name: s.Name, Replace: s.Replace, Paused: s.Paused, Spec: s.Spec()}
+	req := taskraftv1.CreateScheduleRequest{Name: s.Name, Replace: s.Replace, KeepOwner: s.KeepOwner, Paused: s.Paused, Spec: s.Spec()}
 	if s.App != "" {
 		req.App, req.Revision = s.App, s.Revision()
 	}

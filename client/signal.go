@@ -32,6 +32,9 @@ type Signal struct {
 	// Start makes this a signal-with-start. If no unfinished task has UniqueKey, Start is submitted
 	// with that key and receives the signal, atomically. It requires feature level 5.
 	Start *Task
+	// Scope selects among the queues and kinds that use UniqueKey. With Start, that task's queue and
+	// kind are the scope.
+	Scope KeyScope
 }
 
 // Encoded is a signal value that is already encoded, and is sent unchanged.
@@ -62,7 +65,7 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 func sendSignal[Resp positionedResponse](
 	ctx context.Context, c *Client, op string, s Signal, send func(context.Context, grpc.ClientConnInterface, *taskraftv1.SignalTaskRequest) (Resp, error),
 ) (resp Resp, err error) {
-	bad := checkText(checkText(checkText(nil, "name", s.Name), "unique_key", s.UniqueKey), "request_id", s.RequestID)
+	bad := checkText(nil, "name", s.Name, "unique_key", s.UniqueKey, "request_id", s.RequestID, "queue", s.Scope.Queue, "kind", s.Scope.Kind)
 	if s.Name == "" {
 		bad = append(bad, fieldError("name", "missing"))
 	}
@@ -100,6 +103,7 @@ func sendSignal[Resp positionedResponse](
 	return mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (Resp, error) {
 		return send(ctx, conn, &taskraftv1.SignalTaskRequest{
 			Id: s.Task, UniqueKey: s.UniqueKey, Name: s.Name, Payload: value.Data, ContentType: value.ContentType, RequestId: s.RequestID, Start: start, Call: call,
+			Queue: s.Scope.Queue, Kind: s.Scope.optionalKind(),
 		})
 	})
 }

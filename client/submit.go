@@ -15,6 +15,7 @@ func (c *Client) Submit(ctx context.Context, t Task) (Receipt, error) {
 	if bad := c.check(&t, ""); bad != nil {
 		return Receipt{}, invalidArgument("submit", bad...)
 	}
+	t.SubmittedBy = t.submitterID(ctx)
 	ctx, span := c.startSpan(ctx)
 	if span == nil {
 		return c.submit(ctx, &t)

@@ -68,9 +68,12 @@ type Task struct {
 	ConcurrencyKey string
 	// Labels are up to 16 key-value pairs to search by. See [TaskFilter].
 	Labels map[string]string
-	// UniqueKey deduplicates tasks across the cluster. While an unfinished task has the key, a
+	// UniqueKey deduplicates the tasks of one queue and kind. While an unfinished task has the key, a
 	// submit returns that task instead of creating another. The key is freed when its task finishes
 	// or, if UniqueUntilStart is set, when its task starts. It is at most 128 bytes long.
+	//
+	// If a handler submits its own task's key with its context, the new task takes the key, and
+	// starts when the handler's task has finished.
 	UniqueKey        string
 	UniqueUntilStart bool
 	// UniqueUntilResolved makes the task keep its UniqueKey while it is DEAD, until it is retried
@@ -100,8 +103,8 @@ type Task struct {
 	OnSuccess, OnDead []Task
 
 	// RequestID is an idempotency key, which makes a submit safe to retry from any process. Submits
-	// with the same key and the same content create one task within the queue's IdempotencyWindow.
-	// It is at most 128 bytes long.
+	// with the same queue, kind, key and content create one task within the queue's
+	// IdempotencyWindow. It is at most 128 bytes long.
 	RequestID string
 
 	// Broadcast runs the task once on every matching worker.
@@ -117,6 +120,10 @@ type Task struct {
 	// Attachments are up to 256 references from [Client.Upload]. The task keeps their blobs from
 	// being deleted. Package sealed does not encrypt attachments.
 	Attachments []string
+
+	// SubmittedBy is the id of the task whose handler submits this task, which matters only with a
+	// UniqueKey. The client takes it from the submit's context, so you need not set it.
+	SubmittedBy uint64
 }
 
 // Receipt confirms that a task is stored durably on a quorum.
@@ -151,6 +158,7 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	s.Needs = t.Needs
 	s.Traceparent, s.Tracestate = t.Traceparent, t.Tracestate
 	s.PayloadBlob, s.Attachments = t.PayloadBlob, t.Attachments
+	s.SubmittedBy = t.SubmittedBy
 	t.fillOnExisting(s)
 	if t.AfterRun {
 		s.AfterPolicy = taskraftv1.AfterPolicy_AFTER_RUN
@@ -169,6 +177,15 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	if t.BackoffBase != 0 || t.BackoffMax != 0 {
 		s.Backoff = &taskraftv1.Backoff{Base: duration(t.BackoffBase), Max: duration(t.BackoffMax)}
 	}
+}
+
+// submitterID returns the value of SubmittedBy for a submit with the context ctx.
+func (t *Task) submitterID(ctx context.Context) uint64 {
+	if t.UniqueKey == "" || t.SubmittedBy != 0 {
+		return t.SubmittedBy
+	}
+	_, id := handlerinfo.OwnTask(ctx)
+	return id
 }
 
 // dependencyIDs returns the ids in After and AfterReceipts, which are the dependencies outside the
@@ -270,6 +287,9 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	ctx = withRequiredLevel(ctx, featureLevelForTasks(tasks))
 	specSlab := specSlabPool.Get().(*slab.Slab[taskraftv1.TaskSpec])
 	req := taskraftv1.SubmitTasksRequest{Tasks: fillSpecs(specSlab.Take(len(tasks)), tasks), Until: until}
+	for i, spec := range req.Tasks {
+		spec.SubmittedBy = tasks[i].submitterID(ctx)
+	}
 	large, err := c.extractLargePayloads(ctx, op, "tasks[].payload", req.Tasks...)
 	if err != nil {
 		return nil, err
@@ -316,17 +336,21 @@ func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskr
 
 // Find is like [Client.Get], for the unfinished task that has a unique key. If there is no such
 // task, it fails with reason.TaskNotFound.
+//
+// If several queues or kinds use the key, choose one with [WithKeyScope].
 func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption) (*taskraftv1.Task, error) {
 	const op = "find task"
 	if uniqueKey == "" {
 		return nil, invalidArgument(op, fieldError("unique_key", "missing"))
 	}
-	if bad := checkText(nil, "unique_key", uniqueKey); bad != nil {
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
+	if bad := checkText(nil, "unique_key", uniqueKey, "queue", o.scope.Queue, "kind", o.scope.Kind); bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
-	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
-		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{UniqueKey: uniqueKey, Consistency: o.consistency, MinIndex: o.minIndex})
+		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{
+			UniqueKey: uniqueKey, Queue: o.scope.Queue, Kind: o.scope.optionalKind(), Consistency: o.consistency, MinIndex: o.minIndex,
+		})
 	})
 	return c.loadUnlessKeepReferences(ctx, resp.GetTask(), err)
 }

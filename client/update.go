@@ -25,7 +25,7 @@ type Changes struct {
 	Delay  time.Duration
 	RunAt  time.Time
 	// KeepStart applies only to a retry. If the task has never started and its start time is still
-	// in the future, it keeps that start time. It requires feature level 7.
+	// in the future, it keeps that start time. That is the default from feature level 8.
 	KeepStart bool
 
 	Timeout     time.Duration // the time limit of each further attempt

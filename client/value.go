@@ -52,6 +52,8 @@ type ValueQuery struct {
 	Name      string
 	// After makes the query return the value only if its [Value.Version] is greater than this.
 	After uint32
+	// Scope selects among the queues and kinds that use UniqueKey.
+	Scope KeyScope
 }
 
 // Value returns the latest value that a task has published under a name (see worker.Publish), or
@@ -83,13 +85,13 @@ func (c *Client) WatchValue(ctx context.Context, q ValueQuery) iter.Seq2[Value, 
 }
 
 func (q ValueQuery) toProto() *taskraftv1.GetValueRequest {
-	return &taskraftv1.GetValueRequest{Id: q.Task, UniqueKey: q.UniqueKey, Name: q.Name, After: q.After}
+	return &taskraftv1.GetValueRequest{Id: q.Task, UniqueKey: q.UniqueKey, Queue: q.Scope.Queue, Kind: q.Scope.optionalKind(), Name: q.Name, After: q.After}
 }
 
 // readValue returns a published value or the answer to a request. If wait is true, it polls until
 // the value exists or the task has finished.
 func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetValueRequest, wait bool) (Value, error) {
-	if bad := checkText(checkText(nil, "name", req.GetName()), "unique_key", req.GetUniqueKey()); bad != nil {
+	if bad := checkText(nil, "name", req.GetName(), "unique_key", req.GetUniqueKey(), "queue", req.GetQueue(), "kind", req.GetKind()); bad != nil {
 		return Value{}, invalidArgument(op, bad...)
 	}
 	if wait {
@@ -107,6 +109,7 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 			return Value{}, err
 		}
 		req.Id, req.UniqueKey = resp.GetId(), "" // pin the task, because its unique key may pass to another task
+		req.Queue, req.Kind = "", nil
 		step := resp.GetValue()
 		if step == nil {
 			if wait && !isFinished(resp.GetState()) {

@@ -46,11 +46,14 @@ func (c *Client) reportWarnings(warnings []string) {
 // warnIfOwnTask warns if a handler's submit was deduplicated against the task that the handler is
 // running. The successor that the handler meant to submit will then never run.
 func (c *Client) warnIfOwnTask(ctx context.Context, t *Task, r Receipt) {
-	if !r.Existing || r.Replaced || !handlerinfo.IsOwnTask(ctx, r.Cluster, r.ID) {
+	if !r.Existing || r.Replaced {
 		return
 	}
-	cause := "its UniqueKey: submit both with UniqueUntilStart, or the new task with OnExisting: client.Replace"
-	if t.UniqueKey == "" {
+	if cluster, id := handlerinfo.OwnTask(ctx); cluster != r.Cluster || id != r.ID {
+		return
+	}
+	cause := "its UniqueKey, which it can pass on only from feature level 8: see taskraft cluster finalize"
+	if t.RequestID != "" {
 		cause = "its RequestID: give each run a RequestID of its own"
 	}
 	c.onWarning(fmt.Sprintf("a task of kind %q was not submitted, because the running task itself has %s", t.Kind, cause))

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 )
 
 // Execer executes a statement in the caller's transaction. *sql.Tx implements it.
@@ -19,6 +20,9 @@ type Execer interface {
 // Submit adds t to the outbox, so that it becomes a task if tx commits. Errors that only a master
 // can detect are found later, when a relay sends the task, and are stored in the column refused.
 func (d Dialect) Submit(ctx context.Context, tx Execer, t client.Task) error {
+	if t.UniqueKey != "" && t.SubmittedBy == 0 {
+		_, t.SubmittedBy = handlerinfo.OwnTask(ctx)
+	}
 	query, args, err := d.Insert(t)
 	if err != nil {
 		return err

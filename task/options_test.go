@@ -244,6 +244,7 @@ func TestTypicalValuesOfTask(t *testing.T) {
 			},
 		},
 		skipped: []string{
+			"SubmittedBy",
 			"After", "AfterItems", "AfterRun", "AfterReceipts", "OnSuccess", "OnDead", "Broadcast", "PayloadBlob", "Attachments",
 			"OnExisting", "AtLatest",
 		},
@@ -309,7 +310,7 @@ func TestTypicalValuesOfSchedule(t *testing.T) {
 				return shown.(*taskraftv1.ScheduleSpec).GetOverlap() == s.Overlap
 			},
 		},
-		skipped: []string{"Task"},
+		skipped: []string{"Task", "KeepOwner"},
 	}.run(t)
 }
 

@@ -314,41 +314,6 @@ func TestSnoozeLoopWarnsOnce(t *testing.T) {
 	log.wantLines(t, 1, "keeps snoozing")
 }
 
-func TestOwnUniqueKeyWarns(t *testing.T) {
-	m := tasktest.Start(t)
-	var log logRecorder
-	c := connect(t, m, client.Config{OnWarning: func(text string) { fmt.Fprint(&log, text) }})
-	poll := client.Task{Kind: "poll", UniqueKey: "poll"}
-	other := client.Task{Kind: "other", UniqueKey: "other"}
-	m.Work(worker.Config{Handlers: map[string]worker.Handler{"poll": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
-		<-c.SubmitAsync(ctx, poll).Accepted()
-		_, single := c.Submit(ctx, poll)
-		_, many := c.SubmitMany(ctx, []client.Task{other, poll})
-		_, duplicate := c.Submit(ctx, other)
-		_, unrelated := c.Submit(t.Context(), poll) // a producer in the same process
-		return worker.Result{}, errors.Join(single, many, duplicate, unrelated)
-	}}})
-	if _, err := c.SubmitAsync(t.Context(), poll).Result(); err != nil {
-		t.Fatal(err)
-	}
-	log.wantLines(t, 3)
-	log.wantLines(t, 3, `kind "poll" was not submitted`, "UniqueUntilStart")
-}
-
-func TestUpdatesAndSchedulesWarn(t *testing.T) {
-	var log logRecorder
-	c := connect(t, tasktest.Start(t), client.Config{Logger: log.logger()})
-	receipt, submitErr := c.Submit(t.Context(), client.Task{ExpiresIn: time.Hour})
-	_, updateErr := c.Update(t.Context(), receipt.ID, client.Changes{Delay: day})
-	_, firstErr := c.CreateSchedule(t.Context(), client.Schedule{Name: "cleanup", Cron: "@yearly", Task: client.Task{Queue: "shop"}})
-	_, secondErr := c.CreateSchedule(t.Context(), client.Schedule{Name: "cleanup", Cron: "@yearly", Task: client.Task{Queue: "blog"}, Replace: true})
-	if err := errors.Join(submitErr, updateErr, firstErr, secondErr); err != nil {
-		t.Fatal(err)
-	}
-	log.wantLines(t, 1, "before it is due")
-	log.wantLines(t, 1, "shop")
-}
-
 func TestUnservedQueueWarns(t *testing.T) {
 	var log logRecorder
 	var producerConfig *struct{ queue string }

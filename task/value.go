@@ -15,6 +15,7 @@ import (
 type Target struct {
 	ID        uint64
 	UniqueKey string
+	Scope     client.KeyScope // selects among the queues and kinds that use UniqueKey
 }
 
 // Value is the name of a value that workflows publish, with its type:
@@ -51,7 +52,7 @@ func (name Value[T]) Watch(ctx context.Context, c *client.Client, target Target)
 }
 
 func (name Value[T]) toQuery(target Target) client.ValueQuery {
-	return client.ValueQuery{Task: target.ID, UniqueKey: target.UniqueKey, Name: string(name)}
+	return client.ValueQuery{Task: target.ID, UniqueKey: target.UniqueKey, Scope: target.Scope, Name: string(name)}
 }
 
 func decodeValue[T any](v client.Value, err error) (T, error) {

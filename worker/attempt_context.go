@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
@@ -15,6 +16,9 @@ type taskContext struct {
 	attempt *attempt
 	timeout attemptTimer
 	watch   contextWatch
+	// isObserved is set once the handler could know of a stop: it has taken the Done channel or the
+	// deadline, or has got an error from Err.
+	isObserved atomic.Bool
 
 	mu        sync.Mutex
 	inner     context.Context
@@ -64,10 +68,21 @@ func (c *taskContext) cancelCause() error {
 	return c.cause
 }
 
-func (c *taskContext) Deadline() (time.Time, bool) { return c.timeout.currentDeadline() }
-func (c *taskContext) Err() error                  { return c.materialize().Err() }
+func (c *taskContext) Deadline() (time.Time, bool) {
+	c.isObserved.Store(true)
+	return c.timeout.currentDeadline()
+}
+
+func (c *taskContext) Err() error {
+	err := c.materialize().Err()
+	if err != nil {
+		c.isObserved.Store(true)
+	}
+	return err
+}
 
 func (c *taskContext) Done() <-chan struct{} {
+	c.isObserved.Store(true)
 	c.watch.observeUse(c)
 	return c.materialize().Done()
 }
@@ -149,10 +164,11 @@ func handlerContext(ctx context.Context) context.Context {
 // attemptKey is the context key for the handler's current attempt.
 type attemptKey = handlerinfo.AttemptKey
 
-// IsOfTask implements handlerinfo.Attempt.
-func (a *attempt) IsOfTask(cluster string, id uint64) bool {
-	return a.task.ID == id && a.task.Cluster == cluster
-}
+// TaskID implements handlerinfo.Attempt.
+func (a *attempt) TaskID() (cluster string, id uint64) { return a.task.Cluster, a.task.ID }
+
+// HasDefaultTimeout implements handlerinfo.Attempt.
+func (a *attempt) HasDefaultTimeout() bool { return a.timeoutIsDefault }
 
 // attemptFrom returns the current attempt of the handler that owns ctx, or nil outside a handler.
 func attemptFrom(ctx context.Context) *attempt {

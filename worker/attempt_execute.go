@@ -80,7 +80,9 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 		err := CannotRun(fmt.Errorf("no handler for kind %q at worker %s", t.Kind, w.cfg.ID))
 		return w.updateHealth(a, buildReport(a, Result{}, err, w.cfg.MaxResult))
 	}
-	if err := a.loadBlobs(ctx); err != nil {
+	var err error
+	a.withoutObserving(func() { err = a.loadBlobs(ctx) })
+	if err != nil {
 		return buildReport(a, Result{}, err, w.cfg.MaxResult)
 	}
 	res, err := h(ctx, t)
@@ -136,6 +138,9 @@ func (w *worker) buildExitReport(ctx context.Context, res Result, err error) rep
 // suspended.
 func (w *worker) buildResultReport(ctx context.Context, res Result, err error) (r report) {
 	a := attemptFrom(ctx)
+	if err == nil {
+		err = a.checkSuccess()
+	}
 	if err == nil {
 		err = w.checkSameCluster(res.FollowUp...)
 	}

@@ -45,10 +45,7 @@ func (t *attemptTable) logFailure(a *attempt, r report) {
 		message = "task failed, and will be retried"
 	}
 	err := r.cause
-	switch {
-	case f == nil:
-		err = ErrTimedOut
-	case err == nil:
+	if err == nil {
 		err = errors.New(f.GetError())
 	}
 	t.log.Log(a.ctx.base, level, message, "worker", t.worker, "task", a.task.ID, "attempt", a.task.Attempt,
@@ -58,7 +55,7 @@ func (t *attemptTable) logFailure(a *attempt, r report) {
 // hasTimedOut reports whether the attempt has timed out, according to either the worker's clock or
 // the masters.
 func (a *attempt) hasTimedOut() bool {
-	deadline, limited := a.ctx.Deadline()
+	deadline, limited := a.ctx.timeout.currentDeadline()
 	return (limited && time.Until(deadline) <= 0) || errors.Is(a.ctx.cancelCause(), ErrTimedOut)
 }
 

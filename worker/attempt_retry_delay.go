@@ -60,7 +60,7 @@ func HoldQueue(d time.Duration) error {
 }
 
 // HoldKey is like [HoldQueue], but holds only the tasks that have the same concurrency key. For a task
-// without a key, it is the same as [Snooze].
+// without a key, it is the same as [HoldQueue].
 func HoldKey(d time.Duration) error {
 	return snoozeError{retryafter.Clamp(d), taskraftv1.HoldScope_HOLD_KEY}
 }

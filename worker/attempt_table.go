@@ -32,6 +32,10 @@ type attempt struct {
 	ctx     taskContext
 	timeout time.Duration // 0 means no timeout
 
+	stopGrace        time.Duration // the queue's setting, or 0
+	hangTimer        *time.Timer   // see watchForHang; guarded by attemptTable.mu
+	timeoutIsDefault bool          // neither the task nor its queue has set the timeout
+
 	payloadBlob         string // reference of a large payload; see loadBlobs
 	revision            uint32 // how often a retry has changed the task's payload
 	stage               attemptStage
@@ -53,6 +57,7 @@ type attempt struct {
 	outputEnded       atomic.Bool                   // further output is discarded
 	failureCountReset atomic.Bool                   // a step or a wait has reset the task's failure count
 	handlerReturned   atomic.Bool                   // the slot only waits for the upload of the output
+	hasSucceeded      atomic.Bool                   // the handler has succeeded without noticing a stop
 	errorLogged       atomic.Bool                   // the middleware Log has logged the handler's error
 }
 
@@ -185,6 +190,8 @@ func (t *attemptTable) newAttempt(as *taskraftv1.Assignment, now time.Time) *att
 		Labels: as.GetLabels(), Failures: int(as.GetFailures()), MaxAttempts: int(as.GetMaxAttempts()),
 	}}
 	a.payloadBlob = as.GetPayloadBlob()
+	a.stopGrace = as.GetStopGrace().AsDuration()
+	a.timeoutIsDefault = as.GetTimeoutIsDefault()
 	a.noKeep = as.GetNoKeep()
 	a.timeoutIsFinal = as.GetTimeoutIsFinal()
 	if as.GetSchedule() != "" {
@@ -228,6 +235,9 @@ func (t *attemptTable) finish(a *attempt, r report) {
 	}
 	if len(t.slotDeadlines) > 0 {
 		delete(t.slotDeadlines, a)
+	}
+	if a.hangTimer != nil {
+		a.hangTimer.Stop()
 	}
 	a.stage, a.report = stageFinished, r
 	t.reportBytes += r.size()
@@ -280,6 +290,7 @@ func (t *attemptTable) abort(fence uint64, cause error) {
 	case stageRunning:
 		a.ctx.cancelWith(cause)
 		t.watchForStuck(a)
+		t.watchForHang(a, cause)
 	}
 }
 

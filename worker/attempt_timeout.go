@@ -82,7 +82,7 @@ func (t *attemptTimer) resume() {
 // isAttemptDeadline reports whether deadline is the deadline of the attempt that ctx belongs to,
 // rather than one that the handler has set.
 func isAttemptDeadline(ctx context.Context, deadline time.Time) bool {
-	attemptDeadline, _ := attemptFrom(ctx).ctx.Deadline()
+	attemptDeadline, _ := attemptFrom(ctx).ctx.timeout.currentDeadline()
 	return deadline.Equal(attemptDeadline)
 }
 

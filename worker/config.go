@@ -114,24 +114,26 @@ type Config struct {
 	// Middleware wraps every handler. The first element is the outermost.
 	Middleware []Middleware
 
-	// Schedules are cron schedules that the worker creates or updates when it starts, which needs the
-	// role submit. Their fields App and Replace are ignored.
+	// Schedules are cron schedules that the worker creates or updates when it starts. That needs the
+	// role submit, unless the schedules have been applied before. Their fields App, Replace and
+	// KeepOwner are ignored.
+	//
+	// The schedules belong to the code that declares them. A definition changes when the last worker
+	// with the old one has stopped, and a schedule stops firing once the workers that run its task no
+	// longer declare it. Declare a schedule in every worker that runs its task.
 	Schedules []client.Schedule
-	// App names the application that the worker belongs to. The application then owns Schedules: no
-	// other application or queue can take their names, a definition changes when the last worker with
-	// the old one has stopped, and a schedule stops firing once no worker declares it. All workers of
-	// one application and queue must have the same Schedules. Without App, a worker replaces the
-	// schedules with these names, and none is ever removed.
+	// App names the application that the worker belongs to. A schedule then also stops firing when
+	// the handler of its task leaves the application. All workers of one application and queue must
+	// have the same Schedules.
 	App string
 
 	// TTL is the heartbeat timeout: how long the cluster waits for a disconnected worker before it
 	// requeues the worker's tasks. Zero means the masters' default (10 s).
 	TTL time.Duration
 	// DrainTimeout is how long running handlers can continue during a graceful shutdown. After that
-	// their contexts are cancelled, and the tasks of handlers that do not return within StopGrace
-	// are released. Run can take 7 s longer than both durations together, so give the process that
-	// much time before it is killed. Zero means the default: 30 s for DrainTimeout, and 10 s for
-	// StopGrace.
+	// their contexts are cancelled, and Run waits for them for StopGrace. Run can take 7 s longer
+	// than both durations together, so give the process that much time before it is killed. Zero
+	// means the default: 30 s for DrainTimeout, and 10 s for StopGrace.
 	DrainTimeout time.Duration
 	StopGrace    time.Duration
 	// Push makes this a push worker, which the leader dials. If it is nil, the worker dials the

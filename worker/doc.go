@@ -41,6 +41,10 @@
 // [ErrDraining]. In a queue with self-fencing, the context is also cancelled, with [ErrSelfFenced],
 // if the worker cannot reach any master and the task could soon start elsewhere.
 //
+// After a timeout, the task's retry waits for the handler. A handler that has not returned after as
+// long again, between 10 s and an hour, counts as hung, and its task is retried. See [Handler] for
+// when a late success counts.
+//
 // A handler that does not return after its context is done keeps its slot. The worker reports this
 // to the masters, and releases any assignment that finds no free slot, so other tasks lose neither
 // time nor attempts. Only a restart frees such a stuck slot: Config.ExitWhenStuck makes Run return

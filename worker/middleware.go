@@ -58,9 +58,18 @@ func Log(log *slog.Logger) Middleware {
 func Timeout(d time.Duration) Middleware {
 	return func(next Handler) Handler {
 		return func(ctx context.Context, t *Task) (Result, error) {
-			ctx, cancel := context.WithTimeoutCause(ctx, d, ErrTimedOut)
+			var cancel context.CancelFunc
+			var deadline time.Time
+			limit := func() {
+				ctx, cancel = context.WithTimeoutCause(ctx, d, ErrTimedOut)
+				deadline, _ = ctx.Deadline()
+			}
+			if a := attemptFrom(ctx); a != nil {
+				a.withoutObserving(limit)
+			} else {
+				limit()
+			}
 			defer cancel()
-			deadline, _ := ctx.Deadline()
 			return next(withContextWatch(context.WithValue(ctx, timeoutKey{}, deadline)), t)
 		}
 	}

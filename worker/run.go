@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 	"github.com/taskraft/taskraft/internal/security/trust"
@@ -70,6 +72,7 @@ type worker struct {
 	streamOpen      atomic.Bool // a stream is attached, or about to be
 	streamAttached  atomic.Bool // the leader has accepted the current stream
 	goodbyeSent     atomic.Bool
+	hasReturned     atomic.Bool   // Run has returned, and must not call OnOutcome any more
 	executor        *pushExecutor // nil unless this is a push worker
 
 	reserveMu sync.Mutex // prevents concurrent calls of ReserveResult from counting the same free space
@@ -80,6 +83,9 @@ type worker struct {
 // without using an attempt, closes its session and returns nil. While no master is reachable,
 // handlers keep running and their results are delivered later.
 //
+// Run returns even if a handler ignores its cancellation. That handler's task must not start
+// elsewhere yet, so the session stays open until the handler returns or the process exits.
+//
 // With Config.Clusters, Run serves every cluster that has one of the queues.
 //
 // Run returns an error if the configuration is invalid, or if something other than a master has
@@ -89,8 +95,9 @@ type worker struct {
 // taken it over (reason.BootReplaced), or if the masters reject the worker for another permanent
 // reason. An expired JWT is not permanent: the worker logs it and keeps retrying.
 //
-// Run also returns an error if it cannot bind Config.HealthAddr, and after a shutdown that
-// Config.ExitWhenStuck has caused (ErrHandlerStuck).
+// Run also returns an error if it cannot bind Config.HealthAddr, if the masters permanently reject
+// one of Config.Schedules, and after a shutdown that Config.ExitWhenStuck has caused
+// (ErrHandlerStuck).
 func Run(ctx context.Context, cfg Config) error {
 	var random [16]byte
 	rand.Read(random[:])
@@ -107,18 +114,34 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stopServing()
 	}
-	declarer := newScheduleDeclarer(&cfg)
-	stopDeclaring := declarer.start(ctx)
-	defer stopDeclaring()
+	declarer := newScheduleDeclarer(&cfg, handlerinfo.DeclaresSchedules(ctx))
+	ctx, shutDown := context.WithCancel(ctx)
+	defer shutDown()
+	stopDeclaring := declarer.start(ctx, shutDown)
+	var err error
 	if cfg.Clusters != "" {
-		return runClusters(ctx, cfg, bootID, declarer)
+		err = runClusters(ctx, cfg, bootID, declarer)
+	} else {
+		w := &worker{cfg: cfg, bootID: bootID, declarer: declarer}
+		err = w.run(ctx)
 	}
-	w := &worker{cfg: cfg, bootID: bootID, declarer: declarer}
-	return w.run(ctx)
+	return cmp.Or(err, stopDeclaring())
 }
 
-// run implements Run for one cluster.
+// run implements Run for one cluster. The goroutine of serve outlives it only for as long as a
+// handler does.
 func (w *worker) run(ctx context.Context) error {
+	result := make(chan error, 2)
+	go func() {
+		result <- w.serve(ctx, func(err error) { result <- err })
+	}()
+	defer w.hasReturned.Store(true)
+	return <-result
+}
+
+// serve runs the worker until its session is closed. If handlers outlast the shutdown, it first
+// calls returnEarly with the result for Run.
+func (w *worker) serve(ctx context.Context, returnEarly func(error)) error {
 	cfg := &w.cfg
 	proof := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}
 	// A push worker cannot authenticate with a JWT. Credentials without a CA file reject any JWT,
@@ -197,7 +220,14 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	cfg.Probe.markShuttingDown()
-	idle := w.drainAndReport(connected)
+	w.drainAndReport(connected)
+	if n := w.table.runningCount(); n > 0 {
+		w.log.Warn("handlers have not stopped: their tasks are requeued when they return or the process exits", "worker", cfg.ID, "tasks", n)
+		returnEarly(stuckErr)
+		w.table.waitUntil(connected, func() bool { return w.table.active == 0 })
+		w.waitWithTimeout(connected, minOutcomeTimeout, w.table.isEmpty)
+	}
+	idle := w.waitWithTimeout(workerCtx, 0, w.table.isIdle)
 	if idle {
 		w.flushKeptHandlers(workerCtx)
 	}
@@ -211,29 +241,21 @@ func (w *worker) run(ctx context.Context) error {
 }
 
 // drainAndReport stops taking tasks and waits for the running handlers. It cancels the handlers
-// that do not finish in time, and releases the tasks of those that still do not return. It then
-// waits for the masters to confirm all reports. That wait also stops when the context connected is
-// cancelled, which means that the worker has disconnected for good.
-//
-// drainAndReport returns whether all handlers have returned.
-func (w *worker) drainAndReport(connected context.Context) (idle bool) {
+// that do not finish in time, and waits for them again. It then waits for the masters to confirm all
+// reports. That wait also stops when the context connected is cancelled, which means that the worker
+// has disconnected for good.
+func (w *worker) drainAndReport(connected context.Context) {
 	deadline := time.Now().Add(w.cfg.DrainTimeout)
 	w.table.drain()
 	w.kept.close()
-	w.waitWithTimeout(context.Background(), w.cfg.DrainTimeout, w.table.hasOnlyStuck)
+	w.waitWithTimeout(context.Background(), w.cfg.DrainTimeout, w.table.canNoneSucceed)
 	w.table.cancelRunning(ErrDraining)
-	w.waitWithTimeout(context.Background(), w.cfg.StopGrace, func() bool {
-		idle = w.table.isIdle()
-		return w.table.hasOnlyOverdue()
-	})
-	if n := w.table.releaseRunning(); n > 0 {
-		w.log.Warn("handlers did not finish in time: their tasks are requeued", "worker", w.cfg.ID, "tasks", n)
-	}
-	if !w.waitWithTimeout(connected, max(minOutcomeTimeout, time.Until(deadline)), w.table.isEmpty) {
+	w.waitWithTimeout(context.Background(), w.cfg.StopGrace, w.table.hasOnlyOverdue)
+	w.table.releaseLost()
+	if !w.waitWithTimeout(connected, max(minOutcomeTimeout, time.Until(deadline)), w.table.hasNoPendingReport) {
 		n, _ := w.table.heldSummary()
 		w.log.Warn("no master confirmed the last reports", "worker", w.cfg.ID, "tasks", n)
 	}
-	return idle
 }
 
 // flushKeptHandlers runs at shutdown, after the worker has told the live handlers of suspended

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -36,17 +37,23 @@ func (t *attemptTable) cancelRunning(cause error) {
 	}
 }
 
-// releaseRunning releases the attempts whose handlers are still running, and returns their number.
-func (t *attemptTable) releaseRunning() (n int) {
+// runningCount returns the number of attempts that have no report yet.
+func (t *attemptTable) runningCount() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.active
+}
+
+// releaseLost releases the running attempts that the masters have taken from this worker. Their
+// tasks do not wait for them.
+func (t *attemptTable) releaseLost() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, a := range t.held {
-		if a.stage == stageRunning {
+		if cause := a.ctx.cancelCause(); a.stage == stageRunning && errors.Is(cause, ErrLost) && cause != ErrSelfFenced {
 			t.finish(a, releaseReport(&a.task))
-			n++
 		}
 	}
-	return n
 }
 
 // stopTimers stops the timers that would otherwise fire after the table is closed. The caller must
@@ -68,12 +75,40 @@ func (t *attemptTable) closeAndNotify(c chan struct{}) {
 	t.notifyWaiters()
 }
 
-// isIdle, hasOnlyStuck and isEmpty are conditions for waitUntil. They report, respectively, that no
-// attempt is queued or running, that only stuck handlers are running, and that the outcomes of all
-// attempts have arrived.
-func (t *attemptTable) isIdle() bool       { return t.active == 0 }
-func (t *attemptTable) hasOnlyStuck() bool { return t.active <= len(t.stuck) }
-func (t *attemptTable) isEmpty() bool      { return len(t.held) == 0 }
+// The following methods are conditions for waitUntil.
+
+// isIdle reports that no handler is running or about to run.
+func (t *attemptTable) isIdle() bool { return t.active == 0 && len(t.stuck) == 0 }
+
+// isEmpty reports that the outcomes of all attempts have arrived.
+func (t *attemptTable) isEmpty() bool { return len(t.held) == 0 }
+
+// hasNoPendingReport reports that the outcomes of all finished attempts have arrived.
+func (t *attemptTable) hasNoPendingReport() bool { return len(t.held) == t.active }
+
+// canNoneSucceed reports that waiting for the running handlers would complete no task. A handler
+// that is stuck after a timeout can still succeed, unless it has noticed the timeout.
+func (t *attemptTable) canNoneSucceed() bool {
+	return t.hasOnlyStuck(func(s stuckSlot) bool {
+		return s.overdue || s.attempt.ctx.isObserved.Load() || s.attempt.stopCause() != ErrTimedOut
+	})
+}
+
+// hasOnlyOverdue reports that all running attempts have been stuck for Config.ExitWhenStuck.
+func (t *attemptTable) hasOnlyOverdue() bool {
+	return t.hasOnlyStuck(func(s stuckSlot) bool { return s.overdue })
+}
+
+// hasOnlyStuck reports that every attempt without a report has a stuck slot that matches.
+func (t *attemptTable) hasOnlyStuck(matches func(stuckSlot) bool) bool {
+	count := 0
+	for _, slot := range t.stuck {
+		if slot.attempt.stage == stageRunning && matches(slot) {
+			count++
+		}
+	}
+	return t.active <= count
+}
 
 // waitUntil blocks until cond returns true or ctx is done, and reports whether cond was met. It
 // calls cond with t.mu held.

@@ -1,13 +1,18 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
+
+	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
@@ -17,6 +22,10 @@ const (
 	// declareTimeout limits one declaration, so that an unreachable cluster does not delay the
 	// schedules of other clusters indefinitely.
 	declareTimeout = time.Minute
+	// maxLoggedMessages bounds the size of scheduleDeclarer.logged.
+	maxLoggedMessages = 30_000
+	// unnamedApp is the application of the workers without Config.App.
+	unnamedApp = "*"
 )
 
 // validateSchedules rejects schedules that cannot be told apart. The masters validate the rest.
@@ -37,25 +46,33 @@ func (c *Config) validateSchedules() error {
 // scheduleDeclarer stores the schedules of a worker's Config in the clusters of their queues.
 type scheduleDeclarer struct {
 	cfg *Config
-	// revisions is what the worker's sessions announce: the revision of each schedule, by name. It is
-	// nil without Config.App.
-	revisions map[string]string
+	// declarations is what the worker's sessions announce. It is nil if the worker has no say about
+	// schedules.
+	declarations *taskraftv1.Declarations
+	revisions    map[string]string // by the name of the schedule
 	// sessionOpened is signalled for each new session. While the worker had none, nothing kept other
 	// workers from replacing its definitions.
 	sessionOpened chan struct{}
 
 	// The remaining fields belong to the goroutine of run.
-	lastErrors map[string]string // the error that was last logged, by schedule
-	unowned    map[string]bool   // the schedules that were stored without the application
+	logged     map[[2]string]bool // the messages and details that are logged only once
+	isAccepted map[string]bool    // the schedules that the masters have accepted at least once
 }
 
-func newScheduleDeclarer(cfg *Config) *scheduleDeclarer {
-	d := &scheduleDeclarer{cfg: cfg, sessionOpened: make(chan struct{}, 1), lastErrors: map[string]string{}, unowned: map[string]bool{}}
-	if cfg.App != "" {
-		d.revisions = make(map[string]string, len(cfg.Schedules))
-		for _, s := range cfg.Schedules {
-			d.revisions[s.Name] = s.Revision()
-		}
+func newScheduleDeclarer(cfg *Config, announces bool) *scheduleDeclarer {
+	d := &scheduleDeclarer{
+		cfg: cfg, sessionOpened: make(chan struct{}, 1),
+		revisions: map[string]string{}, logged: map[[2]string]bool{}, isAccepted: map[string]bool{},
+	}
+	if !announces {
+		return d
+	}
+	d.declarations = new(taskraftv1.Declarations)
+	for _, s := range cfg.Schedules {
+		d.revisions[s.Name] = s.Revision()
+		d.declarations.Schedules = append(d.declarations.Schedules, &taskraftv1.Declaration{
+			Name: s.Name, Queue: cmp.Or(s.Task.Queue, "default"), Kind: s.Task.Kind, Revision: d.revisions[s.Name],
+		})
 	}
 	return d
 }
@@ -68,35 +85,38 @@ func (d *scheduleDeclarer) onSessionOpened() {
 	}
 }
 
-// start declares the schedules in the background. stop ends that, and waits for it.
-func (d *scheduleDeclarer) start(ctx context.Context) (stop func()) {
+// start declares the schedules in the background, and calls onFailure if the worker must not go on.
+// stop ends the declarations, waits for that, and returns the cause of the failure.
+func (d *scheduleDeclarer) start(ctx context.Context, onFailure func()) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
+	result := make(chan error, 1)
 	go func() {
-		defer close(done)
-		d.run(ctx)
+		err := d.run(ctx)
+		if err != nil {
+			onFailure()
+		}
+		result <- err
 	}()
-	return func() {
+	return func() error {
 		cancel()
-		<-done
+		return <-result
 	}
 }
 
-func (d *scheduleDeclarer) run(ctx context.Context) {
+func (d *scheduleDeclarer) run(ctx context.Context) (err error) {
 	var pending []client.Schedule
 	var retry <-chan time.Time
-	for isFirst := true; ; isFirst = false {
+	for {
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case <-retry:
 		case <-d.sessionOpened:
-			// Without an application, an old worker that reconnects would undo a deployment.
-			if isFirst || d.cfg.App != "" {
-				pending = d.cfg.Schedules
-			}
+			pending = d.cfg.Schedules
 		}
-		pending = d.declareAll(ctx, pending)
+		if pending, err = d.declareAll(ctx, pending); err != nil {
+			return err
+		}
 		retry = nil
 		if len(pending) > 0 {
 			retry = time.After(redeclareInterval)
@@ -104,46 +124,49 @@ func (d *scheduleDeclarer) run(ctx context.Context) {
 	}
 }
 
-// declareAll sends schedules, and returns those that must be sent again.
-func (d *scheduleDeclarer) declareAll(ctx context.Context, schedules []client.Schedule) (pending []client.Schedule) {
+// declareAll sends schedules, and returns those that must be sent again. It returns an error if the
+// masters permanently reject a schedule that they have never accepted from this worker.
+func (d *scheduleDeclarer) declareAll(ctx context.Context, schedules []client.Schedule) (pending []client.Schedule, _ error) {
 	if len(schedules) == 0 {
-		return nil
+		return nil, nil
 	}
 	cfg := d.cfg
 	clusters, err := client.OpenClusters(cfg.Clusters, client.Config{
 		Masters: cfg.Masters, Token: cfg.Token, TokenFile: cfg.TokenFile, CAFile: cfg.CAFile, ClusterKeyFile: cfg.ClusterKeyFile,
 		DialOptions: cfg.DialOptions, CallTimeout: declareTimeout,
 		OnWarning: func(text string) {
-			cfg.Logger.Warn("schedule stored with a warning", "worker", cfg.ID, "warning", text)
+			d.logOnce(ctx, slog.LevelWarn, "schedule stored with a warning", slog.String("warning", text))
 		},
 	})
 	if err != nil {
-		cfg.Logger.Error("failed to store schedules", "worker", cfg.ID, "err", err)
-		return schedules
+		d.logOnce(ctx, slog.LevelError, "failed to store schedules", slog.Any("err", err))
+		return schedules, nil
 	}
 	defer clusters.Close()
 	for _, s := range schedules {
 		isFinal, err := d.declare(ctx, clusters.For(s.Task.Queue), s)
-		if ctx.Err() != nil {
-			return nil
-		}
-		if err != nil {
-			d.logError(s.Name, err)
-			isFinal = !d.shouldRetry(err)
+		switch {
+		case ctx.Err() != nil:
+			return nil, nil
+		case err == nil:
+			d.isAccepted[s.Name] = true
+		case !d.isAccepted[s.Name] && isFinalRejection(err):
+			return nil, fmt.Errorf("start worker: schedule %s: %w", s.Name, err)
+		default:
+			d.logOnce(ctx, slog.LevelError, "failed to store schedule", slog.String("schedule", s.Name), slog.Any("err", err))
+			isFinal = errors.Is(err, client.ErrNotAllowed) // repeats would fill the audit log
 		}
 		if !isFinal {
 			pending = append(pending, s)
 		}
 	}
-	return pending
+	return pending, nil
 }
 
 // declare sends one schedule. isFinal is false if it must be sent again.
 func (d *scheduleDeclarer) declare(ctx context.Context, c *client.Client, s client.Schedule) (isFinal bool, err error) {
-	if d.cfg.App == "" {
-		return true, d.storeUnowned(ctx, c, s)
-	}
-	s.App, s.Replace = d.cfg.App, false
+	s.App = cmp.Or(d.cfg.App, unnamedApp)
+	s.Replace, s.KeepOwner = false, false
 	receipt, err := c.CreateSchedule(ctx, s)
 	if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.LevelRefused {
 		return false, d.storeUnowned(ctx, c, s)
@@ -151,42 +174,40 @@ func (d *scheduleDeclarer) declare(ctx context.Context, c *client.Client, s clie
 	if err != nil || receipt.Schedule.GetRevision() != d.revisions[s.Name] {
 		return false, err
 	}
-	d.cfg.Logger.Info("schedule stored", "worker", d.cfg.ID, "schedule", s.Name, "cron", s.Cron)
+	d.logOnce(ctx, slog.LevelInfo, "schedule stored", slog.String("schedule", receipt.Schedule.GetName()), slog.String("cron", s.Cron))
 	return true, nil
 }
 
-// storeUnowned creates or replaces a schedule without an application, at most once.
+// storeUnowned creates or replaces a schedule without an owner, for a cluster that is not upgraded
+// yet. It does so only once, because an old worker that reconnects would undo a deployment.
 func (d *scheduleDeclarer) storeUnowned(ctx context.Context, c *client.Client, s client.Schedule) error {
-	if d.unowned[s.Name] {
+	if d.isAccepted[s.Name] {
 		return nil
 	}
 	s.App, s.Replace = "", true
 	if _, err := c.CreateSchedule(ctx, s); err != nil {
 		return err
 	}
-	d.unowned[s.Name] = true
-	if d.cfg.App != "" {
-		d.cfg.Logger.Warn("schedule stored without its application until the cluster has feature level 7", "worker", d.cfg.ID, "schedule", s.Name)
-	} else {
-		d.cfg.Logger.Info("schedule stored", "worker", d.cfg.ID, "schedule", s.Name, "cron", s.Cron)
-	}
+	d.cfg.Logger.Info("schedule stored, without an owner until the cluster is upgraded", "worker", d.cfg.ID, "schedule", s.Name, "cron", s.Cron)
 	return nil
 }
 
-// shouldRetry reports whether a declaration that has failed is sent again. An application's
-// declaration can overwrite no newer one, so it is repeated until an operator has removed the cause.
-// The exception is a missing permission, whose repeats would fill the audit log.
-func (d *scheduleDeclarer) shouldRetry(err error) bool {
-	if d.cfg.App == "" {
-		return errors.Is(err, context.DeadlineExceeded)
-	}
-	return !errors.Is(err, client.ErrNotAllowed)
+// isFinalRejection reports whether the rejection of a schedule needs a change of the worker's code
+// or permissions.
+func isFinalRejection(err error) bool {
+	rejection, ok := errors.AsType[*client.Error](err)
+	return errors.Is(err, client.ErrNotAllowed) || (ok && (rejection.Code == codes.InvalidArgument || rejection.Reason == reason.ScheduleExists))
 }
 
-// logError logs why a schedule was not stored, unless the reason is the same as before.
-func (d *scheduleDeclarer) logError(name string, err error) {
-	if d.lastErrors[name] != err.Error() {
-		d.lastErrors[name] = err.Error()
-		d.cfg.Logger.Error("failed to store schedule", "worker", d.cfg.ID, "schedule", name, "err", err)
+// logOnce logs a message, unless it has been logged with the same attributes.
+func (d *scheduleDeclarer) logOnce(ctx context.Context, level slog.Level, message string, attrs ...slog.Attr) {
+	key := [2]string{message, fmt.Sprint(attrs)}
+	if d.logged[key] {
+		return
 	}
+	if len(d.logged) >= maxLoggedMessages {
+		clear(d.logged)
+	}
+	d.logged[key] = true
+	d.cfg.Logger.With("worker", d.cfg.ID).LogAttrs(ctx, level, message, attrs...)
 }

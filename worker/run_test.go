@@ -199,8 +199,8 @@ func TestDrainTimeoutReleasesTask(t *testing.T) {
 	}
 }
 
-// A handler that never returns does not block the drain.
-func TestDrainReleasesTaskOfStuckHandler(t *testing.T) {
+// A handler that ignores its cancellation does not block Run, but keeps its task.
+func TestDrainKeepsTaskOfRunningHandler(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}), make(chan struct{})
 	r := startWorker(t, ms, Config{DrainTimeout: 10 * time.Millisecond, StopGrace: 10 * time.Millisecond, Default: func(context.Context, *Task) (Result, error) {
@@ -212,15 +212,15 @@ func TestDrainReleasesTaskOfStuckHandler(t *testing.T) {
 	sv.assign("", 1)
 	<-begun
 	r.stop()
-	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
-		t.Fatal(diff)
-	}
-	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
-	sv.awaitGoodbye()
 	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 	close(release)
+	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbComplete}}, sv.collectReports(1)); diff != "" {
+		t.Fatal(diff)
+	}
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	sv.awaitGoodbye()
 }
 
 func TestDrainWithoutAMaster(t *testing.T) {

@@ -77,7 +77,7 @@ func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 		if r == (report{}) {
 			r.fail = &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Error: "the handler exited its goroutine"}
 		}
-		if r.fail != nil || (r.release == nil && a.hasTimedOut()) { // the masters reject a late result
+		if r.fail != nil {
 			t.logFailure(a, r)
 		}
 		a.ctx.cancelWith(nil)

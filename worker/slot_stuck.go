@@ -17,8 +17,8 @@ const (
 
 // stuckSlot is a slot whose handler has not returned although its attempt was aborted.
 type stuckSlot struct {
-	fence uint64
-	since time.Time // when the attempt was aborted
+	attempt *attempt
+	since   time.Time // when the attempt was aborted
 	// broadcast is set if the slot belongs to attemptTable.broadcastPool. Such a slot is not
 	// reported to the masters.
 	broadcast bool
@@ -49,7 +49,7 @@ func (t *attemptTable) checkStuck(a *attempt, since time.Time) {
 // markStuck adds the attempt's slot to t.stuck. The caller must hold t.mu.
 func (t *attemptTable) markStuck(a *attempt, since time.Time) {
 	a.stuck = true
-	t.stuck = append(t.stuck, stuckSlot{fence: a.task.Fence, since: since, broadcast: a.task.Broadcast != 0})
+	t.stuck = append(t.stuck, stuckSlot{attempt: a, since: since, broadcast: a.task.Broadcast != 0})
 	t.onStuckChange(a, 1)
 	time.AfterFunc(stuckLogThreshold-stuckThreshold, func() { t.logStuck(a, since) })
 }
@@ -71,7 +71,7 @@ func (t *attemptTable) logStuck(a *attempt, since time.Time) {
 
 // stuckIndex returns the attempt's index in t.stuck, or -1. The caller must hold t.mu.
 func (t *attemptTable) stuckIndex(a *attempt) int {
-	return slices.IndexFunc(t.stuck, func(s stuckSlot) bool { return s.fence == a.task.Fence })
+	return slices.IndexFunc(t.stuck, func(s stuckSlot) bool { return s.attempt == a })
 }
 
 // clearStuck removes the slot of a handler that has finally returned from t.stuck. The caller must
@@ -111,7 +111,7 @@ func (t *attemptTable) stuckFences() (fences []uint64) {
 	defer t.mu.Unlock()
 	for _, s := range t.stuck {
 		if !s.broadcast {
-			fences = append(fences, s.fence)
+			fences = append(fences, s.attempt.task.Fence)
 		}
 	}
 	return fences

@@ -83,8 +83,8 @@ func (t *attemptTable) markOverdue(limit time.Duration) (first *attempt) {
 	defer t.mu.Unlock()
 	for i := range t.stuck {
 		slot := &t.stuck[i]
-		a := t.held[slot.fence] // nil once a drain has released the attempt
-		if a == nil || a.handlerReturned.Load() || slot.overdue || time.Since(slot.since) < limit {
+		a := slot.attempt
+		if a.handlerReturned.Load() || slot.overdue || time.Since(slot.since) < limit {
 			continue
 		}
 		slot.overdue = true
@@ -94,16 +94,4 @@ func (t *attemptTable) markOverdue(limit time.Duration) (first *attempt) {
 		t.notifyWaiters()
 	}
 	return first
-}
-
-// hasOnlyOverdue is a condition for waitUntil. It reports that no handler is running, except those
-// that have been stuck for Config.ExitWhenStuck.
-func (t *attemptTable) hasOnlyOverdue() bool {
-	overdue := 0
-	for _, slot := range t.stuck {
-		if slot.overdue {
-			overdue++
-		}
-	}
-	return t.active <= overdue
 }

@@ -161,7 +161,10 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		Held: w.table.prepareAttach(), ExitWhenDone: w.cfg.ExitWhenDone,
 		Host: w.host, Pid: uint32(os.Getpid()), Version: w.cfg.Version,
 		Stuck: w.table.stuckFences(), Steps: true, Has: w.cfg.Has, Withheld: uint32(withheld),
-		App: w.cfg.App, Schedules: w.declarer.revisions,
+		App: w.cfg.App, Declarations: w.declarer.declarations, Supervises: true,
+	}
+	if w.cfg.App != "" { // for masters below feature level 8
+		a.Schedules = w.declarer.revisions
 	}
 	// List the kinds and the commands that the worker can run, but omit a list that is longer than
 	// the masters allow. The masters then assign any such task, and the worker releases those that
@@ -246,7 +249,7 @@ func (s *stream) needsAcknowledgement(a *taskraftv1.Assignment) bool {
 
 // notifyOutcomes passes the outcomes of reports to OnOutcome.
 func (w *worker) notifyOutcomes(reports []Settled) {
-	if w.cfg.OnOutcome == nil {
+	if w.cfg.OnOutcome == nil || w.hasReturned.Load() {
 		return
 	}
 	for _, o := range reports {

@@ -11,6 +11,10 @@ import (
 
 // Handler executes one task. It should return soon after ctx is done, and context.Cause(ctx) then
 // gives the reason. It must not retain t after it returns.
+//
+// A success after a timeout counts if the handler could not know of the timeout: neither it nor its
+// callees have called ctx.Done or ctx.Deadline, or have got an error from ctx.Err. A handler that
+// stops because of t.Deadline must return an error.
 type Handler func(ctx context.Context, t *Task) (Result, error)
 
 // Task is the task that a handler executes.

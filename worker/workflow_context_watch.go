@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // This file detects goroutines that a workflow handler has started and not waited for. When the
@@ -85,7 +86,24 @@ type watchedContext struct {
 	watch *contextWatch
 }
 
+// markObserved records that the handler could know of a stop, as the methods of a taskContext do.
+func (c *watchedContext) markObserved() { attemptFrom(c.Context).ctx.isObserved.Store(true) }
+
+func (c *watchedContext) Deadline() (time.Time, bool) {
+	c.markObserved()
+	return c.Context.Deadline()
+}
+
+func (c *watchedContext) Err() error {
+	err := c.Context.Err()
+	if err != nil {
+		c.markObserved()
+	}
+	return err
+}
+
 func (c *watchedContext) Done() <-chan struct{} {
+	c.markObserved()
 	c.watch.observeUse(c)
 	return c.Context.Done()
 }

@@ -100,6 +100,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	t.Queue = cmp.Or(spec.GetQueue(), t.Queue)
 	t.Traceparent = spec.GetTraceparent()
 	t.Tracestate = spec.GetTracestate()
+	t.SubmittedBy = cmp.Or(spec.GetSubmittedBy(), t.SubmittedBy)
 	if spec.GetUniqueKey() != "" {
 		t.UniqueUntilStart = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 		t.UniqueUntilResolved = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -48,6 +49,10 @@ var holdFunctions = map[HoldScope]func(time.Duration) error{HoldQueue: worker.Ho
 
 // maxInlineResultBytes is the result size that every cluster accepts by default.
 const maxInlineResultBytes = 64 << 10
+
+// defaultTimeout limits a request if neither its task nor the task's queue has a timeout. It is
+// shorter than the default for handlers, because a request that takes this long has probably hung.
+const defaultTimeout = 5 * time.Minute
 
 // endpoint is the webhook URL to which one handler sends its tasks, with the handler's state.
 type endpoint struct {
@@ -100,6 +105,11 @@ func ParseURL(text string) (*url.URL, error) {
 
 // handle sends one task and waits for the response.
 func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
+	if handlerinfo.HasDefaultTimeout(ctx) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, defaultTimeout, worker.ErrTimedOut)
+		defer cancel()
+	}
 	req, err := ep.newRequest(ctx, t)
 	if err != nil {
 		return worker.Result{}, worker.Permanent(err)

@@ -10,9 +10,10 @@ type AttemptKey struct{}
 
 // Attempt is an execution of a task by a worker of this process.
 type Attempt interface {
-	// IsOfTask reports whether the attempt executes the given task. cluster is empty if there is no
-	// cluster map.
-	IsOfTask(cluster string, id uint64) bool
+	// TaskID identifies the attempt's task. cluster is empty if there is no cluster map.
+	TaskID() (cluster string, id uint64)
+	// HasDefaultTimeout reports whether neither the task nor its queue has set a timeout.
+	HasDefaultTimeout() bool
 	// BeginTaskWait records that the handler waits for other tasks, until end is called once.
 	BeginTaskWait() (end func())
 }
@@ -27,11 +28,31 @@ func BeginTaskWait(ctx context.Context) (end func()) {
 	return a.BeginTaskWait()
 }
 
-// IsOwnTask reports whether ctx belongs to the handler of this task.
-func IsOwnTask(ctx context.Context, cluster string, id uint64) bool {
-	a, ok := ctx.Value(AttemptKey{}).(Attempt)
-	return ok && a.IsOfTask(cluster, id)
+// OwnTask identifies the task whose handler owns ctx. The id is 0 outside a handler.
+func OwnTask(ctx context.Context) (cluster string, id uint64) {
+	if a, ok := ctx.Value(AttemptKey{}).(Attempt); ok {
+		return a.TaskID()
+	}
+	return "", 0
 }
+
+// HasDefaultTimeout reports whether ctx belongs to the handler of a task for which nobody has set a
+// timeout.
+func HasDefaultTimeout(ctx context.Context) bool {
+	a, ok := ctx.Value(AttemptKey{}).(Attempt)
+	return ok && a.HasDefaultTimeout()
+}
+
+type noSchedulesKey struct{}
+
+// WithoutSchedules returns a context for a worker that is not an application's code, such as
+// taskraft worker run. A schedule does not stop because such a worker lacks its declaration.
+func WithoutSchedules(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noSchedulesKey{}, true)
+}
+
+// DeclaresSchedules reports whether ctx does not derive from [WithoutSchedules].
+func DeclaresSchedules(ctx context.Context) bool { return ctx.Value(noSchedulesKey{}) == nil }
 
 // queuesByKind maps a task kind to a function that returns the default queue of the kind's
 // task.Definition.

@@ -19,6 +19,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/worker"
 	"github.com/taskraft/taskraft/worker/command"
 )
@@ -269,7 +270,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 		}
 		cfg.Push = &worker.Push{Listener: l, Advertise: w.push.advertisedAddr(l)}
 	}
-	err := w.health.explainError(worker.Run(drain, cfg))
+	err := w.health.explainError(worker.Run(handlerinfo.WithoutSchedules(drain), cfg))
 	if err == nil && drain.Err() == nil && a.IsSupervised() {
 		return exit.Silent(exit.WorkDone)
 	}
