@@ -46,7 +46,7 @@ func estimateRunTime(t *taskraftv1.Task, a *taskraftv1.EndedAttempt) (needed tim
 		seconds := p.GetTime().AsTime().Sub(start).Seconds() / p.GetFraction()
 		return time.Duration(min(seconds, tasklimit.MaxTimeout.Seconds())) * time.Second, true
 	}
-	return a.GetEndTime().AsTime().Sub(start), !a.GetNotStopped()
+	return a.GetEndTime().AsTime().Sub(start), !a.GetNotStopped() && !a.GetStuck()
 }
 
 // roundUp rounds a positive duration up to whole hours, minutes or seconds.
@@ -104,25 +104,17 @@ func ForStuckHandlers(t *taskraftv1.Task) *Advice {
 	}
 }
 
-// ForOverlap returns how to keep a task from running beside itself. It returns nil unless an
-// attempt may have overlapped a later one.
+// ForOverlap returns how to keep a task from running beside itself. It returns nil unless an attempt
+// of a disconnected worker has overlapped a later one.
 func ForOverlap(t *taskraftv1.Task) *Advice {
-	queue := t.GetSpec().GetQueue()
-	switch {
-	case slices.ContainsFunc(t.GetEnded(), (*taskraftv1.EndedAttempt).GetNotStopped):
-		return &Advice{
-			Text: "A handler kept running after its timeout, so attempts of this task may overlap. Make the handler stop " +
-				"when it is cancelled. If it is only slow, raise the timeout, or let retries wait for it with a longer stop grace:",
-			Command: fmt.Sprintf("taskraft queue set %s --stop-grace 1h", queue),
-		}
-	case hasResultOfLostAttempt(t):
-		return &Advice{
-			Text: "A worker missed its heartbeats but kept running, so attempts of this task have overlapped. " +
-				"Raise that worker's TTL, or make workers stop their tasks when they lose contact:",
-			Command: fmt.Sprintf("taskraft queue set %s --self-fence", queue),
-		}
+	if !hasResultOfLostAttempt(t) {
+		return nil
 	}
-	return nil
+	return &Advice{
+		Text: "A worker missed its heartbeats but kept running, so attempts of this task have overlapped. " +
+			"Raise that worker's TTL, or make workers stop their tasks when they lose contact:",
+		Command: fmt.Sprintf("taskraft queue set %s --self-fence", t.GetSpec().GetQueue()),
+	}
 }
 
 // hasResultOfLostAttempt reports whether an attempt that was lost with its worker's session has

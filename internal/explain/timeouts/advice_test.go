@@ -14,7 +14,6 @@ import (
 
 func TestAdviceNamesTheCommand(t *testing.T) {
 	const dead, retrying, running = taskraftv1.TaskState_DEAD, taskraftv1.TaskState_SCHEDULED, taskraftv1.TaskState_RUNNING
-	const grace = "queue set imports --stop-grace 1h"
 	at := func(seconds int64) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: seconds} }
 	type attempt = taskraftv1.EndedAttempt
 	stopped := &attempt{Fence: 1, Cause: "timed_out", StartTime: at(0), EndTime: at(30)}
@@ -36,9 +35,9 @@ func TestAdviceNamesTheCommand(t *testing.T) {
 		{"dead", dead, "timed_out", 30 * time.Second, []*attempt{stopped}, nil, "task retry 7 --timeout 1m"},
 		{"retrying", retrying, "", time.Hour, []*attempt{stopped}, nil, "task update 7 --timeout 2h"},
 		{"with progress", dead, "timed_out", 30 * time.Second, []*attempt{begun}, nil, "task retry 7 --timeout 8m"},
-		{"finished late", dead, "timed_out", 30 * time.Second, []*attempt{hung}, late, grace + "; task retry 7 --timeout 5m"},
-		{"hung", dead, "timed_out", 30 * time.Second, []*attempt{hung}, nil, grace},
-		{"stuck", running, "", time.Hour, []*attempt{stuck}, nil, "worker get w7; " + grace},
+		{"finished late", dead, "timed_out", 30 * time.Second, []*attempt{hung}, late, "task retry 7 --timeout 5m"},
+		{"hung", dead, "timed_out", 30 * time.Second, []*attempt{hung}, nil, ""},
+		{"stuck", running, "", time.Hour, []*attempt{stuck}, nil, "worker get w7"},
 		{"lost", dead, "max_attempts", time.Hour, []*attempt{lost, failed}, late, "queue set imports --self-fence"},
 		{"lost without a successor", dead, "poison", time.Hour, []*attempt{lost}, late, ""},
 		{"failed", dead, "max_attempts", time.Hour, []*attempt{failed}, nil, ""},

@@ -50,10 +50,12 @@ type selectOption struct{ Value, Text string }
 
 var scheduleChoices = map[string][]selectOption{
 	"overlap": {
+		{"OVERLAP_POLICY_UNSPECIFIED", "use the default"},
+		{"OVERLAP_LATEST", "start the latest run when it has finished"},
 		{"OVERLAP_ALLOW", "start another run"},
 		{"OVERLAP_SKIP", "skip this run"},
 		{"OVERLAP_CANCEL_OLD", "cancel the earlier runs and start"},
-		{"OVERLAP_QUEUE", "start when it has finished"},
+		{"OVERLAP_QUEUE", "start each run in turn"},
 	},
 	"misfire": {
 		{"MISFIRE_LAST", "run the most recent"}, {"MISFIRE_SKIP", "skip them"}, {"MISFIRE_ALL", "run them all, up to ten"},
@@ -149,7 +151,7 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 		h.redisplayForm(w, r, status, "schedule", f.title(), f)
 		return
 	}
-	resp := h.callAPI(r, http.MethodPost, "/v1/schedules", map[string]any{"name": f.trimmed("name"), "spec": spec, "replace": f.Old})
+	resp := h.callAPI(r, http.MethodPost, "/v1/schedules", map[string]any{"name": f.trimmed("name"), "spec": spec, "replace": f.Old, "keep_owner": f.Old})
 	if resp.Status >= 300 {
 		f.setAPIError(resp)
 		h.redisplayForm(w, r, resp.Status, "schedule", f.title(), f)

@@ -65,7 +65,7 @@ func TestCorrections(t *testing.T) {
 		"cancel 7":                                "task cancel 7",
 		"queue create mail --rate 5/s":            "queue set mail --rate 5/s",
 		"queue create mail":                       "queue set mail --priority 0",
-		"task uncancel 7":                         "task retry --keep-start 7",
+		"task uncancel 7":                         "task retry 7",
 		"task reschedule 7 --delay 1h":            "task update 7 --delay 1h",
 		"task get last":                           "task list --limit 1",
 		"task cancel 17-22":                       "task cancel --filter 'id>=17 id<=22'",

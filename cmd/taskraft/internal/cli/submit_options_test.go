@@ -34,6 +34,7 @@ func TestSubmitHasEveryOption(t *testing.T) {
 		"on_success":   "a whole task needs a file",
 		"on_dead":      "a whole task needs a file",
 		"cmd":          "the words after -- are the command",
+		"submitted_by": "it comes from the environment",
 		"traceparent":  "it comes from the environment",
 		"tracestate":   "it comes from the environment",
 	}

@@ -122,6 +122,8 @@ func TestGetShowsEveryField(t *testing.T) {
 		"skipped":        "the last run is a task",
 		"skipped_count":  "the last run is a task",
 		"revision":       "a digest that only workers compare",
+		"submitted_by":   "the masters do not store it",
+		"not_stopped":    "the attempt's error reports it",
 		"progress.task":  "the task itself",
 		"progress.fence": "its attempt",
 		"progress.time":  "a moment ago",

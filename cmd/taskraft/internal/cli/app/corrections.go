@@ -128,7 +128,7 @@ var verbGuesses = map[string]string{
 	"exec": "run", "parallel": "run", "xargs": "run",
 	"backup": "snapshot save", "restore": "snapshot restore", "task stop": "task cancel", "worker stop": "worker drain",
 	"queue clear": "queue purge", "queue flush": "queue purge", "queue create": "queue set", "queue add": "queue set",
-	"task uncancel": "task retry --keep-start", "task reschedule": "task update",
+	"task uncancel": "task retry", "task reschedule": "task update",
 }
 
 // guessCommand corrects a missing group, a missing verb or a verb that does not exist.

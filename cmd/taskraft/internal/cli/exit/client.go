@@ -111,6 +111,8 @@ var ReasonExits = map[string]struct {
 	reason.Abandoned:         {Conflict, "taskraft task get {arg}\nthat command names the workflow; add --at-once to run the task regardless"},
 	reason.Compensated:       {Conflict, "taskraft task get {arg}\nthat command lists the steps"},
 	reason.Outdated:          {Conflict, "taskraft task get {arg}\nthat command names the newer task"},
+	reason.KeyAmbiguous:      {Conflict, "add --queue or --kind"},
+	reason.NeverRuns:         {Conflict, "taskraft task get {arg}"},
 	reason.NotChangeable:     {Conflict, "taskraft task get {arg}"},
 	reason.RequestRejected:   {Conflict, ""},
 	reason.NoAnswer:          {Conflict, "taskraft task get {arg}"},

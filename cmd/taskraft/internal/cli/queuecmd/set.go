@@ -65,7 +65,7 @@ func (f *queueFlags) rows() settings.Table {
 	return settings.Table{
 		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.hasPriority), Doc: "default task priority; higher runs first"},
 		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.Timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "default timeout for each attempt"},
-		{Flag: "stop-grace", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.StopGrace, time.Second, 24*time.Hour), Doc: "how long a retry waits for a handler that keeps running after its timeout or cancellation (default 10s)", Example: "2h"},
+		{Flag: "stop-grace", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.StopGrace, time.Second, 24*time.Hour), Doc: "how long a retry waits for a handler that keeps running after its timeout or cancellation (default until it returns or hangs, at most 1h)", Example: "2h"},
 		{Flag: "max-attempts", Arg: "N", Value: settings.Int(&f.baseSettings.MaxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts, nil), Doc: "default number of attempts before a task is DEAD"},
 		{Flag: "backoff", Arg: "BASE,MAX", List: true, Value: app.BackoffValue(&f.backoff), Doc: "default retry delay: exponential backoff from BASE up to MAX, with jitter", Example: "1s,10m"},
 		{Flag: "retain", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.Retain, tasklimit.MinRetain, tasklimit.MaxRetain), Doc: "how long to keep finished task records (default 24h); a longer period applies to existing tasks too; --retain-count and --retain-bytes can remove them sooner"},

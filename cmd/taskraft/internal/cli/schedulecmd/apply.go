@@ -61,8 +61,8 @@ lists the schedules that it has applied.
 
 A schedule has the keys name, cron or every, time_zone, misfire, max_misfires, overlap, jitter,
 start_time, end_time, run_at_create and paused. Put the task's keys next to them or under the
-key task. You can also apply the output of taskraft schedule list -o yaml. An applied schedule
-belongs to no application.
+key task. You can also apply the output of taskraft schedule list -o yaml. A schedule that
+workers declare stays theirs, and keeps the change until their declaration changes.
 
 --prune deletes all other schedules, except those that workers have declared. Limit it
 with --prefix, and preview it with --dry-run.
@@ -281,7 +281,8 @@ func previewSchedule(ctx context.Context, c *client.Client, s fileSchedule, spec
 	if err != nil {
 		return appliedSchedule{}, err
 	}
-	if proto.Equal(existing.GetSpec(), spec) && (existing.GetPaused() || !s.Paused) && !existing.GetOwnerRemoved() && existing.GetApp() == "" {
+	spec.Overlap = rpc.ResolveOverlap(spec, existing.GetSpec())
+	if proto.Equal(existing.GetSpec(), spec) && (existing.GetPaused() || !s.Paused) && !existing.GetOwnerRemoved() {
 		return appliedRow(existing, resultUnchanged), nil
 	}
 	want.Paused = want.GetPaused() || existing.GetPaused()

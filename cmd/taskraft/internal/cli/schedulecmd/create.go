@@ -46,8 +46,8 @@ func (f *scheduleFlags) rows() settings.Table {
 		},
 		{Flag: "max-misfires", Arg: "N", Value: settings.Int(&f.maxMisfires, 1, 1000, nil), Doc: "with --misfire all: run at most the N most recent missed times (default 10)"},
 		{
-			Flag: "overlap", Arg: "POLICY", Default: "allow", Value: settings.Text(&f.overlap, settings.OneOf("allow", "skip", "queue", "cancel_old")),
-			Doc: "what to do if the previous task has not finished: allow, skip, queue or cancel_old",
+			Flag: "overlap", Arg: "POLICY", Value: settings.Text(&f.overlap, settings.OneOf("latest", "allow", "skip", "queue", "cancel_old")),
+			Doc: "what to do if the previous task has not finished: latest, queue, skip, cancel_old or allow (default latest, or queue with --misfire all)",
 		},
 		{Flag: "jitter", Arg: "DURATION", Value: settings.Duration(&f.jitter, 0, 24*time.Hour), Doc: "delay each run by a random duration below this one", Example: "5m"},
 		{Flag: "start", Arg: "TIME", Value: settings.Time(&f.start), Doc: "do not fire before this time; the intervals of @every count from it", Example: "2030-01-01T00:00:00Z"},
@@ -90,6 +90,9 @@ func scheduleCreateCommand(a *app.App) *cobra.Command {
 		Long: `Create a cron schedule. At each fire time the cluster submits one task, and never more than
 one, even if masters fail. Creating an identical schedule again is not an error. A paused
 schedule stays paused, even with --replace, until you run taskraft schedule resume.
+
+By default, one run executes at a time, and at most one waits, with the latest fire time. If
+workers declare the schedule, --replace lasts until their declaration changes.
 
 Daylight saving time: a time that the clocks skip fires once, right after the gap, and a
 time that occurs twice fires once. Expressions that match every hour follow elapsed time
@@ -147,7 +150,7 @@ func createSchedule(ctx context.Context, a *app.App, c *client.Client, f *schedu
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	r, err := c.CreateSchedule(ctx, client.Schedule{
-		Name: f.name, Cron: f.cron, TimeZone: f.zone, Task: t, MaxMisfires: f.maxMisfires, Replace: f.replace, Paused: f.paused, Jitter: f.jitter,
+		Name: f.name, Cron: f.cron, TimeZone: f.zone, Task: t, MaxMisfires: f.maxMisfires, Replace: f.replace, KeepOwner: f.replace, Paused: f.paused, Jitter: f.jitter,
 		Start: f.start, End: f.end, RunAtCreate: f.runAtCreate,
 		Misfire: taskraftv1.MisfirePolicy(taskraftv1.MisfirePolicy_value["MISFIRE_"+strings.ToUpper(f.misfire)]),
 		Overlap: taskraftv1.OverlapPolicy(taskraftv1.OverlapPolicy_value["OVERLAP_"+strings.ToUpper(f.overlap)]),

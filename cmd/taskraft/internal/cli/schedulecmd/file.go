@@ -65,7 +65,7 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 // decodeSchedule decodes a schedule from JSON. The task's keys are either nested under "task", or
 // at the same level as the schedule's keys.
 func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err error) {
-	s.Replace = true
+	s.Replace, s.KeepOwner = true, true
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(data, &keys); err != nil {
 		return s, nil, errors.New("not an object with the keys of a schedule")
@@ -139,7 +139,7 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 	case "misfire":
 		s.Misfire, err = parsePolicy[taskraftv1.MisfirePolicy](text, "MISFIRE_", taskraftv1.MisfirePolicy_value, "last, skip or all")
 	case "overlap":
-		s.Overlap, err = parsePolicy[taskraftv1.OverlapPolicy](text, "OVERLAP_", taskraftv1.OverlapPolicy_value, "allow, skip, queue or cancel_old")
+		s.Overlap, err = parsePolicy[taskraftv1.OverlapPolicy](text, "OVERLAP_", taskraftv1.OverlapPolicy_value, "latest, queue, skip, cancel_old or allow")
 	case "jitter":
 		if s.Jitter, err = quantity.ParseDuration(text); err != nil {
 			err = fmt.Errorf("got %q, want a duration such as 5m", text)

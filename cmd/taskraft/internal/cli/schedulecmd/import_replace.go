@@ -111,6 +111,7 @@ func (t *importedCrontab) buildSchedule(j crontab.Job, name string) (fileSchedul
 	}
 	return fileSchedule{location: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
 		Name: name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
+		Overlap: taskraftv1.OverlapPolicy_OVERLAP_ALLOW, // as in cron
 		Task: client.Task{
 			Queue: t.queue, Kind: taskcmd.ProgramKind, Payload: payload, ContentType: taskcmd.JSONType,
 			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: labels,

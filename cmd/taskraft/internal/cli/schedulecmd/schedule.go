@@ -98,6 +98,14 @@ func untilNextText(now time.Time, s *taskraftv1.Schedule) string {
 	return "never"
 }
 
+// appText names the application that owns a schedule, if any.
+func appText(s *taskraftv1.Schedule) string {
+	if s.GetApp() == "*" {
+		return "* (the workers that run its task)"
+	}
+	return s.GetApp()
+}
+
 // dormancyText describes a dormant schedule, and returns "" for any other.
 func dormancyText(s *taskraftv1.Schedule) string {
 	since := s.GetDormantSince()
@@ -198,7 +206,7 @@ func printTimes(a *app.App, s *taskraftv1.Schedule) error {
 		cause := "its cron expression matches no future time"
 		switch {
 		case s.GetDormantSince() != nil:
-			cause = "it is dormant, because no worker of the application " + s.GetApp() + " declares it"
+			cause = "it is dormant, because no worker declares it"
 		case s.GetPaused():
 			cause = "it is paused"
 		case s.GetSpec().GetEndTime() != nil:
@@ -236,7 +244,7 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 		"overlap", strings.ToLower(strings.TrimPrefix(spec.GetOverlap().String(), "OVERLAP_")),
 		"jitter", taskcmd.FormatDuration(spec.GetJitter()),
 		"owner", ownerText(s),
-		"app", s.GetApp(),
+		"app", appText(s),
 		"created", phrase.Timestamp(s.GetCreateTime()),
 		"changed", fmt.Sprintf("%s, version %d", phrase.Timestamp(s.GetUpdateTime()), s.GetVersion()),
 		"fired", fmt.Sprintf("%d, %d skipped for overlap, %d rejected, %s with skipped misfires", s.GetFiredTotal(), s.GetOverlapsTotal(), s.GetRefusedTotal(), phrase.Plural(int(s.GetMisfiresTotal()), "outage")),

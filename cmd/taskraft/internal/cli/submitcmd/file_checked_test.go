@@ -15,7 +15,7 @@ import (
 func TestCachedTasksEqualReparsedTasks(t *testing.T) {
 	texts := []string{
 		strings.Repeat(`{"cmd": "echo 1", "priority": 0, "delay": "0s", "on_dead": [{"kind": "alert"}], "backoff": {"base": "1s"}}`+"\n\n"+
-			`{"kind": "k", "payload": "test", "labels": {"a": ""}, "run_at": "2001-01-01T00:00:00Z"}`, checkedGroupSize+1),
+			`{"kind": "k", "text": "test", "labels": {"a": ""}, "run_at": "2001-01-01T00:00:00Z"}`, checkedGroupSize+1),
 		"queue,text\nmail,hi\n",
 	}
 	var want []fileTask

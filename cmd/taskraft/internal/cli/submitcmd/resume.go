@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
@@ -191,7 +192,12 @@ func (s *submitter) wasTaggedTaskAccepted(ctx context.Context, t client.Task, lo
 	defer cancel()
 	id := s.progress.start.groupID
 	t.RequestID = id
-	_, err := s.client.SubmitMany(ctx, []client.Task{t, {Queue: t.Queue, Kind: id, RequestID: id}})
+	different := t // it must keep the queue and kind, to which a request id belongs
+	different.Timeout = time.Minute
+	if t.Timeout == different.Timeout {
+		different.Timeout = time.Second
+	}
+	_, err := s.client.SubmitMany(ctx, []client.Task{t, different})
 	rejection, ok := errors.AsType[*client.Error](err)
 	switch {
 	case !ok || rejection.Reason != reason.RequestIDConflict:

@@ -66,6 +66,7 @@ func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
 func (s *submitter) submitOne(ctx context.Context, t client.Task) error {
 	ctx, cancel := s.app.SubmitContext(ctx, t)
 	defer cancel()
+	t.SubmittedBy = ownTaskID(s.app, t)
 	r, err := s.client.Submit(ctx, t)
 	if err != nil {
 		return err
@@ -82,6 +83,7 @@ func (s *submitter) add(ctx context.Context, t client.Task, location ...Location
 			return err
 		}
 	}
+	t.SubmittedBy = ownTaskID(s.app, t)
 	s.group = append(s.group, t)
 	s.locations = append(s.locations, location...)
 	s.groupBytes += size

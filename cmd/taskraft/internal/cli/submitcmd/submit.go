@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -338,6 +339,16 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	var err error
 	t.Payload, err = taskcmd.ReadPayload(a, t.Payload, f.payloadFile)
 	return t, err
+}
+
+// ownTaskID returns the value of SubmittedBy for t: the id of the task whose command is calling the
+// CLI, if t has a unique key.
+func ownTaskID(a *app.App, t client.Task) uint64 {
+	if t.UniqueKey == "" {
+		return 0
+	}
+	id, _ := strconv.ParseUint(a.Getenv("TASKRAFT_TASK"), 10, 64) // 0 outside a task
+	return id
 }
 
 // submitFromFlags submits --count copies of the task that the flags describe.

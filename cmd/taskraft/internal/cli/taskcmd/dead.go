@@ -169,8 +169,8 @@ func deadRetryCommand(a *app.App) *cobra.Command {
 of matches is shown first, and on a terminal you are asked to confirm. Dependent tasks that
 were cancelled because these tasks failed are retried too, and wait for their parents again.
 
-A match stays DEAD, and is not counted, if its queue is full, if its unique key is taken,
-if a debounced submit has replaced it, or if it is the child of a workflow that has gone on
+A match stays DEAD, and is not counted, if its queue is full, if a later task has had its
+unique key, if it has expired, or if it is the child of a workflow that has gone on
 without it. taskraft task retry has more filters, and can change the tasks.`,
 		Example: "  taskraft dead retry 1042\n  taskraft dead retry --group 9a3f01c2d4e5b687\n  taskraft dead retry --queue mail --yes",
 		Rows:    slices.Concat(f.rows(), rows, a.DataRows()),

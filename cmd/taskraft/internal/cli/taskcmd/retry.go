@@ -115,7 +115,8 @@ too. Each task waits for its parents again. With a filter, the number of matches
 first, and on a terminal you are asked to confirm.
 
 A retry can change the same options as taskraft task update. A single task can also get a
-new payload, or a new command after --.
+new payload, or a new command after --. A task that has never started keeps a start time that
+is still ahead, unless you add --now.
 
 A workflow resumes with its recorded steps and its child tasks, and repeats none of them.
 Use --from to redo a step. With the name of a signal, it drops all signals of that name
@@ -150,10 +151,10 @@ An archived task is retried by its id only, without its archived dependents.`,
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				ReportSkippedArchived(ctx, a, c, bulk.filterExpr())
-				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[5:6], o.Changes)
+				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[5:6], o.Changes.Queue)
 				return runOrPreview(ctx, a, c, bulk, taskStates[5:6], bulkOperation{
 					noun: "matching task", verb: "retry", pastVerb: "retried",
-					skipCondition: "a newer version has replaced it, its unique key is taken, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
+					skipCondition: "a later task has had its unique key, it has expired or would expire before its start, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
 					count:         func(ctx context.Context) (uint64, error) { return c.CountRetry(ctx, bulk.filterExpr(), o) },
 					start:         func(ctx context.Context) (uint64, uint64, error) { return c.RetryAll(ctx, bulk.filterExpr(), o) },
 				})

@@ -42,7 +42,7 @@ to repeat, use --request-id.`,
 // signalRows returns the settings for the flags that describe a signal.
 func signalRows(signal *client.Signal, payload *string) settings.Table {
 	var start string
-	return settings.Table{
+	return append(settings.Table{
 		{Flag: "payload", Arg: "JSON|TEXT", Whole: true, Value: settings.Text(payload, nil), Doc: "data to pass to the handler; text that is not JSON is sent as a JSON string", Example: `{"by": "ada"}`},
 		uniqueKeyRow(&signal.UniqueKey),
 		{Flag: "request-id", Arg: "KEY", Value: settings.Text(&signal.RequestID, nil), Doc: "idempotency key: the task takes one signal with this name and key", Example: "evt-81"},
@@ -51,7 +51,7 @@ func signalRows(signal *client.Signal, payload *string) settings.Table {
 			signal.Start = &t
 			return err
 		}), Doc: "signal-with-start: if no unfinished task has the key of --unique, submit this task and signal it", Example: `{"queue": "chat", "kind": "conversation"}`},
-	}
+	}, keyScopeRows(&signal.Scope)...)
 }
 
 // idAndNameArgs returns a parser for the arguments ID and NAME. With --unique, the only argument is
@@ -75,6 +75,6 @@ func idAndNameArgs(id *uint64, name *string, example string) func(*cobra.Command
 		if len(ids) == 1 {
 			*id = ids[0]
 		}
-		return bad
+		return append(bad, checkKeyScope(cmd)...)
 	}
 }

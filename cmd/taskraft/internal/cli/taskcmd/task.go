@@ -73,10 +73,12 @@ func taskGetCommand(a *app.App) *cobra.Command {
 	var stale bool
 	var ids []uint64
 	var key string
+	var scope client.KeyScope
 	rows := settings.Table{
 		{Flag: "stale", Value: settings.Switch(&stale), Doc: "allow a possibly stale read from any master"},
 		uniqueKeyRow(&key),
 	}
+	rows = append(rows, keyScopeRows(&scope)...)
 	return a.Command(app.Spec{
 		Use: "get ID… [flags]", Short: "Show tasks with their attempts, payload and result",
 		Example: "  taskraft task get 1042\n  taskraft task get 1042 -o json | jq -r .state\n  taskraft task get --unique order-17",
@@ -84,7 +86,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
 			switch {
 			case !cmd.Flags().Changed("unique"):
-				return IDArgs(&ids, "taskraft task get 1042")(cmd, args)
+				return append(IDArgs(&ids, "taskraft task get 1042")(cmd, args), checkKeyScope(cmd)...)
 			case len(args) > 0:
 				return []settings.Problem{{Where: "--unique", Problem: "cannot be combined with an ID", Do: "give one of them"}}
 			}
@@ -93,7 +95,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			get := func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				var opts []client.ReadOption
+				opts := []client.ReadOption{client.WithKeyScope(scope)}
 				if stale {
 					opts = append(opts, client.WithStale())
 				}
@@ -122,6 +124,23 @@ func taskGetCommand(a *app.App) *cobra.Command {
 // uniqueKeyRow returns the setting for --unique, which selects a task by its unique key.
 func uniqueKeyRow(key *string) *settings.Row {
 	return &settings.Row{Flag: "unique", Arg: "KEY", Value: settings.Text(key, nil), Doc: "instead of an ID: the unfinished task that was submitted with this unique key", Example: "order-17"}
+}
+
+// keyScopeRows returns the settings that select among the tasks that have the key of --unique.
+func keyScopeRows(scope *client.KeyScope) settings.Table {
+	return settings.Table{
+		{Flag: "queue", Arg: "QUEUE", Value: settings.Text(&scope.Queue, app.CheckQueue), Doc: "with --unique: the task's queue, if several queues use the key"},
+		{Flag: "kind", Arg: "KIND", Value: settings.Text(&scope.Kind, nil), Doc: "with --unique: the task's kind, if several kinds use the key"},
+	}
+}
+
+// checkKeyScope rejects the flags of keyScopeRows without --unique.
+func checkKeyScope(cmd *cobra.Command) []settings.Problem {
+	flags := cmd.Flags()
+	if flags.Changed("unique") || (!flags.Changed("queue") && !flags.Changed("kind")) {
+		return nil
+	}
+	return []settings.Problem{{Where: "--queue, --kind", Problem: "given without --unique", Do: "remove them: an ID identifies the task"}}
 }
 
 // IDArgs returns a parser that stores a command's arguments in ids. example is suggested if there

@@ -37,7 +37,7 @@ func (f *changeFlags) rows() settings.Table {
 
 // keepStartTimeRow returns the setting for --keep-start, which only a retry accepts.
 func (f *changeFlags) keepStartTimeRow() *settings.Row {
-	return &settings.Row{Flag: "keep-start", Value: settings.Switch(&f.changes.KeepStart), Doc: "a task that has never started keeps a start time that is still ahead, instead of running now"}
+	return &settings.Row{Flag: "keep-start", Value: settings.Switch(&f.changes.KeepStart), Doc: "a task that has never started keeps a start time that is still ahead (the default; --now overrides it)"}
 }
 
 func (f *changeFlags) toChanges() client.Changes {
@@ -169,10 +169,10 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 				})
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[:2], requested)
+				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[:2], requested.Queue)
 				return runOrPreview(ctx, a, c, bulk, taskStates[:2], bulkOperation{
 					noun: "matching task", verb: "update", pastVerb: "updated", waitingFilter: bulk.filterExpr(),
-					skipCondition: "it has started, it cannot take the changes, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
+					skipCondition: "it has started, it cannot take the changes, it would expire before its new start, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
 					count:         func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.filterExpr(), requested) },
 					start: func(ctx context.Context) (uint64, uint64, error) {
 						return c.UpdateAll(ctx, bulk.filterExpr(), requested)

@@ -3,25 +3,11 @@ package taskcmd
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// expiresBefore reports whether a task would have expired or reached its deadline by the time
-// start, which is the new start time that an update or a retry would give it.
-func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
-	// Only a retry can give a finished task a new start time. A retry removes the task's expiry
-	// time, and counts its deadline from now.
-	if t.GetFinishTime() != nil {
-		limit := t.GetSpec().GetDeadline().AsDuration()
-		return limit > 0 && time.Until(start).Round(time.Second) >= limit
-	}
-	expires := t.GetAttempts() == 0 && t.GetExpireTime() != nil && !start.Before(t.GetExpireTime().AsTime())
-	return expires || (t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime()))
-}
 
 // warnIfLeavingOrderedQueue warns if t is moved out of an ordered queue that is not paused. The
 // parameter to is the destination queue. It skips the queues in checked, and adds each queue that
@@ -51,14 +37,10 @@ func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, id uint64,
 const maxSampledTasks = 1000
 
 // warnAboutMatches is called before a bulk update or retry. It warns if matching tasks would leave
-// an ordered queue, or would expire before their new start time. It ignores errors, because the
-// operation itself reports them. A filter without a state selects the tasks in defaultStates.
-func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter string, defaultStates []string, changes client.Changes) {
-	start := changes.RunAt
-	if changes.Delay > 0 {
-		start = time.Now().Add(changes.Delay)
-	}
-	if start.IsZero() && changes.Queue == "" {
+// an ordered queue for the queue to. It ignores errors, because the operation itself reports them. A
+// filter without a state selects the tasks in defaultStates.
+func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter string, defaultStates []string, to string) {
+	if to == "" {
 		return
 	}
 	if !strings.Contains(" "+filter, " state=") {
@@ -70,16 +52,11 @@ func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter 
 	defer cancel()
 	seen := 0
 	checked := make(map[string]bool)
-	checkStart := !start.IsZero()
 	for t, err := range c.List(ctx, filter) {
 		seen++
 		if err != nil || seen > maxSampledTasks {
 			return
 		}
-		warnIfLeavingOrderedQueue(ctx, a, c, t, changes.Queue, checked)
-		if checkStart && expiresBefore(t, start) {
-			a.Warn("some matching tasks, such as %d, will not run if they start then, because that is past their expiry or deadline", t.GetId())
-			checkStart = false
-		}
+		warnIfLeavingOrderedQueue(ctx, a, c, t, to, checked)
 	}
 }
