@@ -70,7 +70,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--id", default="", help="the worker's name (default: host and a random part)"
     )
     parser.add_argument(
-        "--app", default="", metavar="NAME", help="the application that owns the periodic tasks; those that leave its code stop firing"
+        "--app", default="", metavar="NAME", help="the application's name; a schedule then also stops when its whole task is removed"
     )
     parser.add_argument(
         "--label",

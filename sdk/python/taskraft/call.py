@@ -37,6 +37,8 @@ class Call(Generic[R]):
     declared: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
     # Set by the client, if it sends this reference instead of the payload.
     payload_blob: str = field(default="", compare=False, repr=False)
+    # Set by the client: the task whose handler submits this call, which may hold its unique key.
+    submitted_by: int = field(default=0, compare=False, repr=False)
 
     def spec(self) -> dict[str, Any]:
         """Returns the task as the API's JSON has it."""
@@ -47,6 +49,8 @@ class Call(Generic[R]):
         else:
             spec["payload"] = base64.b64encode(self.payload).decode()
         spec["content_type"] = self.content_type
+        if self.submitted_by:
+            spec["submitted_by"] = str(self.submitted_by)
         if self.traceparent:
             spec["traceparent"], spec["tracestate"] = self.traceparent, self.tracestate
         return spec

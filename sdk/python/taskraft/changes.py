@@ -22,7 +22,7 @@ class Changes(TypedDict, total=False):
     priority: int
     delay: Duration  # from now; 0 runs the task now
     run_at: datetime.datetime
-    keep_start: bool  # only in a retry: a start time that is still ahead stays. Needs feature level 7
+    keep_start: bool  # only in a retry: False runs the task now, although its start time is still ahead
     task_timeout: Duration  # the option `timeout`, because that names the call's own
     max_attempts: int  # including those that have failed; the task keeps at least one more
 
@@ -33,7 +33,7 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in given.items():
         if name not in Changes.__annotations__:
             raise TypeError(f"cannot change {name!r}: want {', '.join(Changes.__annotations__)}")
-        if value is None or (name == "keep_start" and not value):
+        if value is None:
             continue
         if name == "delay" and to_seconds(value, name) < 0:
             value = "0s"  # masters of earlier versions reject a negative delay
@@ -55,7 +55,7 @@ def option_of(keyword: str) -> str:
 def with_options_of(call: Call[Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """Adds the options that the caller gave a call to the changes of a retry, which take precedence."""
     own = {name: value for name, value in given.items() if value is not None}
-    names_start = "delay" in own or "run_at" in own or own.get("keep_start")
+    names_start = "delay" in own or "run_at" in own or "keep_start" in own
     options: dict[str, Any] = {}
     for name, value in call.options.items():
         if name in call.declared or value is None:

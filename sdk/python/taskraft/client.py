@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import dataclasses
 import datetime
 import functools
 import threading
@@ -22,11 +23,12 @@ from .convert import to_scalar, to_text, to_time_zone
 from .durations import Duration, Time, duration, to_cron, to_seconds
 from .enum_labels import send_in_either_form
 from .errors import Refused, TaskraftError
-from .feature import KEPT_HANDLERS, lacks
+from .feature import KEPT_HANDLERS, SUCCESSORS, lacks
+from .key_scope import ANY_SCOPE, KeyScope
 from .limits import DEFAULT_SIZE, check_inline
 from .manage import Management
 from .masters import Masters, encode
-from .notices import log_submit_warnings, log_warnings, warn_once
+from .notices import log_submit_warnings, warn_once
 from .numbers import unique_hex
 from .options import callback_specs, check_call, check_definition, to_calls
 from .process import PerProcess
@@ -165,7 +167,7 @@ class Client(Management):
             request = functools.partial(submits.submit, masters, calls[0].encoded(), alone or bool(calls[0].payload_blob))
             return await payloads.supply(masters, calls, request)
 
-        id, there, new = await send_in_either_form([call], send)
+        id, there, new = await send_in_either_form([_with_submitter(masters, call)], send)
         if there and not new:
             _warn_if_own_task(masters, call, id)
         return Submitted(masters, id, call.read, there, new)
@@ -186,7 +188,7 @@ class Client(Management):
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             masters = self._of(*calls)
-            calls = await payloads.refer(masters, calls)
+            calls = await payloads.refer(masters, [_with_submitter(masters, call) for call in calls])
             tasks: list[Submitted[R]] = []
             ids: list[int] = []
 
@@ -312,7 +314,7 @@ class Client(Management):
         time_zone: str | datetime.tzinfo | None = None,
         misfire: str = "last",
         max_misfires: int = 0,
-        overlap: str = "allow",
+        overlap: str | None = None,
         jitter: Duration = 0,
         start: Time | None = None,
         end: Time | None = None,
@@ -388,22 +390,25 @@ class Client(Management):
             raise
         return self._started(call, answer)
 
-    def _recipient(self, keys: Sealing | None, id: int = 0, unique_key: str = "", start: Call[Any] | None = None) -> Recipient:
-        return Recipient(self.masters if start is None else self._of(start), keys, id, unique_key, start)
+    def _recipient(
+        self, keys: Sealing | None, id: int = 0, unique_key: str = "", start: Call[Any] | None = None, scope: KeyScope = ANY_SCOPE
+    ) -> Recipient:
+        return Recipient(self.masters if start is None else self._of(start), keys, id, unique_key, start, scope)
 
     def _started(self, call: Call[R], response: dict[str, Any]) -> Submitted[R]:
         return Submitted(self._of(call), int(response["id"]), call.read, existing=not response.get("started"))
 
-    def by_key(self, unique_key: str, of: Task[..., Any] | None = None) -> KeyedTask:
+    def by_key(self, unique_key: str, of: Task[..., Any] | None = None, *, queue: str = "", kind: str = "") -> KeyedTask:
         """Returns the task of a unique key, for value, watch_value and ask. It makes no request.
 
         Each call finds the task that holds the key. A value and a repeated request also find one that has finished.
-        of is the task's decorated function, which has the keys of a sealed task.
+        of is the task's decorated function, which has its kind and the keys of a sealed task. queue and kind are as in find.
         """
         if not unique_key:
             raise ValueError(f"unique_key: got {unique_key!r}, want a key")
         check_definition(of, "of")
-        return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=to_scalar(unique_key)))
+        scope = KeyScope.of(queue, kind or (of.kind if of else ""))
+        return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=to_scalar(unique_key), scope=scope))
 
     async def value(
         self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None
@@ -484,16 +489,24 @@ class Client(Management):
     signal_with_start_sync = blocking(signal_with_start)
 
 
+def _with_submitter(masters: Masters, call: Call[R]) -> Call[R]:
+    """Names the running task in a call with a unique key, so that a handler can submit its successor."""
+    steps = of_attempt.get(None) if call.options.get("unique_key") else None
+    if steps is None or steps.attempt.cluster != masters.cluster or steps.attempt._feature_level < SUCCESSORS:
+        return call
+    return dataclasses.replace(call, submitted_by=steps.attempt.task)
+
+
 def _warn_if_own_task(masters: Masters, call: Call[Any], existing_id: int) -> None:
     """Warns a handler whose submit has returned the handler's own task, so that no successor will run."""
     steps = of_attempt.get(None)
     if steps is None or steps.attempt.task != existing_id or steps.attempt.cluster != masters.cluster:
         return
-    if call.options.get("unique_key"):
-        cause = 'its unique_key: submit both with unique_until="start", or the new task with on_existing="replace"'
+    problem = f"a task of kind {call.kind} was not submitted, because the running task itself has its"
+    if call.options.get("request_id"):
+        warn_once(f"{problem} request_id: give each run a request_id of its own")
     else:
-        cause = "its request_id: give each run a request_id of its own"
-    warn_once(f"a task of kind {call.kind} was not submitted, because the running task itself has {cause}")
+        warn_once(f"{problem} unique_key: {lacks('a successor with the same key', SUCCESSORS)}")
 
 
 _lock = PerProcess(threading.Lock)

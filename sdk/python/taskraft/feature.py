@@ -13,6 +13,9 @@ VERDICTS: Final = 7  # a replay must agree with the outcomes of requests
 ACKNOWLEDGEMENTS: Final = 7  # of assignments with short timeouts: earlier masters reject a poll that promises them
 HOLDS: Final = 7  # a snooze can hold its queue or key: earlier masters reject the field
 APP_SCHEDULES: Final = 7  # an application owns the schedules that its workers declare
+SUPERVISION: Final = 8  # workers report hung handlers and blocked processes, and a late success counts
+DECLARATIONS: Final = 8  # a declared schedule has an owner without an application, and belongs to its queue
+SUCCESSORS: Final = 8  # a handler's submit of its own unique key creates its successor
 
 
 def lacks(feature: str, level: int) -> str:

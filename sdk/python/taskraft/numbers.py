@@ -12,6 +12,14 @@ KEEP_IDLE = 30 * 60.0
 # So many calls are numbered without acknowledging any until the masters know the client.
 _UNCONFIRMED = 64
 
+_generation = 0
+
+
+def retire_all() -> None:
+    """Gives every client a new id, because an interrupted thread may have left the number of a call open."""
+    global _generation
+    _generation += 1
+
 
 def unique_hex(size: int) -> str:
     """Returns size random bytes as hex, which also differ between clones of a virtual machine.
@@ -29,6 +37,7 @@ class Numbers:
         self._client = unique_hex(16)
         self._lock = threading.Lock()
         self._last = 0
+        self._generation = _generation
         self._open: set[int] = set()
         self._confirmed = False  # the masters have a record of this client
         self._used = time.time()  # the wall clock also advances while the machine is suspended
@@ -48,8 +57,8 @@ class Numbers:
                 self._confirmed, self._used = True, time.time()
 
     def expired(self) -> bool:
-        """Whether the masters may soon forget this client."""
-        return time.time() - self._used > KEEP_IDLE
+        """Whether the masters may soon forget this client, or retire_all was called."""
+        return time.time() - self._used > KEEP_IDLE or self._generation != _generation
 
     def header(self, number: int, again: bool) -> str:
         """Returns the text of the header Taskraft-Call."""

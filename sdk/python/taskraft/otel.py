@@ -88,7 +88,7 @@ class _Tracing(middleware.Middleware):
             except BaseException as e:
                 if _is_failure(attempt, e):
                     _record(span, e)
-                    why = attempt.stopping if isinstance(e, asyncio.CancelledError) else text_of(e)
+                    why = attempt._stopping if isinstance(e, asyncio.CancelledError) else text_of(e)
                     span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {why}")
                 raise
 
@@ -132,4 +132,4 @@ def _extract(carrier: Call[Any] | Attempt) -> context.Context:
 def _is_failure(attempt: Attempt, error: BaseException) -> bool:
     """A handler also raises to wait, and when its worker requeues the task."""
     waits = bool(attempt.steps.park) or isinstance(error, Snooze)
-    return not waits and attempt.stopping not in ("draining", "lost")
+    return not waits and attempt._stopping not in ("draining", "lost")

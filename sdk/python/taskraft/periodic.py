@@ -14,7 +14,7 @@ from .client import Client, client
 from .convert import to_dict, to_text
 from .durations import Duration, Time, rfc3339, to_cron
 from .task import Task
-from .worker.schedules import Declaration, Periodic, declared, supports_apps
+from .worker.schedules import Declaration, Periodic, declared, feature_level, muted, storable_app
 
 log = logging.getLogger("taskraft")
 
@@ -30,7 +30,7 @@ def periodic(
     kwargs: Mapping[str, Any] | None = None,
     time_zone: str | datetime.tzinfo | None = None,
     misfire: Literal["last", "all", "skip"] = "last",
-    overlap: Literal["allow", "skip", "queue", "cancel_old"] = "allow",
+    overlap: Literal["latest", "allow", "skip", "queue", "cancel_old"] | None = None,
     jitter: Duration = 0,
     start: Time | None = None,
     end: Time | None = None,
@@ -40,10 +40,10 @@ def periodic(
 
     It goes above @taskraft.task or Django's @task, and can be repeated with different names. The
     default name is the task's kind in lower case. Every worker that handles the task creates or
-    updates the schedule when it starts. If the workers have an app, a schedule that leaves the code
-    stops firing. The default time zone is Django's TIME_ZONE, or UTC. The schedule fires at or after
-    start, and before end. With run_at_create, its creation also submits the task. See
-    docs/guides/schedules.md for the policies.
+    updates the schedule when it starts, and a schedule that leaves the code stops firing. The default
+    time zone is Django's TIME_ZONE, or UTC. By default, a run waits for the previous one. The schedule
+    fires at or after start, and before end. With run_at_create, its creation also submits the task.
+    See docs/guides/schedules.md for the policies.
     """
     expression = to_cron(cron)
     for option, time in (("start", start), ("end", end)):
@@ -90,18 +90,20 @@ def apply_schedules_sync(to: Client | None = None, *, app: str = "") -> list[str
     to, app = to or client(), to_text(app or "", "app")
     for schedule in declared.values():
         declaration = Declaration(schedule)
-        owner = app if app and supports_apps(declaration.masters(to)) else ""
-        declaration.store(to, owner, replace=True)
-        log.info("schedule %s runs at %s", declaration.name, declaration.cron)
+        level = feature_level(declaration.masters(to))
+        stored = declaration.store(to, level, storable_app(app, level), replace=True)
+        log.info("schedule %s runs at %s", stored.name, declaration.cron)
     return list(declared)
 
 
 @contextlib.contextmanager
 def not_applied() -> Iterator[None]:
-    """Keeps workers that start meanwhile from creating schedules, which would fire during a test."""
+    """Keeps workers that start meanwhile from creating schedules, which would fire during a test, and from stopping any."""
     hidden = dict(declared)
     declared.clear()
+    muted.append(hidden)
     try:
         yield
     finally:
+        muted.pop()
         declared.update(hidden)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import math
+import functools
 import time
 from typing import Any
 
@@ -13,6 +14,7 @@ from .call import Call
 from .durations import duration
 from .errors import NoAnswer, Refused, RequestRejected, TaskraftError
 from .feature import VALUES, lacks
+from .key_scope import ANY_SCOPE, KeyScope
 from .limits import SEALED, check_inline
 from .masters import LONG_WAIT, Masters
 from .pages import query
@@ -35,8 +37,11 @@ class Recipient:
 
     TOO_LATE = " within the timeout"
 
-    def __init__(self, masters: Masters, keys: Sealing | None, id: int, unique_key: str = "", start: Call[Any] | None = None) -> None:
-        self._masters, self.keys = masters, keys
+    def __init__(
+        self, masters: Masters, keys: Sealing | None, id: int, unique_key: str = "", start: Call[Any] | None = None,
+        scope: KeyScope = ANY_SCOPE,
+    ) -> None:
+        self._masters, self.keys, self._scope = masters, keys, scope
         self.id, self.unique_key, self.start = id, unique_key, start
 
     def waits_until(self, end: float) -> bool:
@@ -47,13 +52,17 @@ class Recipient:
         """Calls GetValue once, and waits unless end is None. From then on it keeps to the task that it has found."""
         wait = 0.0 if end is None else _wait_time(end, LONG_WAIT)
         which = query(name=name, after=after, request_id=request_id)
-        if self.id:
-            path = f"/v1/tasks/{self.id}:value?{which}"
-        else:
-            path = f"/v1/tasks:value?{which}&{query(unique_key=self.unique_key)}"
+
+        async def poll(scope: Json) -> Json:
+            if self.id:
+                path = f"/v1/tasks/{self.id}:value?{which}"
+            else:
+                path = f"/v1/tasks:value?{which}&{query(unique_key=self.unique_key, **scope)}"
+            return await self._masters.poll(lambda timeout: f"{path}&timeout={timeout}", wait, patience=_patience(end))
+
         try:
             with _limited(end), waiting_for_task():
-                response = await self._masters.poll(lambda timeout: f"{path}&timeout={timeout}", wait, patience=_patience(end))
+                response = await self._scope.send(poll)
         except Refused as e:
             raise await self._explained(e, "reading a published value") from None
         self.id = int(response["id"])
@@ -73,7 +82,8 @@ class Recipient:
                     body["unique_key"] = self.unique_key
                     if calls:
                         body["start"] = calls[0].spec()
-                    response = await payloads.supply(masters, calls, lambda: masters.write("POST", "/v1/tasks:ask", body, **options))
+                    ask = functools.partial(self._scope.send, lambda scope: masters.write("POST", "/v1/tasks:ask", body | scope, **options))
+                    response = await payloads.supply(masters, calls, ask)
         except Refused as e:
             raise await self._explained(e, "ask") from None
         self.id = int(response["id"])

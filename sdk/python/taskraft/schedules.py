@@ -12,7 +12,7 @@ from .convert import to_text, to_time_zone
 from .durations import Duration, Time, duration, rfc3339, to_cron
 from .limits import check_inline
 from .masters import Masters
-from .notices import log_warnings
+from .notices import log_submit_warnings, warn_once
 from .records import ScheduleRecord
 
 
@@ -23,7 +23,7 @@ def schedule_spec(
     time_zone: str | datetime.tzinfo | None,
     misfire: str,
     max_misfires: int = 0,
-    overlap: str,
+    overlap: str | None,
     jitter: Duration,
     start: Time | None,
     end: Time | None,
@@ -37,8 +37,9 @@ def schedule_spec(
         "task": check_inline(call.spec(), "a schedule"),
         "misfire": "MISFIRE_" + to_text(misfire, "misfire").upper(),
         "max_misfires": max_misfires,
-        "overlap": "OVERLAP_" + to_text(overlap, "overlap").upper(),
     }
+    if overlap is not None:
+        spec["overlap"] = "OVERLAP_" + to_text(overlap, "overlap").upper()
     if jitter:
         spec["jitter"] = duration(jitter, "jitter")
     if start is not None:
@@ -64,6 +65,6 @@ async def create_schedule(masters: Masters, body: dict[str, Any], timeout: Durat
     """Sends a CreateScheduleRequest, and logs the masters' warnings."""
     answer = await masters.write("POST", "/v1/schedules", body, timeout=timeout)
     if answer.get("warning"):
-        log_warnings({"warnings": [f"schedule {answer['schedule']['name']}: {answer['warning']}"]})
-    log_warnings(answer)
+        warn_once(f"schedule {answer['schedule']['name']}: {answer['warning']}")
+    log_submit_warnings(answer)  # a worker repeats its declarations
     return ScheduleRecord(answer["schedule"])

@@ -4,6 +4,7 @@ import contextlib
 import datetime
 import queue
 import sys
+import threading
 from decimal import Decimal
 
 import pytest
@@ -81,13 +82,37 @@ def test_worker_starts_before_the_masters(ticks, taskraft_master):
         worker.stop()
 
 
-def test_invalid_expression_is_logged_and_spares_the_others(ticks, taskraft_master, caplog):
-    taskraft.periodic("61 * * * *")(ticks[0])
-    taskraft.periodic("@daily", name="good")(ticks[0])
-    run(ticks[0], lambda: "good" in schedules())
-    assert "schedule tick was not created or updated" in caplog.text
+def test_invalid_declaration_fails_the_start(ticks, taskraft_master):
+    tick = ticks[0]
+    taskraft.periodic("61 * * * *")(tick)
+    with pytest.raises(taskraft.TaskraftError, match="schedule tick .*61"):
+        taskraft.Worker(tick).start()
     with pytest.raises(taskraft.Refused, match="61"):
         taskraft.apply_schedules_sync()
+    declared.clear()
+    taskraft.periodic("@daily", kwargs={"amount": object()})(tick)
+    with pytest.raises(ValueError, match="schedule tick is invalid"):
+        taskraft.Worker(tick).start()
+
+
+def test_outage_delays_the_rejection(ticks, taskraft_master, monkeypatch):
+    monkeypatch.setattr("taskraft.worker.schedules.START_TIME", 0.1)
+    taskraft.periodic("61 * * * *")(ticks[0])
+    taskraft_master.stop()
+    restart = threading.Timer(0.5, taskraft_master.start)
+    restart.start()
+    with pytest.raises(taskraft.TaskraftError, match="schedule tick .*61"):
+        taskraft.Worker(ticks[0]).run()
+    restart.join()
+
+
+def test_removed_declaration_stops_without_an_app(ticks, taskraft_master):
+    tick = ticks[0]
+    taskraft.periodic("@daily")(tick)
+    run(tick, lambda: "tick" in schedules())
+    assert (schedules()["tick"].app, schedules()["tick"].spec.overlap, schedules()["tick"].dormant_since) == ("*", "OVERLAP_LATEST", None)
+    declared.clear()
+    run(tick, lambda: schedules()["tick"].dormant_since)
 
 
 def test_fixture_creates_no_schedule(ticks, request):
@@ -118,10 +143,12 @@ def test_name_can_be_an_id_of_another_system(ticks, taskraft_master):
     assert taskraft.apply_schedules_sync() == list(schedules())
 
 
-def test_worker_warns_of_a_schedule_that_it_takes_over(ticks, taskraft_master, warned):
+def test_worker_leaves_the_schedule_of_another_queue_alone(ticks, taskraft_master):
     taskraft_master.client.schedule_sync("tick", "@daily", taskraft.call("Tick", queue="shop"))
     taskraft.periodic("@daily")(ticks[0])
-    run(ticks[0], lambda: warned("schedule tick has submitted"))
+    run(ticks[0], lambda: len(schedules()) == 2)
+    taskraft.apply_schedules_sync()
+    assert {name: one.spec.task.queue for name, one in schedules().items()} == {"tick": "shop", "ticks.tick": "ticks"}
 
 
 def test_start_end_and_first_run(ticks, taskraft_master):

@@ -1,11 +1,14 @@
-"""No task is dropped or moved in time without a warning."""
+"""No task is dropped or moved in time by default, and the remaining warnings are logged."""
 
 import asyncio
+import datetime
+import itertools
 
 import pytest
 from mocks import Mock
 
 import taskraft
+import taskraft.testing
 from taskraft import notices
 
 SUBMITS = {
@@ -25,19 +28,38 @@ def client(_taskraft_process):
     return _taskraft_process.client
 
 
-def test_each_kind_of_submit_logs_a_warning_once(client, warned):
-    for number, (way, submit) in enumerate(SUBMITS.items()):
-        for _ in range(2):
-            submit(client, taskraft.call(f"remind{number}", delay=60, expires_in=6))
-        assert len(warned("expires before it is due")) == number + 1, way
+@pytest.mark.parametrize("mode", ["master", "recorder"])
+def test_submit_that_could_never_run_is_rejected(client, mode):
+    client = client if mode == "master" else taskraft.testing.LocalClient()
+    later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=1)
+    for submit, start, limit in itertools.product(SUBMITS.values(), [{"delay": 60}, {"run_at": later}], ["expires_in", "deadline"]):
+        with pytest.raises(taskraft.Refused, match=f"{limit}: .*never run"):
+            submit(client, taskraft.call("remind", **start, **{limit: 6}))
+    with pytest.raises(taskraft.Refused, match="NEVER_RUNS"):
+        client.submit_sync(taskraft.call("remind", expires_in=60)).update_sync(delay=3600)
 
 
-def test_unique_key_of_another_kind(client, warned):
-    client.submit_sync(taskraft.call("remind", unique_key="customer-17"))
-    client.submit_sync(taskraft.call("remind", unique_key="customer-17"))
-    assert warned("") == []
-    client.submit_sync(taskraft.call("sync", unique_key="customer-17"))
-    assert len(warned("put the kind into the key")) == 1
+@pytest.mark.parametrize("mode", ["master", "recorder"])
+def test_unique_key_belongs_to_its_queue_and_kind(client, mode):
+    client = client if mode == "master" else taskraft.testing.LocalClient()
+    scopes = [("remind", "default"), ("labelled", "default"), ("remind", "staging")]
+    remind, other, staging = (client.submit_sync(taskraft.call(kind, queue=queue, unique_key="customer-17")) for kind, queue in scopes)
+    assert client.find_sync("customer-17", kind="labelled").id == other.id
+    assert client.find_sync("customer-17", queue="default", kind="remind").id == remind.id
+    assert client.signal_by_key_sync("customer-17", "go", queue="staging").id == staging.id
+    assert client.signal_with_start_sync(taskraft.call("remind", unique_key="customer-17"), "go").id == remind.id
+    with pytest.raises(taskraft.NoValue) as caught:
+        client.by_key("customer-17", labelled).value_sync("progress")
+    assert caught.value.id == other.id
+    for look_up in (client.find_sync, lambda key: client.signal_by_key_sync(key, "go"), lambda key: client.by_key(key).value_sync("a")):
+        with pytest.raises(taskraft.Refused, match="KEY_AMBIGUOUS"):
+            look_up("customer-17")
+
+
+def test_scope_is_left_out_for_masters_with_global_keys():
+    answers = iter([(400, {"reason": "MALFORMED_REQUEST", "detail": '"kind" is not a parameter of this path'}), (200, {"id": "7"})])
+    with Mock(lambda _: next(answers)) as mock:
+        assert taskraft.Client(taskraft.Settings([mock.address])).find_sync("customer-17", kind="remind").id == 7
 
 
 def test_schedule_of_another_queue(client, warned):
@@ -46,32 +68,32 @@ def test_schedule_of_another_queue(client, warned):
     assert len(warned("give one schedule another name")) == 1
 
 
-def test_retry_can_keep_the_start_time(client, warned):
+def test_retry_keeps_the_start_time(client):
     task = client.submit_sync(taskraft.call("remind", delay="7d"))
     due = task.record_sync().eligible_time
     task.cancel_sync()
-    client.retry_all_sync(state="CANCELLED", dry_run=True, keep_start=False)
-    assert len(warned("before they are due")) == 1
-    record = task.retry_sync(keep_start=True)
+    record = task.retry_sync()
     assert (record.state, record.eligible_time) == ("SCHEDULED", due)
+    task.cancel_sync()
+    assert task.retry_sync(keep_start=False).state == "READY"
 
 
-@taskraft.task
-def submits_its_successor(options: dict, many: bool) -> list[bool]:
-    call = taskraft.call("submits_its_successor", delay=3600, **options)
+def _submit_successors(many: bool) -> list[int]:
+    call = taskraft.call(taskraft.attempt().kind, delay=3600, unique_key="sync-17")
     client = taskraft.client()
     tasks = client.submit_many_sync([call]) if many else [client.submit_sync(call), client.submit_sync(call)]
-    return [task.id == taskraft.attempt().task for task in tasks]
+    return [task.id for task in tasks]
+
+
+submits_its_successor = taskraft.task(kind="submits_its_successor", unique_key="sync-17")(_submit_successors)
 
 
 @pytest.mark.parametrize("many", [False, True])
-def test_handler_that_holds_its_successors_key(taskraft_master, warned, many):
-    remedies = [{"unique_key": "a", "unique_until": "start"}, {"unique_key": "b", "on_existing": "replace"}]
-    for options in remedies:
-        assert not any(submits_its_successor.using(**options).run_sync(options, many))
-    assert warned("running task itself") == []
-    assert all(submits_its_successor.using(unique_key="c").run_sync({"unique_key": "c"}, many))
-    assert len(warned('unique_until="start"')) == 1
+def test_handler_submits_its_successor_with_its_own_key(taskraft_master, warned, many):
+    first = submits_its_successor.submit_sync(many)
+    (successor,) = set(first.result_sync(30))
+    assert first.id != successor == taskraft_master.client.find_sync("sync-17").id
+    assert warned("") == []
 
 
 def test_memory_for_warnings_is_bounded(warned):

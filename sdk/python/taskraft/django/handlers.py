@@ -36,6 +36,7 @@ from ..task import Task, registry
 from ..tracebacks import is_permanent
 from ..values.plain import check_arrives_equal, loosened, received
 from ..worker import Attempt, attempt
+from ..worker.attempt import DEFAULT_ATTEMPTS
 from ..worker.handler import read_arguments
 from . import results
 
@@ -77,7 +78,6 @@ def options_of(task: DjangoTask) -> dict[str, Any]:
     of_backend = getattr(task.get_backend(), "task_options", {})
     of_task = getattr(task.func, "taskraft_options", {})
     return {
-        "max_attempts": 1,  # tasks that are written for django.tasks expect no retries
         **merged(of_backend, of_task),
         "queue": task.queue_name,
         "priority": int(task.priority) or None,  # the queue's setting, unless the task has one
@@ -146,7 +146,7 @@ def _begin(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
     )
     failures = _add_history(result, running) if running.number > 1 else 0
     if not running.assignment.get("max_attempts"):  # masters of earlier versions
-        running.assignment.update(failures=failures, max_attempts=options_of(result.task)["max_attempts"] or 1)
+        running.assignment.update(failures=failures, max_attempts=options_of(result.task).get("max_attempts", DEFAULT_ATTEMPTS))
     return result
 
 
@@ -235,7 +235,7 @@ def _succeed(running: Attempt, value: Any) -> None:
 def _fail(running: Attempt, error: BaseException) -> None:
     """Records an exception in the result, which has failed if the task will not run again."""
     result = _started.pop(running, None)
-    again = (running.steps.failure and not is_permanent(error)) or running.stopping in ("draining", "lost")
+    again = (running.steps.failure and not is_permanent(error)) or running._stopping in ("draining", "lost")
     if again or isinstance(error, (Snooze, CannotRun, Unwell)):
         return
     if result is None and running.kind in declared and isinstance(error, (ProcessDied, Stopped)):
@@ -244,8 +244,8 @@ def _fail(running: Attempt, error: BaseException) -> None:
             result = _begin(declared[running.kind], payload, running)
     if result is None:
         return
-    result.errors.append(results.stop_error(running.stopping) or results.error_of(error))
-    if running.is_last or is_permanent(error) or running.stopping == "cancelled":
+    result.errors.append(results.stop_error(running._stopping) or results.error_of(error))
+    if running.is_last or is_permanent(error) or running._stopping == "cancelled":
         results.update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
         _send(signals.task_finished, result)
 

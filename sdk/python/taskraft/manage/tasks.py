@@ -19,6 +19,7 @@ from ..enum_labels import earlier_labels
 from ..fields import read_time
 from ..notices import log_warnings
 from ..output import OutputLine, read_line
+from ..key_scope import KeyScope
 from ..options import check_definition
 from ..pages import chained, listed, query
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
@@ -177,10 +178,17 @@ class TaskCalls(Calls):
         check_definition(of, "of")
         return Submitted(self.masters, to_integer(id, "id"), of.result_reader() if of else None)
 
-    async def find(self, unique_key: str, *, timeout: Duration | None = None) -> TaskRecord:
-        """Returns the unfinished task that holds a unique key, or raises Refused."""
-        path = f"/v1/tasks:find?{query(unique_key=to_text(unique_key, 'unique_key'))}"
-        return TaskRecord(await self.masters.read(path, timeout=timeout))
+    async def find(self, unique_key: str, *, queue: str = "", kind: str = "", timeout: Duration | None = None) -> TaskRecord:
+        """Returns the unfinished task that holds a unique key, or raises Refused.
+
+        A key belongs to its queue and kind. If several use it, name one, or the reason is KEY_AMBIGUOUS.
+        """
+        key = to_text(unique_key, "unique_key")
+
+        async def read(scope: dict[str, str]) -> dict[str, Any]:
+            return await self.masters.read(f"/v1/tasks:find?{query(unique_key=key, **scope)}", timeout=timeout)
+
+        return TaskRecord(await KeyScope.of(queue, kind).send(read))
 
     async def signal_by_key(
         self,
@@ -188,12 +196,15 @@ class TaskCalls(Calls):
         name: str,
         value: Any = None,
         *,
+        queue: str = "",
+        kind: str = "",
         request_id: str = "",
         timeout: Duration | None = None,
     ) -> Submitted[Any]:
-        """Signals the unfinished task that holds a unique key, and returns it: see Submitted.signal."""
+        """Signals the task that find returns, and returns it: see Submitted.signal."""
         body = {**signal_body(name, value, request_id), "unique_key": to_text(unique_key, "unique_key")}
-        answer = await self.masters.write("POST", "/v1/tasks:signal", body, timeout=timeout)
+        scope = KeyScope.of(queue, kind)
+        answer = await scope.send(lambda fields: self.masters.write("POST", "/v1/tasks:signal", body | fields, timeout=timeout))
         return self.task(answer["id"])
 
     def tasks(

@@ -43,6 +43,16 @@ def check_spec(spec: dict[str, Any], max_payload: int, is_callback: bool = False
         raise Refused(400, {"reason": "INVALID_FIELD", "detail": ": ".join(found[0]), "fields": fields})
 
 
+def limit_before_start(spec: dict[str, Any]) -> str:
+    """Returns the option, expires_in or deadline, that ends a task before it can start, or ""."""
+    wait = _seconds_until(spec["run_at"]) if "run_at" in spec else seconds(spec.get("delay", ""))
+    return next((name for name in ("expires_in", "deadline") if name in spec and seconds(spec[name]) <= wait), "")
+
+
+def _seconds_until(time: str) -> float:
+    return (datetime.datetime.fromisoformat(time) - datetime.datetime.now(datetime.timezone.utc)).total_seconds()
+
+
 def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> Iterator[tuple[str, str]]:
     for name, value in spec.items():
         if want := _wanted(name, value):
@@ -54,8 +64,8 @@ def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> It
         yield "run_at", "cannot be combined with delay"
     if spec.get("unique_until") and not spec.get("unique_key"):
         yield "unique_until", "given without a unique_key"
-    if "deadline" in spec and seconds(spec["deadline"]) <= seconds(spec.get("delay", "")):
-        yield "deadline", "want more than the delay: both count from the submit"
+    if limit := limit_before_start(spec):
+        yield limit, "the task would never run: want more than the time until its start, because both count from the submit"
     for name in ("on_success", "on_dead"):
         for i, callback in enumerate(spec.get(name, ())):
             found = [(key, "not allowed in a callback") for key in _NOT_IN_CALLBACKS if callback.get(key)]
@@ -86,8 +96,7 @@ def _wanted(name: str, value: Any) -> str:
         if not valid or len(value) > 16:
             return "at most 16, with keys of 1 to 64 bytes and values of at most 256"
     if name == "run_at":
-        ahead = datetime.datetime.fromisoformat(value) - datetime.datetime.now(datetime.timezone.utc)
-        return "at most 100 years ahead" if ahead.total_seconds() > _SECONDS["delay"][1] else ""
+        return "at most 100 years ahead" if _seconds_until(value) > _SECONDS["delay"][1] else ""
     return ""
 
 

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from .. import values
 from ..call import Call
 from ..changes import option_of, to_changes
+from ..convert import to_text
 from ..durations import Duration
 from ..errors import Refused, TaskDead, TaskraftError
+from ..key_scope import KeyScope
 from ..masters import Masters
 from ..options import normalized
 from ..recipient import Recipient, keys_of
@@ -20,7 +22,7 @@ from ..task import Task, registry
 from ..twins import blocking
 from ..worker.attempt import DEFAULT_ATTEMPTS
 from .attempts import InlineAttempt, run_handler
-from .checks import check_spec
+from .checks import check_spec, limit_before_start
 from .history import CALL, History, now
 
 if TYPE_CHECKING:
@@ -32,6 +34,11 @@ FINISHED = ("SUCCEEDED", "DEAD", "CANCELLED")
 _MAX_RUNS = 1000  # sleeps take no time, so a workflow that loops forever would hang the test
 
 
+def scope_of(call: Call[Any]) -> KeyScope:
+    """Returns the queue and the kind that a call's unique key belongs to."""
+    return KeyScope.of(call.options.get("queue") or "default", call.kind)
+
+
 class LocalTask(Submitted[R]):
     """A task that was submitted in a test mode. call is what the application has submitted."""
 
@@ -40,6 +47,7 @@ class LocalTask(Submitted[R]):
         self.call, self.kind, self.options = call, call.kind, call.options
         self.queue = call.options.get("queue") or "default"
         self.state = "READY"
+        self._key_scope = scope_of(call)  # a task that moves keeps it
         self.callbacks: list[Callable[[LocalTask[Any]], Sequence[Call[Any]]]] = []  # at its end
         self._client = client
         self._history = History()
@@ -62,6 +70,10 @@ class LocalTask(Submitted[R]):
     def _holds_key(self) -> bool:
         until_resolved = str(self.options.get("unique_until")).lower().endswith("resolved")  # also UNIQUE_UNTIL_RESOLVED
         return self.state not in FINISHED or (self.state == "DEAD" and until_resolved)
+
+    def _has_key(self, unique_key: Any, scope: KeyScope) -> bool:
+        own = self.options.get("unique_key")
+        return own is not None and scope.contains(self._key_scope) and to_text(own, "unique_key") == to_text(unique_key, "unique_key")
 
     def _recipient(self) -> Recipient:
         return self._client._recipient(keys_of(self._read), self.id)
@@ -252,10 +264,12 @@ class LocalTask(Submitted[R]):
         if self.state not in ("READY", "SCHEDULED"):
             detail = f"task {self.id} is {self.state}; only SCHEDULED or READY tasks can be updated"
             raise Refused(409, {"reason": "NOT_CHANGEABLE", "detail": detail})
-        if "keep_start" in changed:
+        if changed.pop("keep_start", False):
             raise Refused(400, {"reason": "INVALID_FIELD", "detail": "keep_start: only for a retry"})
         replaced = {"delay", "run_at"} if changed.keys() & {"delay", "run_at"} else set()
         spec = {name: value for name, value in self._record["spec"].items() if name not in replaced} | changed
+        if replaced and (limit := limit_before_start(spec)):
+            raise Refused(409, {"reason": "NEVER_RUNS", "detail": f"task {self.id} would reach its {limit} before it starts"})
         check_spec(spec, self._client.max_payload)
         options: Any = {name: value for name, value in self.options.items() if name not in replaced}
         for keyword, value in changes.items():

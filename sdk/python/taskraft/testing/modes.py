@@ -12,9 +12,10 @@ from ..batch import Batch, Ended, ended
 from ..call import Call
 from ..chain import around_submit
 from ..client import Client, use
-from ..convert import to_integer, to_text
+from ..convert import to_integer
 from ..durations import Duration
 from ..errors import Refused, TaskraftError
+from ..key_scope import ANY_SCOPE, KeyScope
 from ..limits import DEFAULT_SIZE
 from ..masters import Masters
 from ..options import to_calls
@@ -26,7 +27,7 @@ from ..twins import blocking
 from ..unawaited import sent_if_unawaited
 from ..workflow.needs import Sealing
 from .checks import check_spec
-from .local import LocalTask
+from .local import LocalTask, scope_of
 from .recipient import LocalRecipient
 
 R = TypeVar("R")
@@ -112,7 +113,7 @@ class LocalClient(Client):
     async def _accept(self, calls: Sequence[Call[R]]) -> list[Submitted[R]]:
         for call in calls:
             check_spec(call.spec(), self.max_payload)
-            self._check_not_dead(call.options.get("unique_key"))
+            self._check_not_dead(call.options.get("unique_key"), scope_of(call))
         return [self.add(call) for call in calls]
 
     @sent_if_unawaited
@@ -135,15 +136,17 @@ class LocalClient(Client):
 
     async def _signal_with_start(self, call: Call[R], signal: dict[str, str]) -> Submitted[R]:
         check_spec(call.spec(), self.max_payload)
-        self._check_not_dead(call.options["unique_key"])
-        holder = self._holder(call.options["unique_key"])
+        self._check_not_dead(call.options["unique_key"], scope_of(call))
+        holder = self._holder(call.options["unique_key"], scope_of(call))
         task = holder or self.add(call)
         task.existing = holder is not None
         task._receive(signal)
         return task
 
-    def _recipient(self, keys: Sealing | None, id: int = 0, unique_key: str = "", start: Call[Any] | None = None) -> Recipient:
-        return LocalRecipient(self, keys, id, unique_key, start)
+    def _recipient(
+        self, keys: Sealing | None, id: int = 0, unique_key: str = "", start: Call[Any] | None = None, scope: KeyScope = ANY_SCOPE
+    ) -> Recipient:
+        return LocalRecipient(self, keys, id, unique_key, start, scope if start is None else scope_of(start))
 
     def _started(self, call: Call[R], response: dict[str, Any]) -> Submitted[R]:
         return self.task(response["id"])
@@ -189,31 +192,35 @@ class LocalClient(Client):
                 return task
         raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"there is no task {id}"})
 
-    async def find(self, unique_key: str, *, timeout: Duration | None = None) -> TaskRecord:
+    async def find(self, unique_key: str, *, queue: str = "", kind: str = "", timeout: Duration | None = None) -> TaskRecord:
         """Returns the oldest unfinished task with a unique key, or raises Refused."""
-        holder = self._holder(unique_key)
+        holder = self._holder(unique_key, KeyScope.of(queue, kind))
         if holder is None:
             raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"no unfinished task has the unique key {unique_key!r}"})
         return await holder.record()
 
-    async def signal_by_key(self, unique_key: str, name: str, value: Any = None, **options: Any) -> Submitted[Any]:
+    async def signal_by_key(
+        self, unique_key: str, name: str, value: Any = None, *, queue: str = "", kind: str = "", **options: Any
+    ) -> Submitted[Any]:
         """Signals the task that find returns."""
-        self._check_not_dead(unique_key)
-        task = self.task((await self.find(unique_key)).id)
+        self._check_not_dead(unique_key, KeyScope.of(queue, kind))
+        task = self.task((await self.find(unique_key, queue=queue, kind=kind)).id)
         await task.signal(name, value, **options)
         return task
 
-    def _holder(self, unique_key: str) -> LocalTask[Any] | None:
-        wanted = to_text(unique_key, "unique_key")
-        for task in self.submitted:
-            key = task.options.get("unique_key")
-            if key is not None and task._holds_key and to_text(key, "unique_key") == wanted:
-                return task
-        return None
+    def _holder(self, unique_key: str, scope: KeyScope) -> LocalTask[Any] | None:
+        """Returns the task that holds a key. Raises Refused if tasks of several queues or kinds do."""
+        holders = [task for task in self.submitted if task._holds_key and task._has_key(unique_key, scope)]
+        scopes = sorted({task._key_scope for task in holders})
+        if len(scopes) > 1:
+            listed = "; ".join(f"queue {one.queue}, kind {one.kind}" for one in scopes)
+            detail = f"several tasks hold the unique key {unique_key!r}, so name a queue or a kind: {listed}"
+            raise Refused(409, {"reason": "KEY_AMBIGUOUS", "detail": detail})
+        return holders[0] if holders else None
 
-    def _check_not_dead(self, unique_key: str | None) -> None:
+    def _check_not_dead(self, unique_key: str | None, scope: KeyScope) -> None:
         """Raises Refused if a DEAD task holds a unique key."""
-        holder = self._holder(unique_key) if unique_key else None
+        holder = self._holder(unique_key, scope) if unique_key else None
         if holder is not None and holder.state == "DEAD":
             detail = f"task {holder.id} is DEAD, and keeps the unique key until it is resolved"
             raise Refused(409, {"reason": "UNIQUE_KEY_TAKEN", "detail": detail, "metadata": {"holder": str(holder.id)}})

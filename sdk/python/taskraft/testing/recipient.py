@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..call import Call
 from ..errors import NoAnswer, Refused, RequestRejected
+from ..key_scope import KeyScope
 from ..recipient import Json, Recipient
 from ..workflow.needs import Sealing
 from .checks import check_spec
@@ -21,15 +22,18 @@ class LocalRecipient(Recipient):
 
     TOO_LATE = ", and a test mode does not wait: the task is suspended, or needs drain_sync()"
 
-    def __init__(self, client: LocalClient, keys: Sealing | None, id: int, unique_key: str, start: Call[Any] | None) -> None:
-        self._client, self.keys = client, keys
+    def __init__(
+        self, client: LocalClient, keys: Sealing | None, id: int, unique_key: str, start: Call[Any] | None, scope: KeyScope
+    ) -> None:
+        self._client, self.keys, self._scope = client, keys, scope
         self.id, self.unique_key, self.start = id, unique_key, start
 
     def waits_until(self, end: float) -> bool:
         return False
 
     async def get_value(self, name: str, end: float | None, after: int = 0, request_id: str = "") -> Json:
-        task = self._find(lambda found: True)
+        holder = None if self.id else self._client._holder(self.unique_key, self._scope)
+        task = self._find(lambda found: holder is None or found._key_scope == holder._key_scope)
         step = task._history.answers.get((name, request_id)) if request_id else task._history.values.get(name)
         about = {"id": str(task.id), "state": task.state}
         if step and step.get("error"):
@@ -45,7 +49,7 @@ class LocalRecipient(Recipient):
         name, request_id = request["name"], request["request_id"]
         earlier = self._search(lambda found: (name, request_id) in found._signal_keys)
         if earlier is None:
-            self._client._check_not_dead(self.unique_key)
+            self._client._check_not_dead(self.unique_key, self._scope)
         task = earlier or self._find(lambda found: found.state not in FINISHED)
         if task.state not in FINISHED and task._receive(request):
             await self._client.run_if_inline([task])
@@ -57,7 +61,7 @@ class LocalRecipient(Recipient):
     def _search(self, wanted: Callable[[LocalTask[Any]], bool]) -> LocalTask[Any] | None:
         """Returns the task with the id, or the newest wanted one with the unique key, and keeps to it."""
         for task in self._client.submitted[::-1]:
-            if task.id == self.id or (not self.id and task.options.get("unique_key") == self.unique_key and wanted(task)):
+            if task.id == self.id or (not self.id and task._has_key(self.unique_key, self._scope) and wanted(task)):
                 self.id = task.id
                 return task
         return None

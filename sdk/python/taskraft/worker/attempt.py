@@ -19,6 +19,7 @@ from ..feature import BLOBS, lacks
 from ..workflow.context import of_attempt
 from ..workflow.failed_steps import Try
 from ..workflow.state import Steps
+from .activity import Activity
 from .buffer import OutputBuffer
 from .live import Live, count_state, fraction_state, message_text, output_bytes
 
@@ -67,14 +68,14 @@ class Host(Protocol):
     def record(self, attempt: Attempt, step: dict[str, Any]) -> Future[str]: ...
 
     def open_output(self, attempt: Attempt) -> OutputBuffer: ...
+    def claim(self, attempt: Attempt) -> bool: ...
 
 
 class Attempt:
     """One execution of a task.
 
     fence is higher than that of every earlier attempt: pass it to systems that must not take the
-    same step twice. stopping is why the handler has to end, or "": "timed_out", "cancelled",
-    "lost" (the task may run elsewhere) or "draining" (the worker ends).
+    same step twice.
 
     If a handler is kept alive during a wait, its Attempt becomes the one that continues it.
     """
@@ -84,6 +85,11 @@ class Attempt:
     _error: BaseException | None = None  # why an inline attempt has failed
     _dry = False  # true in a replay test, which calls no step's function
     _entering = float("inf")  # since when middleware has kept the handler from starting
+    _activity: Activity | None = None  # set when its handler begins in this process
+    _in_pool = False  # its handler runs in a pool process, which is killed if it does not stop
+    _saw_stop = False  # the handler may have cut its work short
+    _abandoned = False  # its task was given back while the handler kept its slot
+    _epoch: int | None = None  # of the standby when the worker asked for it; None once it has begun
     _advanced = False  # it has recorded a step or started a wait
     _pauses = 0  # while it is not 0, the clock moves the deadline along
     _pausing = threading.Lock()
@@ -98,7 +104,7 @@ class Attempt:
         self.kind: str = assignment.get("kind", "")
         self.queue: str = assignment.get("queue", "")
         self.number: int = assignment.get("attempt", 1)
-        self.stopping = ""
+        self._stopping = ""
         self.stopped_at = 0.0  # on the monotonic clock
         self.overdue = float("inf")  # when to log that the handler goes on all the same
         self.live: Live | None = None
@@ -245,6 +251,22 @@ class Attempt:
         """The W3C `tracestate` that goes with traceparent."""
         return str(self.assignment.get("tracestate", ""))
 
+    @property
+    def stopping(self) -> str:
+        """Why the handler has to stop, or "": "timed_out", "cancelled", "lost" (the task may run elsewhere) or "draining".
+
+        A handler that has read a reason may return early, so its result no longer completes the task.
+        """
+        why = self._stopping
+        if why:
+            self._saw_stop = True
+        return why
+
+    @property
+    def _feature_level(self) -> int:
+        """The cluster's feature level, as far as the worker has made use of it."""
+        return self.link.me.level if self.link else int(self.assignment.get("feature_level", 0))
+
     def check(self) -> None:
         """Raises Stopped if the handler has to end. For long loops on threads."""
         if self.stopping:
@@ -320,10 +342,10 @@ class Attempt:
 
     def stop(self, why: str) -> None:
         """Tells the handler to end. The first reason stays."""
-        if not self.stopping:
+        if not self._stopping:
             if why == "timed_out":
                 self._timed_out_in = self._oldest_step()
-            self.stopped_at, self.stopping = time.monotonic(), why
+            self.stopped_at, self._stopping = time.monotonic(), why
             self.overdue = self.stopped_at + OVERDUE
             if self._end is not None:
                 self._end()
@@ -333,5 +355,5 @@ class Attempt:
     def on_stop(self, end: Callable[[], None]) -> None:
         """Sets how the handler learns that it has to end."""
         self._end = end
-        if self.stopping:
+        if self._stopping:
             end()

@@ -7,9 +7,14 @@ import threading
 import time
 from collections.abc import Callable
 
+from ..durations import seconds
+from . import activity
+from .attempt import Attempt
+from .handler import log_failure
 from .heart import Heart
 from .identity import Identity
 from .kept import Kept
+from .report import failed, step_fields
 from .session import Session
 from .supervision import SupervisedThread
 from .table import Table
@@ -44,6 +49,7 @@ class Clock(SupervisedThread):
 
     def _look(self, now: float, elapsed: float) -> None:
         news = False
+        self._heart.standby.tick()
         # When the masters give the tasks of a silent worker away, none of those that fence
         # themselves may run. Others go on: while no master answers, none gives them away.
         lease = self._heart.last_contact() + 0.99 * self._me.ttl - MARGIN - TICK
@@ -54,12 +60,14 @@ class Clock(SupervisedThread):
                 attempt.stop("timed_out")
             elif now >= lease and attempt.assignment.get("self_fence"):
                 attempt.stop("lost")
+            if attempt._stopping not in ("", "draining") and not attempt._abandoned:
+                self._check_hung(attempt, now, elapsed)
             if now >= attempt.overdue:
                 attempt.overdue = float("inf")
                 log.warning(
                     "the handler of task %d, kind %s, goes on though it had to stop (%s): "
                     "it keeps its slot until it returns",
-                    *(attempt.task, attempt.kind, attempt.stopping),
+                    *(attempt.task, attempt.kind, attempt._stopping),
                 )
             if attempt.has_news():
                 news = True
@@ -69,4 +77,20 @@ class Clock(SupervisedThread):
             self._heart.beat_now()
         self._kept.expire(now)
         self._session.tell_slots()
+        self._session.follow_level()
         self._on_tick()
+
+    def _check_hung(self, attempt: Attempt, now: float, elapsed: float) -> None:
+        """Lets the retry of a stopped attempt start if its handler hangs. The handler then only unwinds."""
+        watched = attempt._activity
+        waited = now - attempt.stopped_at
+        # Without a running handler, the attempt is in middleware or in a transfer.
+        idle = waited if watched is None else watched.idle_time(min(elapsed, 2 * TICK))
+        if idle < activity.HUNG or waited < seconds(attempt.assignment.get("stop_grace", "")) or attempt._in_pool:
+            return
+        if watched is not None:
+            watched.interrupt(attempt._stopping)
+        why = f"{attempt._stopping}: the handler hangs, and has run no code for {activity.HUNG:g} s"
+        report = failed(attempt, why, **step_fields(attempt._timed_out_in))
+        if self._table.abandon(attempt, report):
+            log_failure(attempt, report)

@@ -14,10 +14,12 @@ from typing import Any
 from .. import values
 from ..chain import Chain, layers
 from ..errors import Parked, Permanent, RetryAfter, Snooze, Stopped
+from ..feature import SUPERVISION
 from ..limits import DEFAULT_SIZE, decoded_size, largest
 from ..task import Task
 from ..tracebacks import headline
 from ..twins import finish
+from .activity import Activity
 from .attempt import FREE_UNWELL, Attempt, current
 from .report import Report, failed, raised, returned
 
@@ -32,16 +34,19 @@ def run(task: Task[Any, Any], attempt: Attempt) -> Report:
     attempt.enter(task.keys)
     observers, around = layers["observe", False], layers["handle", False]
     outer, chain = Chain(observers, attempt), Chain(around, attempt)
+    stop = None
     if observers and not finish(outer.enter()):
         chain.value, chain.error = outer.value, outer.error
     elif not around or finish(_enter(chain, attempt)):
         try:
             chain.value = _call(task, attempt)
-            _check_in_time(attempt)
         except BaseException as e:  # SystemExit, too: it would end a thread and nothing else
             chain.value, chain.error = None, e
+        stop = _forfeit(attempt)
+        _fail_with(chain, stop)
     if around:
         finish(chain.leave())
+        _fail_with(chain, stop)  # middleware may have caught it
     report = _completion(task, attempt, chain)
     if report is not None and report.size > _LARGE:
         _check_size(attempt, report, chain)
@@ -57,16 +62,19 @@ async def run_async(task: Task[Any, Any], attempt: Attempt) -> Report:
     attempt.enter(task.keys)
     observers, around = layers["observe", True], layers["handle", True]
     outer, chain = Chain(observers, attempt), Chain(around, attempt)
+    stop = None
     if observers and not await outer.enter():
         chain.value, chain.error = outer.value, outer.error
     elif not around or await _enter(chain, attempt):
         try:
             chain.value = await _call_async(task, attempt)
-            _check_in_time(attempt)
         except BaseException as e:  # SystemExit, too: it would end the loop for all
             chain.value, chain.error = None, e
+        stop = _forfeit(attempt)
+        _fail_with(chain, stop)
     if around:
         await chain.leave()
+        _fail_with(chain, stop)
     report = _completion(task, attempt, chain)
     if report is not None and report.size > _LARGE:
         try:
@@ -96,23 +104,42 @@ def observe_failure(task: Task[Any, Any], attempt: Attempt, error: BaseException
     finish(chain.leave())
 
 
-def _check_in_time(attempt: Attempt) -> None:
-    """Raises Stopped for a handler that has returned after the masters stopped accepting its result."""
-    if not attempt.stopping and time.monotonic() >= attempt.deadline:  # the clock looks only now and then
+def _forfeit(attempt: Attempt) -> Stopped | None:
+    """Returns why a handler that has just ended cannot complete its task, or None if it can."""
+    if not attempt._stopping and time.monotonic() >= attempt.deadline:  # the clock looks only now and then
         attempt.on_stop(lambda: None)  # nothing is left to interrupt
         attempt.stop("timed_out")
-    if attempt.stopping in ("timed_out", "cancelled"):
-        raise Stopped(attempt.stopping)
+    why = attempt._stopping
+    if not why:
+        return None
+    is_rejected = why == "cancelled" or (why == "timed_out" and attempt._feature_level < SUPERVISION)
+    return Stopped(why) if is_rejected or attempt._saw_stop or attempt._abandoned else None
+
+
+def _fail_with(chain: Chain, stop: Stopped | None) -> None:
+    if stop is not None and chain.error is None:
+        chain.value, chain.error = None, stop
 
 
 def _call(task: Task[Any, Any], attempt: Attempt) -> Any:
-    args, kwargs = read_arguments(task, attempt)
-    return attempt.steps.run_sync(task.function, args, kwargs)
+    activity = attempt._activity = Activity()
+    try:
+        if attempt._abandoned:  # middleware has held it up
+            raise Stopped(attempt._stopping)
+        args, kwargs = read_arguments(task, attempt)
+        return attempt.steps.run_sync(task.function, args, kwargs)
+    finally:
+        activity.end()
 
 
 async def _call_async(task: Task[Any, Any], attempt: Attempt) -> Any:
-    args, kwargs = read_arguments(task, attempt)
-    return await attempt.steps.run(task.function(*args, **kwargs))
+    activity = attempt._activity = Activity(asyncio.current_task())
+    try:
+        args, kwargs = read_arguments(task, attempt)
+        return await attempt.steps.run(task.function(*args, **kwargs))
+    finally:
+        activity.end()
+        attempt._activity = None  # it would keep the asyncio task alive
 
 
 def read_arguments(
@@ -177,7 +204,7 @@ def log_failure(attempt: Attempt, report: Report, error: BaseException | None = 
     level = logging.ERROR
     if isinstance(error, Snooze) and "retry_after" in report.body:
         level, error = logging.INFO, None
-    elif attempt.stopping == "cancelled" or (isinstance(error, RetryAfter) and not attempt.is_last):
+    elif attempt._stopping == "cancelled" or (isinstance(error, RetryAfter) and not attempt.is_last):
         level, error = logging.WARNING, None
     first = report.body["error"].partition("\n")[0]
     before = current.set(attempt)  # the worker also logs for a pool process that has died

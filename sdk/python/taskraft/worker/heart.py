@@ -38,7 +38,7 @@ class Heart(SupervisedThread):
         self.contact = time.monotonic()
         self.known = threading.Event()  # the masters count on heartbeats of this worker
         self.answered = False  # a leader has accepted the last heartbeat
-        self.standby = Standby(me)
+        self.standby = Standby(me, table.begun)
         self._interrupt = Interrupt()
         self._wake = threading.Event()
         self._lock = threading.Lock()  # one heartbeat at a time

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from ..durations import seconds
 from ..errors import NoMaster, TaskraftError
-from ..feature import APP_SCHEDULES
+from ..feature import APP_SCHEDULES, DECLARATIONS, SUPERVISION
 from ..masters import ANSWER_TIME, Masters
 from ..numbers import unique_hex
 from ..task import Task
@@ -50,10 +50,10 @@ class Identity:
         self.masters = masters
         self.check_queue: Callable[[str], None] = lambda _: None  # ValueError: in another cluster
         self.app = ""  # that the worker belongs to
-        self.schedules: dict[str, str] = {}  # with app: the revision of each declared schedule
+        self.declarations: list[dict[str, str]] | None = None  # None: the worker has no say about schedules
         self.on_session_opened: Callable[[], None] = lambda: None
-        self.announced = False  # the latest request for tasks had app
-        self._session: tuple[str, bool] | None = None  # the latest session's id, and whether it has app
+        self.level = 0  # the feature level for which the latest request for tasks was written
+        self._session: tuple[str, int] | None = None  # the latest session's id and level
         self._told = 0.0  # when it was logged that no master answers
 
     def renew(self) -> None:
@@ -64,22 +64,31 @@ class Identity:
 
     def hello(self, allows: Callable[[int], bool]) -> dict[str, Any]:
         """Returns what each request for tasks says of the worker. allows reports whether the cluster has a feature level."""
-        hello = {
+        hello: dict[str, Any] = {
             "queues": [{"queue": q, "weight": w} for q, w in self.queues.items()],
             "kinds": sorted(self.tasks),
             "labels": self.labels,
             "steps": True,
         }
-        self.announced = bool(self.app) and allows(APP_SCHEDULES)
-        if self.announced:
-            hello |= {"app": self.app, "schedules": self.schedules}
+        self.level = self.usable_level(allows)
+        if self.level >= SUPERVISION:
+            hello["supervises"] = True
+        if self.declarations is not None and self.level >= DECLARATIONS:
+            hello["declarations"] = {"schedules": self.declarations}
+        if self.app and self.level >= APP_SCHEDULES:
+            hello |= {"app": self.app, "schedules": {one["name"]: one["revision"] for one in self.declarations or ()}}
         return {**hello, "has": self.has} if self.has else hello
+
+    @staticmethod
+    def usable_level(allows: Callable[[int], bool]) -> int:
+        """Returns the highest feature level that changes a request for tasks, and that the cluster has."""
+        return next((level for level in (SUPERVISION, APP_SCHEDULES) if allows(level)), 0)
 
     def note_answer(self, answer: dict[str, Any]) -> None:
         """Notes the masters' response to an attach or a poll."""
         self.ttl = self.ttl_of(answer)
-        session = (answer.get("session", ""), self.announced)
-        if self.app and session != self._session:
+        session = (answer.get("session", ""), self.level)
+        if session != self._session:
             self._session = session
             self.on_session_opened()
 

@@ -105,7 +105,7 @@ class Kept:
 
     def has_room(self, attempt: Attempt) -> bool:
         """Reports whether the handler of an attempt can be kept, if need be in place of older handlers."""
-        if attempt.stopping or attempt.assignment.get("no_keep") or "broadcast" in attempt.assignment:
+        if attempt._stopping or attempt.assignment.get("no_keep") or "broadcast" in attempt.assignment:
             return False
         if self._closed or not self._limits.handlers or time.monotonic() < self._paused_until:
             return False
@@ -188,7 +188,7 @@ class Kept:
     def _continue(self, new: Attempt, fence: int) -> bool:
         with self._changed:
             handler = self._find(new.task)
-            if handler is None or handler.fence != fence or handler.attempt.stopping:
+            if handler is None or handler.fence != fence or handler.attempt._stopping:
                 return False
             attempt = handler.attempt
             self._remove(new.task, fence)
@@ -196,7 +196,7 @@ class Kept:
             attempt._follow(new.assignment)
             self._table.replace(attempt)
         self._level5.forget(new.task)
-        new.on_stop(lambda: attempt.stop(new.stopping))  # another thread may have found it in the table
+        new.on_stop(lambda: attempt.stop(new._stopping))  # another thread may have found it in the table
         self._heart.standby.cover([attempt])
         attempt.steps.suspension.resume(new.assignment)
         return True

@@ -8,6 +8,7 @@ import contextvars
 import functools
 import inspect
 import threading
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -16,6 +17,8 @@ from ..task import Task
 from . import handler
 from .attempt import Attempt
 from .report import Report, released
+
+BLOCKED = 2.0  # seconds for which an event loop may leave an attempt waiting
 
 Finish = Callable[[Attempt, Report], None]
 
@@ -31,6 +34,8 @@ class Loop:
     ) -> None:
         self._tasks, self._finish = tasks, finish
         self._running: dict[asyncio.Task[None], Attempt] = {}  # the loop holds them only weakly
+        self._waiting: dict[Attempt, None] = {}  # those that have not begun. Whoever removes one has to finish it
+        self._pinged: float | None = None  # when a callback was scheduled that has not run yet
         self._loop = loop or asyncio.new_event_loop()
         self._closed = False
         self._thread = None
@@ -72,7 +77,27 @@ class Loop:
 
     def start(self, attempts: list[Attempt]) -> None:
         """Begins the handlers of attempts."""
+        self._waiting.update(dict.fromkeys(attempts))
         self._loop.call_soon_threadsafe(self._start, attempts)
+
+    def check_blocked(self) -> bool:
+        """Reports whether the loop is blocked, and then releases the attempts that wait for it. The clock calls it."""
+        pinged = self._pinged
+        if pinged is None:
+            if self._running or self._waiting:
+                self._pinged = time.monotonic()
+                with contextlib.suppress(RuntimeError):  # the loop is closed
+                    self._loop.call_soon_threadsafe(setattr, self, "_pinged", None)
+            return False
+        if time.monotonic() - pinged < BLOCKED:
+            return False
+        for attempt in self._waiting.copy():
+            if self._take(attempt):
+                self._finish(attempt, released(attempt))
+        return True
+
+    def _take(self, attempt: Attempt) -> bool:
+        return self._waiting.pop(attempt, False) is None
 
     def _start(self, attempts: list[Attempt]) -> None:
         for attempt in attempts:
@@ -83,13 +108,17 @@ class Loop:
     def _done(self, task: asyncio.Task[None]) -> None:
         """Cleans up after a task that never ran, or that an eager task factory ran at once."""
         attempt = self._running.pop(task, None)
-        if attempt and task.cancelled():  # before its first step, by code that cancels all tasks
+        if attempt and task.cancelled() and self._take(attempt):  # before its first step, by code that cancels all tasks
             self._finish(attempt, released(attempt))
 
-    def _canceller(self, task: asyncio.Task[None]) -> Callable[[], None]:
+    def _canceller(self, task: asyncio.Task[None], attempt: Attempt) -> Callable[[], None]:
+        def deliver() -> None:
+            attempt._saw_stop = True  # a handler that blocks the loop to its end never gets here in time
+            task.cancel()
+
         def cancel() -> None:
             try:
-                self._loop.call_soon_threadsafe(task.cancel)
+                self._loop.call_soon_threadsafe(deliver)
             except RuntimeError:
                 pass  # the loop is closed
 
@@ -98,8 +127,10 @@ class Loop:
     async def _run(self, attempt: Attempt) -> None:
         task = asyncio.current_task()
         assert task is not None
+        if not self._take(attempt) or not _claim(attempt):
+            return
         # Not earlier: a task that is cancelled before its first step would never report.
-        attempt.on_stop(self._canceller(task))
+        attempt.on_stop(self._canceller(task, attempt))
         self._finish(attempt, await handler.run_async(self._tasks[attempt.kind], attempt))
         self._running.pop(task, None)
         attempt.on_stop(lambda: None)
@@ -110,6 +141,10 @@ class Loop:
         """Calls a hook from another thread. What it returns to be awaited runs on the loop."""
         if inspect.isawaitable(result := function(*args)):
             asyncio.run_coroutine_threadsafe(_awaited(result), self._loop).result()
+
+
+def _claim(attempt: Attempt) -> bool:
+    return attempt.link is None or attempt.link.claim(attempt)
 
 
 async def _awaited(result: Awaitable[Any]) -> None:
@@ -132,5 +167,7 @@ class ThreadLane:
         self._threads.close()
 
     def _run(self, attempt: Attempt) -> None:
+        if not _claim(attempt):
+            return
         report = contextvars.Context().run(handler.run, self._tasks[attempt.kind], attempt)
         self._finish(attempt, report)

@@ -10,7 +10,6 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..errors import TaskraftError
-from ..feature import APP_SCHEDULES
 from ..process import this_process
 from .attempt import Attempt
 from .buffer import OutputBuffer
@@ -59,7 +58,7 @@ class Link:
         self.transfers = Transfers(me.masters, table, self.recorder, lambda a, report: self.uploader(a).finish(a, report))
         self.kept = Kept(me, table, self.heart, self.recorder.requests, self.transfers.finish, kept_limits)
         self._session = session = Session(me, table, self.recorder.requests)
-        start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self.kept.resume(some)))
+        start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self._resume_kept(some)))
         self.poller = Poller(me, table, start, ended, self.heart, session, self.recorder.requests)
         self._clock = Clock(me, table, self.heart, session, self.kept, on_tick)
         self._reporter = Reporter(me, table, self.heart, session, self.recorder.requests)
@@ -82,10 +81,16 @@ class Link:
         for thread in (self.heart, self._clock, self.recorder, *self._uploaders, self._reporter, self.kept.reporter, self.poller):
             thread.start_supervised(on_crash)
 
-    def announce_app(self) -> None:
-        """Attaches again if the stream lacks the worker's application, and the cluster can now record it."""
-        if self.me.app and self._session.attached and not self.me.announced and self.recorder.requests.allows(APP_SCHEDULES):
-            self._session.reattach()
+    def claim(self, attempt: Attempt) -> bool:
+        """Precedes the start of a handler. False: the attempt is released instead, because its task may run elsewhere by now."""
+        if self.heart.standby.claim(attempt) and not attempt._abandoned and self.table.runs(attempt):
+            return True
+        self.table.finish(attempt, released(attempt))
+        return False
+
+    def _resume_kept(self, attempts: list[Attempt]) -> list[Attempt]:
+        """Continues kept handlers, and returns the attempts that need a new run."""
+        return self.kept.resume([one for one in attempts if not one.assignment.get("resumes") or self.claim(one)])
 
     def release_all(self) -> None:
         """Hands back what still runs."""
@@ -93,6 +98,7 @@ class Link:
             uploader.close()
         for attempt in self.table.running():
             self.table.finish(attempt, released(attempt))
+            attempt._abandoned = True
             text = "the handler of task %d, kind %s, did not end: the task is handed back"
             log.warning(text, attempt.task, attempt.kind)
 

@@ -56,6 +56,7 @@ class Poller(SupervisedThread):
         self._full = False  # more tasks came than there are slots
         self._interrupt = session.interrupt
         self._seq = 0
+        self._epoch = 0  # of the standby, when the stream or the poll began
         self._asking: dict[str, Any] = {}  # the request that has no answer
         self._refused = 0.0  # since when, for a reason that may pass
         self._replaced: list[float] = []  # when polls were replaced lately
@@ -112,6 +113,11 @@ class Poller(SupervisedThread):
             self._session.pause(self._resume)
             log.warning("the worker is unwell and takes no tasks for %.1f s", self._pause)
 
+    def pause(self, seconds: float) -> None:
+        """Takes no tasks for at least so many seconds."""
+        self._resume = max(self._resume, time.monotonic() + seconds)
+        self._session.pause(self._resume)
+
     def well(self) -> None:
         """Notes that a task has succeeded."""
         self._pause /= 2
@@ -136,6 +142,8 @@ class Poller(SupervisedThread):
     def _listen(self) -> None:
         """Takes tasks from the stream. It returns if the masters offer none."""
         while True:
+            if not self._session.attached:
+                self._epoch = self._heart.standby.epoch
             try:
                 message = self._session.receive()
             except NoStream:
@@ -151,6 +159,8 @@ class Poller(SupervisedThread):
                 self._heart.known.set()
             if "assignments" in message:
                 self._accept(message["assignments"])
+            if self._is_outdated():
+                self._session.reattach()
             if message.get("no_more_tasks") and self._me.exit_when_done:
                 self._session.drain()
                 self._ended(None)
@@ -162,6 +172,7 @@ class Poller(SupervisedThread):
             self._full = not self._table.wait_free(0.25)
             return True
         self._seq += 1
+        self._epoch = self._heart.standby.epoch
         # A request that waits keeps the session alive, also that of a machine which is gone.
         wait = 0.5 if self._me.exit_when_done else min(self._me.ttl / 2, LONG_WAIT)
         self._asking = body = {
@@ -208,9 +219,16 @@ class Poller(SupervisedThread):
         self._refused = 0.0
         self._answered, self._refusal = True, ""
 
+    def _is_outdated(self) -> bool:
+        """Reports whether the standby has declared the worker blocked since the stream began, so that no attempt of it can begin."""
+        return self._epoch % 2 == 1 or self._epoch != self._heart.standby.epoch
+
     def _accept(self, assignments: Iterable[dict[str, Any]]) -> None:
         """Begins the handlers of assignments, or releases those for which there is no room."""
-        new = self._table.take([Attempt(a) for a in assignments])
+        attempts = [Attempt(a) for a in assignments]
+        for attempt in attempts:
+            attempt._epoch = self._epoch
+        new = self._table.take(attempts)
         if self._session.draining or time.monotonic() < self._resume:  # they were on their way
             for attempt in new:
                 self._table.finish(attempt, released(attempt))

@@ -83,7 +83,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
         return failed(attempt, describe(error, plain=isinstance(error, Permanent)), permanent=True)
     if attempt.steps.failure:
         return parked(attempt)
-    if attempt.stopping in ("draining", "lost"):  # it did not fail by itself
+    if attempt._stopping in ("draining", "lost"):  # it did not fail by itself
         return released(attempt)
     if isinstance(error, Snooze):
         why = describe(error, plain=True)
@@ -97,7 +97,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
     if isinstance(error, Unwell):
         return released(attempt, "UNWELL", str(error))
     if isinstance(error, (asyncio.CancelledError, Stopped)):
-        return failed(attempt, attempt.stopping or "the handler cancelled itself")
+        return failed(attempt, attempt._stopping or "the handler cancelled itself")
     return failed(attempt, describe(error))
 
 

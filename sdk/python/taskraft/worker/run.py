@@ -33,7 +33,7 @@ from .lanes import Loop, ThreadLane
 from .link import Link
 from .processes import Limits, Processes
 from .report import Report, failed, released
-from .schedules import Declarer
+from .schedules import Declarer, muted
 from .session import STUCK
 from .signals import handled
 from .sizes import parse_size
@@ -46,6 +46,8 @@ from .waiting_slots import WaitingSlots
 log = logging.getLogger("taskraft")
 
 STOP_GRACE = 5.0  # seconds for handlers that were told to stop
+UNWIND_TIME = 1.0  # seconds for the cleanup of handlers that were interrupted
+BLOCKED_PAUSE = 0.75  # seconds without tasks after each tick that finds the event loop blocked
 
 _threads = Threads("taskraft-worker", 4096)  # start and stop workers for an event loop
 
@@ -63,8 +65,9 @@ class Worker:
     health_addr, such as ":8080", serves /livez and /readyz. With exit_when_stuck, the worker shuts
     down and raises HandlerStuck once a handler has not returned that long after it was told to stop.
 
-    app names the application, which then owns the schedules of @taskraft.periodic: no other
-    application or queue can take them, and a schedule that leaves the code stops firing.
+    A schedule of @taskraft.periodic stops firing when its declaration leaves the code. With app, the
+    name of the application, it also stops when its whole task does. start raises for a schedule
+    that the masters reject.
 
     The other options are for handlers with process=True. A pool process imports setup_modules
     first, and is replaced after max_tasks_per_process tasks or when it holds more than
@@ -178,7 +181,7 @@ class Worker:
             self._health_server, self._stuck_error = None, None
 
     def start(self) -> None:
-        """Begins to take tasks, on threads of its own."""
+        """Begins to take tasks, on threads of its own. It raises if a declared schedule is invalid or not permitted."""
         self._forget_parent()
         if self._runs:
             raise RuntimeError("the worker runs already")
@@ -239,24 +242,34 @@ class Worker:
             self._loop.close()
             self._close_health_server()
             raise
+        try:
+            self._declare_schedules(served)
+        except BaseException:
+            self._run_stop_hooks()
+            self._loop.close()
+            self._close_health_server()
+            raise
         self._runs = True
         with self._starting:
-            self._declare_schedules()
+            if self._declarer is not None:
+                self._declarer.start(self._rejected)
             for link in self._links:
                 link.start(self._crashed)
         for link in self._links:
             where = f" in cluster {link.me.cluster}" if link.me.cluster else ""
             log.info("worker %s takes tasks of %s%s", self.id, ", ".join(link.me.queues), where)
 
-    def _declare_schedules(self) -> None:
-        """Begins to store the declared schedules, and gives the links what they announce."""
-        if self.under_test:
+    def _declare_schedules(self, queues: Mapping[str, int]) -> None:
+        """Stores the declared schedules if a master responds, and gives the links what they announce."""
+        self._declarer = None
+        if self.under_test or muted:
             return
-        self._declarer = declarer = Declarer(self._of, self._app, list(self._tasks))
+        declarer = Declarer(self._of, self._app, self._tasks, queues)
+        declarer.declare_at_start()
+        self._declarer = declarer
         for link in self._links:
-            link.me.app, link.me.schedules = self._app, declarer.revisions
+            link.me.app, link.me.declarations = self._app, declarer.announced
             link.me.on_session_opened = declarer.on_session_opened
-        declarer.start(self._links)
 
     def wait_known(self, timeout: Duration = 30.0) -> bool:
         """Waits until the masters know the worker, and broadcasts reach it."""
@@ -315,7 +328,7 @@ class Worker:
         for link in self._links:
             link.kept.close()
         self._idle_within(self._drain_timeout)
-        left = [attempt for attempt in self._running() if not self._is_stuck_too_long(attempt)]
+        left = [attempt for attempt in self._running() if not self._is_given_up(attempt)]
         if left:
             log.info("%d handlers have to stop now", len(left))
         for attempt in left:
@@ -323,6 +336,7 @@ class Worker:
         in_pool = any(self._lane.get(attempt.kind) is self._processes for attempt in left)
         self._wait_idle(max(STOP_GRACE, self._limits.grace + 1) if in_pool else STOP_GRACE)
         self._check_stuck()  # the waits above may have ended before the clock's next tick
+        self._interrupt_handlers()
         for link in self._links:
             link.release_all()
             link.kept.wait_unwound(STOP_GRACE)
@@ -337,6 +351,14 @@ class Worker:
         self._close_health_server()
         self._ended_stuck = self._stuck_error is not None
         log.info("worker %s has ended", self.id)
+
+    def _interrupt_handlers(self) -> None:
+        """Ends the handlers that ignore the shutdown, because they must not run beside the next attempts of their tasks."""
+        for attempt in self._running():
+            attempt._saw_stop = True
+            if (activity := attempt._activity) is not None:
+                activity.interrupt(attempt._stopping)
+        self._wait_idle(UNWIND_TIME)
 
     def _run_stop_hooks(self) -> None:
         for hook in hooks.worker_stop[::-1]:
@@ -388,9 +410,12 @@ class Worker:
         return [attempt for link in self._links for attempt in link.table.running()]
 
     def _wait_idle(self, timeout: float) -> bool:
-        """Waits until no handler runs, apart from those that have been stuck for exit_when_stuck."""
+        """Waits until no handler runs, apart from those that hang or have been stuck for exit_when_stuck."""
         end = time.monotonic() + timeout
-        return all(link.table.wait_idle(end - time.monotonic(), self._is_stuck_too_long) for link in self._links)
+        return all(link.table.wait_idle(end - time.monotonic(), self._is_given_up) for link in self._links)
+
+    def _is_given_up(self, attempt: Attempt) -> bool:
+        return attempt._abandoned or self._is_stuck_too_long(attempt)
 
     def _idle_within(self, timeout: float) -> None:
         """Waits until no handler runs, or a second signal asks for haste."""
@@ -443,7 +468,11 @@ class Worker:
                 why = f"worker {self.id} has no handler for kind {attempt.kind!r}"
                 self._finish(attempt, released(attempt, "CANNOT_RUN", why))
         for lane, some in lanes.items():
-            if lane is not self._processes:
+            if lane is self._processes:
+                some = list(filter(link.claim, some))
+                for attempt in some:
+                    attempt._in_pool = True
+            else:
                 link.heart.standby.cover(some)
             lane.start(some)
 
@@ -472,6 +501,9 @@ class Worker:
 
     def _on_tick(self) -> None:
         self._check_stuck()
+        if self._loop.check_blocked():
+            for link in self._links:
+                link.poller.pause(BLOCKED_PAUSE)
         self._waiting_slots.check(self._running(), time.monotonic())
 
     def _check_stuck(self) -> None:
@@ -499,6 +531,12 @@ class Worker:
         self._stop_with(error)
         with contextlib.suppress(Exception):  # a filter or handler of the application may be the cause
             log.error("worker %s stops: %s", self.id, error, exc_info=error)
+        self._asked.set()
+
+    def _rejected(self, error: Exception) -> None:
+        """Shuts down gracefully for a schedule whose rejection an outage has delayed beyond the start."""
+        log.error("worker %s shuts down: %s", self.id, error)
+        self._stop_with(error)
         self._asked.set()
 
     def _await_crash_stop(self) -> None:

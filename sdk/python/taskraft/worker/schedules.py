@@ -5,26 +5,27 @@ from __future__ import annotations
 import dataclasses
 import logging
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
+from .. import timeouts
 from ..call import Call
 from ..client import Client
-from ..errors import NoMaster, Refused, TaskraftError
-from ..feature import APP_SCHEDULES, lacks
+from ..errors import CallTimeout, NoMaster, Refused, TaskraftError
+from ..feature import APP_SCHEDULES, DECLARATIONS, lacks
 from ..frameworks import django_settings
 from ..masters import Masters
 from ..notices import warn_once
 from ..records import ScheduleRecord
 from ..schedules import create_schedule, names_zone, revision_of, schedule_spec
 from ..twins import block
-from .link import Link
 
 log = logging.getLogger("taskraft")
 
 REDECLARE = 30.0  # seconds between tries while the masters keep another definition
 _PAUSE = 5.0  # seconds between tries while no master responds
-_INVALID = "invalid"  # the revision of a schedule that cannot be encoded. It keeps the stored one from becoming dormant.
+START_TIME = 3.0  # seconds for which a worker's start waits for a master
+ANY_APP = "*"  # the application of a worker that names none
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,29 +41,33 @@ class Periodic:
 
 
 declared: dict[str, Periodic] = {}  # by name
+muted: list[object] = []  # while it has an entry, a worker that starts has no say about schedules
 
 
 class Declaration:
     """A schedule with its encoded task. An encrypted payload differs each time, so a worker encodes it once."""
 
     def __init__(self, schedule: Periodic) -> None:
-        self.name, self.cron = schedule.name, schedule.cron
+        self.name, self.cron, self.kind = schedule.name, schedule.cron, schedule.kind
         self._call = schedule.call()
         options = dict(schedule.options)
         if options["time_zone"] is None:
             options["time_zone"] = _django_zone(schedule.cron)
         self._spec = schedule_spec(schedule.cron, self._call, **options)
+        self.queue: str = self._spec["task"].get("queue") or "default"
         self.revision = revision_of(self._spec)
 
     def masters(self, client: Client) -> Masters:
         """Returns the masters of the cluster that has the schedule's queue."""
         return client._of(self._call)
 
-    def store(self, client: Client, app: str, replace: bool) -> ScheduleRecord:
-        """Creates the schedule, or updates it. A paused schedule stays paused."""
+    def store(self, client: Client, level: int, app: str, replace: bool) -> ScheduleRecord:
+        """Creates the schedule, or updates it, in a cluster of this feature level. A paused schedule stays paused."""
         body = {"name": self.name, "spec": self._spec, "replace": replace}
         if app:
-            body |= {"app": app, "revision": self.revision}
+            body["app"] = app
+        if app or level >= DECLARATIONS:
+            body["revision"] = self.revision
         return block(create_schedule(self.masters(client), body))
 
 
@@ -75,48 +80,49 @@ def _django_zone(cron: str) -> str | None:
     return zone
 
 
-def supports_apps(masters: Masters) -> bool:
-    """Asks whether a cluster's schedules can belong to applications, and warns if they cannot."""
-    if masters.call("GET", "/v1/cluster/status").json().get("feature_level", 1) >= APP_SCHEDULES:
-        return True
-    warn_once(f"schedules are stored without their application: {lacks('the option app', APP_SCHEDULES)}")
-    return False
+def feature_level(masters: Masters) -> int:
+    """Asks for a cluster's feature level."""
+    return int(masters.call("GET", "/v1/cluster/status").json().get("feature_level", 1))
+
+
+def storable_app(app: str, level: int) -> str:
+    """Returns an application if a cluster of this feature level can record it, and otherwise ""."""
+    if level >= (DECLARATIONS if app == ANY_APP else APP_SCHEDULES):
+        return app
+    if app and app != ANY_APP:
+        warn_once(f"schedules are stored without their application: {lacks('the option app', APP_SCHEDULES)}")
+    return ""
 
 
 class Declarer:
-    """Stores the schedules of one worker in the background, because a worker can start before the masters."""
+    """Stores the schedules of one worker: at its start, and in the background until the masters have all of them."""
 
-    def __init__(self, client: Client, app: str, kinds: Sequence[str]) -> None:
-        self._client, self._app = client, app
-        self._declarations: list[Declaration] = []
-        # What the worker's sessions announce. It includes the schedules of tasks that other workers
-        # handle, or those would become dormant while these other workers are scaled to zero.
-        self.revisions: dict[str, str] = {}
-        for schedule in declared.values():
-            if app or schedule.kind in kinds:
-                self._add(schedule, is_handled=schedule.kind in kinds)
-        self._pending: list[Declaration] = []
+    def __init__(self, client: Client, app: str, kinds: Collection[str], queues: Collection[str]) -> None:
+        """Raises ValueError for a schedule that cannot be encoded."""
+        self._client = client
+        self._app = app or ANY_APP
+        self._queues = queues
+        # An application also announces the schedules of tasks that its other workers handle, or
+        # those would become dormant while these other workers are scaled to zero.
+        known = [_encoded(schedule) for schedule in declared.values() if app or schedule.kind in kinds]
+        self.announced = [{"name": one.name, "queue": one.queue, "kind": one.kind, "revision": one.revision} for one in known]
+        self._declarations = [one for one in known if one.kind in kinds]
+        self._pending = self._declarations
+        self._accepted: set[str] = set()  # the schedules that the masters have accepted at least once
         self._unowned: set[str] = set()  # the schedules that were stored without an application
-        self._errors: dict[str, str] = {}  # the error that was last logged, by schedule
+        self._logged: dict[str, str] = {}  # the message that was last logged, by schedule
         self._session_opened = False
         self._closed = False
         self._wake = threading.Event()
 
-    def _add(self, schedule: Periodic, is_handled: bool) -> None:
-        try:
-            declaration = Declaration(schedule)
-        except Exception as e:  # encoding runs the application's code, and the worker's other tasks do not depend on it
-            log.error("schedule %s was not created or updated: %s", schedule.name, e)
-            self.revisions[schedule.name] = _INVALID
-            return
-        self.revisions[schedule.name] = declaration.revision
-        if is_handled:
-            self._declarations.append(declaration)
+    def declare_at_start(self) -> None:
+        """Sends all schedules, and raises TaskraftError for one that must fail the start. An outage only delays them."""
+        self._send_pending(START_TIME)
 
-    def start(self, links: Sequence[Link]) -> None:
-        """Begins to store the schedules."""
-        if self._app or self._declarations:
-            threading.Thread(target=self._run, args=(links,), name="taskraft-periodic", daemon=True).start()
+    def start(self, on_rejection: Callable[[Exception], None]) -> None:
+        """Begins to send what is left. on_rejection gets the error that declare_at_start would have raised."""
+        if self._declarations:
+            threading.Thread(target=self._run, args=(on_rejection,), name="taskraft-periodic", daemon=True).start()
 
     def close(self) -> None:
         """Ends the thread, after the request that it is making."""
@@ -128,43 +134,76 @@ class Declarer:
         self._session_opened = True
         self._wake.set()
 
-    def _run(self, links: Sequence[Link]) -> None:
-        if not self._app:
-            self._pending = self._declarations
+    def _run(self, on_rejection: Callable[[Exception], None]) -> None:
         while not self._closed:
+            is_delayed = any(one.name not in self._accepted for one in self._pending)
+            self._wake.wait(_PAUSE if is_delayed else REDECLARE)
             self._wake.clear()
             if self._session_opened:
                 self._session_opened = False
                 self._pending = self._declarations
-            self._pending = [one for one in self._pending if not self._closed and not self._try(one)]
-            if not (self._app or self._pending):
+            try:
+                self._send_pending(None)
+            except TaskraftError as e:
+                on_rejection(e)
                 return
-            for link in links:
-                link.announce_app()
-            self._wake.wait(REDECLARE if self._app else _PAUSE)
+
+    def _send_pending(self, timeout: float | None) -> None:
+        """Sends the pending schedules until a master fails to respond. timeout is for each schedule."""
+        for declaration in self._pending:
+            try:
+                with timeouts.timeout(timeout):
+                    is_done = not self._closed and self._try(declaration)
+            except (NoMaster, CallTimeout):  # the worker logs that
+                return
+            if is_done:
+                self._pending = [one for one in self._pending if one is not declaration]
 
     def _try(self, declaration: Declaration) -> bool:
         """Sends a schedule. False: it must be sent again."""
+        level = 0
         try:
-            return self._declare(declaration)
-        except NoMaster:  # the worker logs that
-            return False
+            level = feature_level(declaration.masters(self._client))
+            return self._declare(declaration, level)
+        except (NoMaster, CallTimeout):
+            raise
         except (TaskraftError, ValueError) as e:
-            if self._errors.get(declaration.name) != str(e):
-                self._errors[declaration.name] = str(e)
-                log.error("schedule %s was not created or updated: %s", declaration.name, e)
-            # An application's declaration can overwrite no newer one, so it is repeated until an operator has
-            # removed the cause. The exception is a missing permission, whose repeats would fill the audit log.
-            return not self._app or (isinstance(e, Refused) and e.status == 403)
+            text = f"schedule {declaration.name} was not created or updated: {e}"
+            if isinstance(e, Refused) and self._fails_start(declaration, e, level):
+                raise TaskraftError(text) from e
+            self._log_once(declaration, logging.ERROR, text)
+            return isinstance(e, Refused) and e.status == 403  # its repeats would fill the audit log
 
-    def _declare(self, declaration: Declaration) -> bool:
-        if self._app and supports_apps(declaration.masters(self._client)):
-            if declaration.store(self._client, self._app, replace=False).revision != declaration.revision:
-                return False
-            log.info("schedule %s runs at %s", declaration.name, declaration.cron)
-            return True
-        if declaration.name not in self._unowned:
-            declaration.store(self._client, "", replace=True)
+    def _fails_start(self, declaration: Declaration, error: Refused, level: int) -> bool:
+        """Reports whether a rejection means that the schedule would never run."""
+        if declaration.name in self._accepted or level == 0:
+            return False
+        if error.status == 400:
+            return bool(error.reason)  # without one, it is a proxy's
+        # Earlier masters do not tell whether somebody has applied the schedule, and none tells the worker of another queue.
+        return error.reason in ("NO_RIGHT", "SCHEDULE_EXISTS") and level >= DECLARATIONS and declaration.queue in self._queues
+
+    def _declare(self, declaration: Declaration, level: int) -> bool:
+        app = storable_app(self._app, level)
+        if not app and declaration.name in self._unowned:
+            return True  # a second replace could undo a newer worker's definition
+        stored = declaration.store(self._client, level, app, replace=not app)
+        self._accepted.add(declaration.name)
+        if not app:
             self._unowned.add(declaration.name)
-            log.info("schedule %s runs at %s", declaration.name, declaration.cron)
-        return not self._app
+        elif stored.revision != declaration.revision:
+            return False
+        self._log_once(declaration, logging.INFO, f"schedule {stored.name} runs at {stored.spec.cron}")
+        return True
+
+    def _log_once(self, declaration: Declaration, level: int, text: str) -> None:
+        if self._logged.get(declaration.name) != text:
+            self._logged[declaration.name] = text
+            log.log(level, "%s", text)
+
+
+def _encoded(schedule: Periodic) -> Declaration:
+    try:
+        return Declaration(schedule)
+    except Exception as e:  # encoding runs the application's code
+        raise ValueError(f"schedule {schedule.name} is invalid: {e}") from e

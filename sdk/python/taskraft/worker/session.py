@@ -119,6 +119,11 @@ class Session:
             self._me.ask("heartbeat", {"held": self._table.held()}, interrupt=self.interrupt)
         await self._stream.open_socket(PATH)
 
+    def follow_level(self) -> None:
+        """Attaches again if the cluster has reached a feature level that the attach has left out. It never waits."""
+        if self._attached and self._me.usable_level(self._requests.allows_now) > self._me.level:
+            self.reattach()
+
     def reattach(self) -> None:
         """Makes the receiver connect again, as after a failover. It does nothing without a stream."""
         with self._lock:
@@ -171,7 +176,7 @@ class Session:
         stuck = [
             a.fence
             for a in self._table.running()
-            if a.stopping and "broadcast" not in a.assignment
+            if a._stopping and "broadcast" not in a.assignment
             if a.fence in told or now - a.stopped_at >= patience
         ]
         return stuck, self._table.slots if now < self._resume else 0

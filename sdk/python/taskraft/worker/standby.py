@@ -2,7 +2,8 @@
 
 One long call into a C extension stops every thread of the worker, the heart too, and the masters
 would give its tasks to others. So a small process waits beside the worker, and sends heartbeats
-when the worker has missed one. standby_main.py is that process.
+when the worker has missed one. It also tells the masters to give the blocked worker no tasks, and
+to requeue those that have not begun. standby_main.py is that process.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ import time
 from collections.abc import Callable
 
 from ..durations import seconds
+from ..feature import SUPERVISION
 from ..process import interpreter
+from . import shared_state
 from .attempt import Attempt
 from .identity import Identity
 
@@ -39,8 +42,12 @@ def _end_of_grace(attempt: Attempt) -> float:
 class Standby:
     """The worker's end. The process starts with the first handler that could hold the GIL."""
 
-    def __init__(self, me: Identity) -> None:
+    def __init__(self, me: Identity, begun: Callable[[], list[int]]) -> None:
         self._me = me
+        self._begun = begun
+        self._shared: shared_state.SharedState | None = None
+        self._descriptor = -1  # of the shared memory
+        self._compact_at = 0  # the number of fences at which those of finished attempts are removed
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
         self._next_start = 0.0
@@ -56,6 +63,33 @@ class Standby:
                 self._start()
             if until > self._until:
                 self._tell(until)
+
+    @property
+    def epoch(self) -> int:
+        """Changes when the standby reports that the worker is blocked. Read it before asking for tasks."""
+        return 0 if self._shared is None else self._shared.epoch
+
+    def claim(self, attempt: Attempt) -> bool:
+        """Notes that an attempt begins. False: the masters may have requeued it while the worker was blocked."""
+        with self._lock:
+            asked_in, attempt._epoch = attempt._epoch, None
+            shared = self._shared
+            if shared is None or asked_in is None:
+                return True
+            if shared.count < self._compact_at:
+                shared.add_fence(attempt.fence)
+            else:
+                self._compact(shared)
+            return shared.epoch == asked_in and asked_in % 2 == 0
+
+    def _compact(self, shared: shared_state.SharedState) -> None:
+        shared.set_fences(self._begun()[: shared_state.MAX_FENCES])
+        self._compact_at = min(2 * shared.count + 256, shared_state.MAX_FENCES)
+
+    def tick(self) -> None:
+        """Shows the standby that the worker is not blocked."""
+        if self._shared is not None:
+            self._shared.tick()
 
     def rest(self, running: Callable[[], list[Attempt]]) -> None:
         """Tells the standby that the worker is sending a heartbeat itself."""
@@ -76,6 +110,9 @@ class Standby:
         with self._lock:
             self._next_start = float("inf")
             self._end()
+            if self._descriptor >= 0:
+                os.close(self._descriptor)
+                self._descriptor = -1
 
     def _start(self) -> None:
         if sys.platform == "win32" or time.monotonic() < self._next_start:
@@ -85,8 +122,14 @@ class Standby:
             if not (python := interpreter()) or not os.path.isfile(_MAIN):
                 self._next_start = float("inf")
                 raise FileNotFoundError("there is no Python to start")
+            if self._shared is None:
+                self._descriptor = shared_state.create_file()
+                self._shared = shared_state.SharedState(self._descriptor)
+                self._shared.tick()
+                self._compact(self._shared)
             self._process = process = subprocess.Popen(
                 [python, "-I", "-S", _MAIN, str(os.getpid())],
+                pass_fds=[self._descriptor],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 bufsize=0,
@@ -100,11 +143,11 @@ class Standby:
             os.set_blocking(pipe.fileno(), False)
         # Through the pipe, because other users can read the arguments, and it may have a token.
         path = [os.path.dirname(os.path.dirname(os.path.dirname(_MAIN)))]
-        self._send({"settings": dataclasses.asdict(self._me.masters.settings), "path": path})
+        self._send({"settings": dataclasses.asdict(self._me.masters.settings), "path": path, "shared": self._descriptor})
 
     def _tell(self, until: float) -> None:
         me, self._until = self._me, until + _SLACK
-        session = {"id": me.id, "boot": me.boot, "ttl": me.ttl, "roster": me.masters.pool.roster}
+        session = {"id": me.id, "boot": me.boot, "ttl": me.ttl, "roster": me.masters.pool.roster, "supervises": me.level >= SUPERVISION}
         self._send({**session, "beat": self._beat, "until": self._until})
 
     def _send(self, message: dict[str, object]) -> None:
@@ -120,3 +163,5 @@ class Standby:
         if process is not None:
             with process:
                 process.kill()
+            if self._shared is not None and self._shared.epoch % 2:  # it has died during a report
+                self._shared.raise_epoch()

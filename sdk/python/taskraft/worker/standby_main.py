@@ -18,6 +18,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
+_BLOCKED = 2.0  # seconds without a tick of the worker's clock
+_BUSY = 15  # ticks per second, of 100. Threads that wait for the GIL use a few
+_LONGEST_GRACE = 3600.0  # seconds for which the masters wait for a handler after its timeout
+
 
 def main(worker: int) -> None:
     """Runs until the worker has exited."""
@@ -26,6 +30,7 @@ def main(worker: int) -> None:
     state: dict[str, Any] = {"ttl": 10.0, "until": 0.0}
     beat: Callable[[], bool] | None = None
     rest, due = b"", time.monotonic() + 1
+    ticks = 0
     while os.getppid() == worker:  # its forks may keep the pipe open
         if select.select([0], [], [], max(due - time.monotonic(), 0))[0]:
             if not (data := os.read(0, 1 << 16)):
@@ -38,8 +43,10 @@ def main(worker: int) -> None:
             continue
         now = time.monotonic()
         due = now + state["ttl"] / 4
-        # A worker that is suspended, or hangs beyond every timeout, has to lose its tasks.
-        if now < state["until"] and not _suspended(worker):
+        # A worker that is suspended, or hangs beyond every timeout, has to lose its tasks. One that computes does not hang.
+        earlier_ticks, ticks = ticks, _cpu_ticks(worker)
+        grace = _LONGEST_GRACE if state.get("supervises") and ticks - earlier_ticks > _BUSY * state["ttl"] / 4 else 0.0
+        if now < state["until"] + grace and not _suspended(worker):
             beat = beat or _heart(state)
             if beat():
                 os.write(1, f"{now}\n".encode())
@@ -53,20 +60,39 @@ def _heart(state: dict[str, Any]) -> Callable[[], bool]:
     from taskraft.masters import Masters
     from taskraft.roster import Roster
     from taskraft.settings import Settings
+    from taskraft.worker.shared_state import SharedState
 
     masters = Masters(Settings(**state["settings"]))
+    shared = SharedState(state["shared"])
 
     def beat() -> bool:
         if "roster" in state:  # once, because its own responses are newer while the worker is blocked
             masters.pool.adopt(Roster(*state.pop("roster")))
         path, body = f"/v1/workers/{quote(state['id'], safe='')}:heartbeat", {"boot_id": state["boot"]}
+        is_blocked = state["supervises"] and shared.seconds_since_tick() >= _BLOCKED
+        if is_blocked:
+            shared.raise_epoch()
+            body |= {"blocked": True, "held": [str(fence) for fence in shared.fences()]}
         try:
             masters.call("POST", path, body, timeout=state["ttl"] / 3)
         except TaskraftError:
             return False
+        finally:
+            if is_blocked:
+                shared.raise_epoch()
         return True
 
     return beat
+
+
+def _cpu_ticks(pid: int) -> int:
+    """Returns the CPU time of a process in hundredths of a second, or 0 without Linux's /proc."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as f:
+            fields = f.read().rpartition(b")")[2].split()
+    except OSError:
+        return 0
+    return int(fields[11]) + int(fields[12])
 
 
 def _suspended(pid: int) -> bool:

@@ -17,7 +17,7 @@ _EXIT_TIME = 3.0  # seconds for the interpreter to exit normally, which runs the
 
 def is_stuck(attempt: Attempt, seconds: float) -> bool:
     """Reports whether a running attempt has timed out, was cancelled or was lost at least so many seconds ago."""
-    return attempt.stopping not in ("", "draining") and time.monotonic() - attempt.stopped_at >= seconds
+    return attempt._stopping not in ("", "draining") and time.monotonic() - attempt.stopped_at >= seconds
 
 
 def run_hooks_within(seconds: float, run_hooks: Callable[[], None]) -> None:

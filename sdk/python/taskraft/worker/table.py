@@ -56,10 +56,22 @@ class Table:
             if self._running.pop(attempt.fence, None) is None:
                 return  # it was handed back before
             self._slots.taken -= "broadcast" not in attempt.assignment
-            self._reports.append((attempt, report))
+            if not attempt._abandoned:
+                self._reports.append((attempt, report))
             if len(self._reports) == 1:
                 self._reporter.notify()
             self._changed.notify_all()
+
+    def abandon(self, attempt: Attempt, report: Report) -> bool:
+        """Reports an attempt whose handler hangs, and keeps its slot. False: it has just finished."""
+        with self._changed:
+            if attempt.fence not in self._running:
+                return False
+            attempt._abandoned = True
+            self._reports.append((attempt, report))
+            self._reporter.notify()
+            self._changed.notify_all()
+            return True
 
     def replace(self, attempt: Attempt) -> bool:
         """Puts an attempt in the place of the running one with its fence, if there is one."""
@@ -88,9 +100,15 @@ class Table:
         with self._changed:
             return self._held()
 
+    def begun(self) -> list[int]:
+        """Returns the fences that held does, without those of attempts that wait to begin."""
+        with self._changed:
+            waiting = {a.fence for a in self._running.values() if a._epoch is not None}
+            return [fence for fence in map(int, self._held()) if fence not in waiting]
+
     def _held(self) -> list[str]:
         reports = (*self._reports, *self._sending, *self._streamed.values())
-        ended = [a.assignment["fence"] for a, _ in reports]
+        ended = [a.assignment["fence"] for a, _ in reports if a.fence not in self._running]
         return [a.assignment["fence"] for a in self._running.values()] + ended
 
     def room(self) -> tuple[int, list[str]]:
@@ -102,7 +120,7 @@ class Table:
         """
         with self._changed:
             most = self.slots
-            if self._slots.shared or any(a.stopping for a in self._running.values()):
+            if self._slots.shared or any(a._stopping for a in self._running.values()):
                 most = max(self._slots.free(), 0)
             return most, self._held()
 

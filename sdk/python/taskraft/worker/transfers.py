@@ -164,14 +164,14 @@ class Transfers:
                 return block(transfer())
             except TaskraftError as e:
                 if isinstance(e, Refused) and e.reason == "ATTEMPT_ENDED":
-                    raise Stopped(attempt.stopping or "lost") from None
+                    raise Stopped(attempt._stopping or "lost") from None
                 if isinstance(e, Refused) and e.reason not in ("", "NO_BLOB") and e.status in (400, 403, 404, 413, 422):
                     raise Permanent(str(e)) from None
                 if not pause:
                     log.warning("task %d waits to transfer a large value: %s", attempt.task, e)
             time.sleep(pause := min(2 * pause + 0.05, MAX_PAUSE))
-            if attempt.stopping not in ("", "draining") or not self._table.runs(attempt):
-                raise Stopped(attempt.stopping or "lost")
+            if attempt._stopping not in ("", "draining") or not self._table.runs(attempt):
+                raise Stopped(attempt._stopping or "lost")
 
 
 def _values(message: Json) -> list[tuple[Json, str]]:

@@ -50,7 +50,7 @@ class Uploader(SupervisedThread):
         window = max(CHUNK, min(WINDOW, ALL_WINDOWS // self._table.slots))
 
         def stopped() -> bool:  # also for a thread that the handler has left behind
-            return bool(attempt.stopping) or not self._table.runs(attempt)
+            return bool(attempt._stopping) or not self._table.runs(attempt)
 
         return OutputBuffer(self._complete, window, self._wake.set, stopped)
 
@@ -142,11 +142,11 @@ class Uploader(SupervisedThread):
             output = attempt.output
             assert output is not None
             overdue = not self._complete and time.monotonic() - since > PATIENCE
-            if not (output.done or overdue or (failing and attempt.stopping)):
+            if not (output.done or overdue or (failing and attempt._stopping)):
                 continue
             if self._complete and report.to == "completions" and (output.holed or not output.done):
                 why = f"the masters refused the output: {self._refusal}"
-                report = released(attempt) if attempt.stopping else failed(attempt, why)
+                report = released(attempt) if attempt._stopping else failed(attempt, why)
             output.discard()
             del self._reports[attempt]
             self._table.finish(attempt, report)

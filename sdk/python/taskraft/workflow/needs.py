@@ -27,7 +27,12 @@ class Assigned(Protocol):
 class Running(Assigned, Protocol):
     """The attempt in which a workflow runs."""
 
-    stopping: str
+    _stopping: str
+
+    @property
+    def stopping(self) -> str: ...
+    @property
+    def _feature_level(self) -> int: ...
     deadline: float
     inline: bool
     _advanced: bool

@@ -183,7 +183,7 @@ class Steps:
 
     async def _leave(self, blocking: bool) -> None:
         """Gets a handler that has ended while it was kept an attempt for its report."""
-        if not self.attempt.stopping and not self.park:
+        if not self.attempt._stopping and not self.park:
             await self.awake(blocking)
 
     async def awake(self, blocking: bool) -> None:

@@ -111,7 +111,7 @@ class _Child:
 
     def _interrupt(self) -> None:
         """Raises Stopped, once, so that the handler's cleanup is not interrupted again."""
-        if (attempt := self._running) is not None and attempt.stopping:
+        if (attempt := self._running) is not None and attempt._stopping:
             self._running, self._interrupted = None, True
             raise Stopped(attempt.stopping)
 

@@ -199,12 +199,12 @@ class _Process:
         """Has the process run a handler. None: it has died before the handler began."""
         self.tasks += 1
         module = task.function.__module__
-        self._outbox.put(("run", module, {**attempt.assignment, "cluster": attempt.cluster}))
+        self._outbox.put(("run", module, {**attempt.assignment, "cluster": attempt.cluster, "feature_level": attempt._feature_level}))
         begun, ended, self.usable, kill_at = False, False, False, math.inf
         report: Report | None = None
         with contextlib.suppress(Exception):  # it has died, or a handler has damaged the pipe
             while report is None and time.monotonic() < kill_at:
-                if attempt.stopping and kill_at == math.inf:
+                if attempt._stopping and kill_at == math.inf:
                     kill_at = self._stop(attempt, grace)
                 elif (message := self._receive()) is None:
                     pass
@@ -222,11 +222,11 @@ class _Process:
             self.end(kill_at)
         elif report is None:
             self.end(time.monotonic() + grace)
-        if report is not None or not (begun or last_try or attempt.stopping):
+        if report is not None or not (begun or last_try or attempt._stopping):
             return report
         error: BaseException
-        if attempt.stopping:
-            error = Stopped(attempt.stopping)
+        if attempt._stopping:
+            error = Stopped(attempt._stopping)
             report = raised(attempt, error)
         else:
             when = "" if begun else " before the handler began"
@@ -240,10 +240,10 @@ class _Process:
 
     def _stop(self, attempt: Attempt, grace: float) -> float:
         """Tells the handler and its programs to stop, and returns when they are killed."""
-        if attempt.stopping == "lost" and attempt.assignment.get("self_fence"):
+        if attempt._stopping == "lost" and attempt.assignment.get("self_fence"):
             return 0.0  # another worker may start the task any moment
         self._tree.members()  # before the handler's exit orphans any
-        self._outbox.put(("stop", attempt.stopping))
+        self._outbox.put(("stop", attempt._stopping))
         self._tree.terminate()
         return time.monotonic() + grace
 

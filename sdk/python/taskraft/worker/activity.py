@@ -1,0 +1,101 @@
+"""Telling a handler that still runs code from a hung one, and ending the hung one when its call returns."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+import threading
+import time
+from types import FrameType
+from typing import Any
+
+from ..errors import Stopped
+from ..numbers import retire_all
+
+HUNG = 10.0  # seconds without running any code
+
+_interrupting = threading.Lock()  # keeps an interrupt from reaching a thread whose handler has ended
+
+
+class Activity:
+    """Watches one call of a handler. The handler's thread creates it, with its asyncio task if it has one."""
+
+    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched")
+
+    def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
+        self._thread = threading.current_thread()
+        self._task = task
+        self._running = True
+        self._watched = False
+        self._interrupted = False
+        self._idle = 0.0
+        self._state: object = None
+
+    def end(self) -> None:
+        """Notes that the handler has returned or raised. No interrupt arrives after this call."""
+        self._running = False
+        if self._watched:
+            with _interrupting:
+                self._state = None  # its frames would keep the handler's variables alive
+                if self._interrupted:
+                    _set_pending_exception(self._thread, None)
+
+    def idle_time(self, elapsed: float) -> float:
+        """Returns for how many seconds the handler has run no code. elapsed is the time since the previous call."""
+        self._watched = True
+        if self._occupies_thread():
+            state = _state_of(self._thread)
+        else:
+            state = getattr(self._task, "_fut_waiter", None)  # each await of a coroutine has a new future
+        self._idle = self._idle + elapsed if state == self._state else 0.0
+        self._state = state
+        return self._idle
+
+    def interrupt(self, why: str) -> None:
+        """Makes the handler's thread raise Stopped, once, when it next runs Python code.
+
+        A thread that is running code may get the exception between any two instructions, and leak a
+        lock. So the caller interrupts only a hung handler, or one whose worker is shutting down.
+        """
+
+        class Interrupted(Stopped):  # the interpreter takes a class, and instantiates it in the thread
+            def __init__(self) -> None:
+                super().__init__(why)
+                retire_all()
+
+        self._watched = True
+        with _interrupting:
+            if self._occupies_thread() and not self._interrupted:
+                self._interrupted = True
+                _set_pending_exception(self._thread, Interrupted)
+
+    def _occupies_thread(self) -> bool:
+        """Reports whether the thread is inside the handler. A coroutine is only if it blocks its event loop."""
+        return self._running and (self._task is None or getattr(self._task.get_coro(), "cr_running", False))
+
+
+def _state_of(thread: threading.Thread) -> object:
+    """Returns a value that changes whenever a thread runs."""
+    frame: FrameType | None = sys._current_frames().get(thread.ident or 0)
+    if frame is None:  # a greenlet
+        return None
+    if sys.platform == "linux" and thread.native_id is not None:
+        # The thread's CPU clock counts nanoseconds, so it also shows a loop of short sleeps. Unlike
+        # pthread_getcpuclockid, the kernel's formula for its id is safe for a thread that has exited.
+        with contextlib.suppress(OSError):
+            return time.clock_gettime_ns((~thread.native_id << 3) | 6)
+    positions = []
+    while frame is not None:
+        positions.append((frame, frame.f_lasti, [id(value) for value in list(frame.f_locals.values())]))
+        frame = frame.f_back
+    return positions
+
+
+def _set_pending_exception(thread: threading.Thread, error: type[BaseException] | None) -> None:
+    """Sets or clears the exception that a thread raises next. It does nothing without CPython's C API."""
+    with contextlib.suppress(ImportError, AttributeError):
+        import ctypes  # only now, because few workers ever need it
+
+        argument = ctypes.py_object() if error is None else ctypes.py_object(error)
+        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), argument)

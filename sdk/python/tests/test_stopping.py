@@ -1,0 +1,162 @@
+"""A slow handler does not run beside its retry, a hung one is retried, and finished work counts."""
+
+import asyncio
+import contextlib
+import sys
+import threading
+import time
+
+import pytest
+from workers import Workers, until
+
+import taskraft
+from taskraft.client import use
+from taskraft.worker import activity
+
+define = taskraft.task(queue="stopping", timeout=0.2, backoff=(0.01, 0.01))
+effects = []
+peer = threading.Event()
+
+
+@pytest.fixture(autouse=True)
+def master(_taskraft_process, monkeypatch):
+    monkeypatch.setattr(activity, "HUNG", 0.7)
+    effects.clear()
+    peer.clear()
+    before = use(_taskraft_process.client)
+    yield _taskraft_process
+    peer.set()
+    use(before)
+
+
+@contextlib.contextmanager
+def working(*tasks):
+    worker = taskraft.Worker(*tasks, slots=4, drain_timeout=0)
+    worker.start()
+    try:
+        yield worker
+    finally:
+        worker.stop()
+
+
+@define
+def loops_slowly() -> str:
+    for _ in range(20):
+        time.sleep(0.1)
+    effects.append(taskraft.attempt().number)
+    return "billed"
+
+
+@define
+async def blocks_its_loop() -> str:
+    return loops_slowly()
+
+
+@pytest.mark.parametrize(("task", "platform"), [(loops_slowly, sys.platform), (loops_slowly, "darwin"), (blocks_its_loop, sys.platform)])
+def test_slow_handler_runs_once_and_succeeds(task, platform, monkeypatch):
+    monkeypatch.setattr(activity, "sys", type("sys", (), {"platform": platform, "_current_frames": sys._current_frames}))
+    with working(task):
+        submitted = task.submit_sync()
+        assert submitted.result_sync(30) == "billed"
+    assert (effects, submitted.record_sync().failures) == ([1], 0)
+
+
+@define
+def hangs_once() -> None:
+    number = taskraft.attempt().number
+    try:
+        if number == 1:
+            peer.wait()
+        effects.append(f"charged in {number}")
+    finally:
+        effects.append(f"cleaned up in {number}")
+
+
+def test_hung_handler_is_retried_and_only_unwinds():
+    with working(hangs_once):
+        hangs_once.submit_sync().result_sync(30)
+        peer.set()
+        until(lambda: len(effects) == 3, "the first attempt has unwound")
+    assert effects == ["charged in 2", "cleaned up in 2", "cleaned up in 1"]
+
+
+@define
+def returns_early() -> int:
+    while taskraft.attempt().number == 1 and not taskraft.attempt().stopping:
+        time.sleep(0.01)
+    return taskraft.attempt().number
+
+
+@define
+async def swallows_its_cancellation() -> int:
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.sleep(60 if taskraft.attempt().number == 1 else 0)
+    return taskraft.attempt().number
+
+
+@pytest.mark.parametrize("task", [returns_early, swallows_its_cancellation])
+def test_handler_that_has_seen_the_stop_does_not_succeed(task):
+    with working(task):
+        assert task.submit_sync().result_sync(30) == 2
+
+
+@define
+def never_checks() -> None:
+    try:
+        while True:
+            effects.append("row")
+            time.sleep(0.01)
+    finally:
+        effects.append("unwound")
+
+
+@pytest.mark.parametrize("task", [never_checks, returns_early])
+def test_shutdown_ends_a_handler_before_its_task_is_handed_back(task, monkeypatch):
+    monkeypatch.setattr("taskraft.worker.run.STOP_GRACE", 0.1)
+    with working(task) as worker:
+        submitted = task.using(timeout=600).submit_sync()
+        until(lambda: any(attempt._activity for attempt in worker._running()), "the handler runs")
+    assert effects[-1:] == (["unwound"] if task is never_checks else [])
+    assert (submitted.record_sync().state, submitted.record_sync().failures) == ("READY", 0)
+
+
+@define
+async def blocks_or_not(blocks: bool) -> None:
+    if blocks:
+        effects.append("blocked")
+        peer.wait()
+
+
+def test_blocked_event_loop_strands_no_task(monkeypatch):
+    monkeypatch.setattr("taskraft.worker.lanes.BLOCKED", 0.2)
+    patient = blocks_or_not.using(timeout=600)
+    with working(blocks_or_not):
+        patient.submit_sync(True)
+        until(lambda: effects, "the loop is blocked")
+        others = [patient.submit_sync(False) for _ in range(3)]
+        with working(blocks_or_not):
+            assert [task.wait_sync(30).failures for task in others] == [0] * 3
+        peer.set()
+
+
+HOLDS_THE_GIL = """
+import ctypes, pathlib, taskraft
+
+@taskraft.task(queue="stopping")
+def holds_the_gil(holds: bool) -> None:
+    if holds:
+        pathlib.Path("holding").touch()
+        ctypes.PyDLL(None).sleep(600)
+"""
+
+
+def test_worker_that_is_blocked_by_the_gil_strands_no_task(master, tmp_path):
+    (tmp_path / "jobs.py").write_text(HOLDS_THE_GIL)
+    with Workers([master.http], tmp_path) as workers:
+        workers.start("--slots", "8")
+        holder = master.client.submit_sync(taskraft.call("holds_the_gil", {"holds": True}, queue="stopping"))
+        until((tmp_path / "holding").exists, "the handler holds the GIL")
+        others = master.client.submit_many_sync([taskraft.call("holds_the_gil", {"holds": False}, queue="stopping")] * 3)
+        workers.start("--slots", "8")
+        assert [task.wait_sync(30).failures for task in others] == [0] * 3
+        assert (holder.record_sync().state, holder.record_sync().attempts) == ("RUNNING", 1)
