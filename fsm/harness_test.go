@@ -376,13 +376,13 @@ func dumpDueQueues(m *Machine) (all []namedDeadline) {
 	return all
 }
 
-// dumpUniqueKeys returns the holder of each unique key that a task has. The entry "" is the size of
-// the index.
+// dumpUniqueKeys returns the holder of each unique key that a task has. The entry "" has the sizes of
+// the indexes.
 func dumpUniqueKeys(m *Machine) map[string]uint64 {
-	holders := map[string]uint64{"": uint64(m.uniqueKeys.holderIDByKeyHash.Len())}
+	holders := map[string]uint64{"": uint64(m.uniqueKeys.holderIDsByKeyHash.Len()<<32 + m.uniqueKeys.holderIDByScopedKeyHash.Len())}
 	for t := range m.TasksBefore(0) {
 		if t.Extras != nil && t.Extras.UniqueKey != "" {
-			holders[t.Extras.UniqueKey] = m.TaskOfUniqueKey(t.Extras.UniqueKey)
+			holders[fmt.Sprint(t.Extras.UniqueKey, t.KeyScope())] = m.TaskOfUniqueKey(m.UniqueKeyOf(t))
 		}
 	}
 	return holders

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -112,7 +113,7 @@ func TestIndexCacheIsWrittenWhileTheStateChanges(t *testing.T) {
 	}
 	checkSameIndexes(t, want, m)
 	for task := range want.TasksBefore(0) {
-		if got := m.TaskOfRequest(task.RequestID); task.RequestID != "" && got != task.ID {
+		if got := m.TasksOfRequest(task.RequestID); task.RequestID != "" && !slices.Contains(got, task.ID) {
 			t.Fatalf("the request id of task %d stands for task %d", task.ID, got)
 		}
 	}

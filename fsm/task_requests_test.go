@@ -36,8 +36,8 @@ func TestRequestIDsExpireInOrder(t *testing.T) {
 		other.m = m
 		other.apply(tickCmd())
 		for i := range 2 * perInstant {
-			if id := name(i/perInstant, i%perInstant); (m.TaskOfRequest(id) == 0) != (i < MaxTransitions) {
-				t.Fatalf("%s, number %d in the order, stands for task %d", id, i, m.TaskOfRequest(id))
+			if id := name(i/perInstant, i%perInstant); (m.TasksOfRequest(id) == nil) != (i < MaxTransitions) {
+				t.Fatalf("%s, number %d in the order, stands for task %d", id, i, m.TasksOfRequest(id))
 			}
 		}
 		checkMachine(t, m)

@@ -169,7 +169,7 @@ func TestRepeatedRequestOutlastsItsTask(t *testing.T) {
 		ids = append(ids, w.ask("cart", fmt.Sprint(n)).IDs[0])
 		w.succeed(ids[n], "")
 	}
-	if got := w.m.LatestOfUniqueKey("cart"); got != ids[19] {
+	if got := w.m.LatestOfUniqueKey(KeyQuery{Key: "cart"}, func(*Task) bool { return true }); got != ids[19] {
 		t.Errorf("the latest task of the key is %d, want %d", got, ids[19])
 	}
 	holder := w.ask("cart", "new").IDs[0]
@@ -201,7 +201,7 @@ func TestAnotherTokenCannotRepeatARequest(t *testing.T) {
 		t.Helper()
 		first := w.do(w.asToken(askCmd("cart", "a"), "first", 0)).Outcome
 		second := w.do(w.asToken(askCmd("cart", "a"), "second", 0)).Outcome
-		if first != Duplicate || second != NotPermitted || w.m.TaskOfAsk("cart", "add", "a") != id {
+		if first != Duplicate || second != NotPermitted || w.m.TaskOfAsk(askCmd("cart", "a").GetSubmit().GetSignal()) != id {
 			t.Errorf("%s: its sender gets %v and another token %v; want that it reaches no other task (S55)", when, first, second)
 		}
 	}
