@@ -457,7 +457,7 @@ func recountTasks(tb reporter, m *Machine) {
 	total := make(map[string]uint64)
 	last := uint64(1<<64 - 1)
 	live := make(map[string]int64)
-	unique := make(map[string]uint64)
+	unique := make(map[KeyQuery]uint64)
 	for t := range m.TasksBefore(0) {
 		c := counts[t.Queue]
 		c[t.State]++
@@ -489,11 +489,11 @@ func recountTasks(tb reporter, m *Machine) {
 			if t.Extras != nil {
 				live[t.Queue] += int64(t.Extras.FollowUpBytes)
 			}
-			if x := t.Extras; x != nil && x.UniqueKey != "" && x.ReplacedBy == 0 && (!x.UntilStart || (t.Attempts == 0 && (x.Broadcast == nil || x.Broadcast.Until == 0))) {
-				if other := unique[x.UniqueKey]; other != 0 { // S20
+			if x := t.Extras; x != nil && x.UniqueKey != "" && x.ReplacedBy == 0 && !x.HasSuccessor && (!x.UntilStart || (t.Attempts == 0 && (x.Broadcast == nil || x.Broadcast.Until == 0))) {
+				if other := unique[m.UniqueKeyOf(t)]; other != 0 { // S20
 					tb.Fatalf("tasks %d and %d live with unique key %s", other, t.ID, x.UniqueKey)
 				}
-				unique[x.UniqueKey] = t.ID
+				unique[m.UniqueKeyOf(t)] = t.ID
 			}
 		}
 		if t.Failures > t.MaxAttempts || t.SoloCrashes > PoisonCrashes || t.State.Terminal() != (t.FinishedAt != 0) { // S8

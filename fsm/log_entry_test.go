@@ -173,6 +173,7 @@ func TestEntryGolden(t *testing.T) {
 			setLevel5Fields(complete)
 			setLevel6Fields(complete)
 			setLevel7Fields(complete)
+			setLevel8Fields(complete)
 			checkEveryFieldSet(t, complete.ProtoReflect(), map[protoreflect.FullName]bool{})
 			checkGolden(t, name, c)
 		})
@@ -459,6 +460,31 @@ func TestLevel7Golden(t *testing.T) {
 		setLevel4Fields(c)
 		setLevel7Fields(c)
 		checkGolden(t, name+"_level7", c)
+	}
+}
+
+func setLevel8Fields(c *fsmpb.Command) {
+	forEachMessage(c.ProtoReflect(), func(m protoreflect.Message) {
+		switch m := m.Interface().(type) {
+		case *fsmpb.TaskSpec:
+			m.SubmittedBy = 5
+		case *fsmpb.Signal:
+			m.Queue, m.Kind = "mail", new("")
+		case *fsmpb.OpenSession:
+			m.Supervises = true
+		case *fsmpb.UpdateSession:
+			m.Unreceived = []uint64{8, 11}
+		case *fsmpb.SetSchedule:
+			m.DefaultOverlap, m.KeepOwner = true, true
+		}
+	})
+}
+
+func TestLevel8Golden(t *testing.T) {
+	for _, name := range []string{"open_session", "set_schedule", "signal", "submit", "update_session"} {
+		c := proto.CloneOf(everyCommand()[name])
+		setLevel8Fields(c)
+		checkGolden(t, name+"_level8", c)
 	}
 }
 

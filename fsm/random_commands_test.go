@@ -140,6 +140,9 @@ func (c *commandGenerator) spec() *fsmpb.TaskSpec {
 		if c.m.atLevel(2) && c.oneIn(2) {
 			s.Replace, s.AtLatest = true, c.between(0, 20)*Second
 		}
+		if c.m.atLevel(feature.Successors) && c.oneIn(2) {
+			s.SubmittedBy = c.m.TaskOfUniqueKey(c.m.uniqueKeyOfSpec(s))
+		}
 	}
 	if c.oneIn(5) {
 		s.Traceparent, s.Tracestate = []byte(c.pick("t1", "t2")), c.pick("", "v=1")
@@ -300,6 +303,9 @@ func (c *commandGenerator) open() *fsmpb.OpenSession {
 	if c.m.atLevel(feature.AppSchedules) {
 		o.App, o.Schedules = c.pick("", "shop", "shop", "blog"), map[string]string{c.pick("s1", "s2"): c.pick("r1", "r2")}
 	}
+	if c.m.atLevel(feature.CodeOwners) {
+		o.App, o.Supervises = c.pick(o.App, CodeOwner), c.oneIn(2)
+	}
 	if worker != "w3" { // always the same resources, so that a session's tasks always fit
 		o.Has = []*fsmpb.Amount{{Name: "mem", Amount: 4}, {Name: "gpu", Amount: 2}}
 	}
@@ -412,6 +418,10 @@ func (c *commandGenerator) schedule() *fsmpb.Command {
 	if c.m.atLevel(feature.AppSchedules) {
 		set.App, set.Revision = c.pick("", "shop", "shop", "blog"), c.pick("r1", "r2")
 		set.RunAtCreate = c.oneIn(3)
+	}
+	if c.m.atLevel(feature.CodeOwners) {
+		set.App = c.pick(set.App, CodeOwner)
+		set.DefaultOverlap, set.KeepOwner = c.oneIn(2), c.oneIn(3)
 	}
 	if c.m.atLevel(feature.ScheduleSpans) && c.oneIn(4) {
 		set.StartAt, set.EndAt = c.m.now+c.between(-5, 5)*Second, c.m.now+c.between(-5, 60)*Second

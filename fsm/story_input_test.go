@@ -192,9 +192,14 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 		}
 		return parkCmd(o.positional[0], task, fence, p)
 	case "signal":
-		return signalCmd(&fsmpb.Signal{
+		signal := &fsmpb.Signal{
 			Task: s.parseNumber(o.positional[0]), Name: o.values["name"], Payload: []byte(o.values["payload"]), RequestId: o.values["request"], Ask: o.flag("ask"),
-		})
+			UniqueKey: o.values["unique"], Queue: o.values["queue"],
+		}
+		if kind, ok := o.values["kind"]; ok {
+			signal.Kind = &kind
+		}
+		return signalCmd(signal)
 	case "release":
 		task, fence := s.parseAttempt(o.positional[1])
 		reasons := map[string]HandbackReason{"cannot": HandbackCannotRun, "unwell": HandbackUnwell}
@@ -234,7 +239,7 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 		up := &fsmpb.UpdateSession{
 			Session: s.parseSession(o.positional[0]), Queues: o.queues(), Slots: uint32(o.num("slots")), Draining: o.flag("draining"),
 			PollSeq: o.num("poll"), PollMax: uint32(o.num("max")), Beats: o.flag("beats"), Labels: o.labels("labels"),
-			Unconfirmed: o.numbers("unconfirmed"),
+			Unconfirmed: o.numbers("unconfirmed"), Unreceived: o.numbers("unreceived"),
 		}
 		if _, ok := o.values["held"]; ok {
 			up.PollHeld = &fsmpb.PollHeld{Fences: o.numbers("held")}
@@ -346,6 +351,7 @@ func (o storyArgs) open() *fsmpb.OpenSession {
 		Labels: o.labels("labels"), Held: o.numbers("held"), Takeover: o.flag("takeover"), Pull: o.flag("pull"), Push: o.values["push"],
 		Kinds: o.names("kinds"), Programs: o.names("programs"), Stuck: o.numbers("stuck"), Steps: o.flag("steps"),
 		Has: o.amounts("has"), Blobs: o.flag("blobs"), App: o.values["app"], Schedules: o.labels("declares"),
+		Supervises: o.flag("supervises"),
 	}
 }
 
@@ -364,7 +370,7 @@ func (o storyArgs) queue() *fsmpb.SetQueue {
 	}
 	d := &fsmpb.QueueSettings{
 		Priority: o.optPriority(), Timeout: o.optDur("timeout"), MaxAttempts: o.optNum("attempts"), Retain: o.optDur("retain"),
-		MaxRunning: o.optNum("running"), MaxRunningPerKey: o.optNum("per_key"), Ageing: o.optDur("ageing"),
+		BackoffBase: o.optDur("backoff"), MaxRunning: o.optNum("running"), MaxRunningPerKey: o.optNum("per_key"), Ageing: o.optDur("ageing"),
 	}
 	if _, ok := o.values["retain_count"]; ok {
 		d.RetainCount = new(o.num("retain_count"))
@@ -501,6 +507,7 @@ func (o storyArgs) schedule() *fsmpb.SetSchedule {
 		Schedule: o.positional[0], Cron: o.values["cron"], TimeZone: o.values["zone"], Task: task, Misfire: uint32(misfire[o.values["misfire"]]),
 		MaxMisfires: uint32(o.num("max")), Overlap: uint32(overlap[o.values["overlap"]]), Replace: o.flag("replace"), Paused: o.flag("paused"),
 		Jitter: o.dur("jitter"), App: o.values["app"], Revision: o.values["revision"],
+		DefaultOverlap: o.values["overlap"] == "default", KeepOwner: o.flag("keep_owner"),
 		StartAt: o.timeAt("start"), EndAt: o.timeAt("end"), RunAtCreate: o.flag("run_at_create"),
 	}
 }
@@ -542,7 +549,7 @@ func (o storyArgs) specs() []*fsmpb.TaskSpec {
 		RequestId: o.values["request"], ContentDigest: o.num("content"), Retain: o.optDur("retain"),
 		After: o.numbers("after"), AfterRun: o.flag("run"), OnSuccess: o.specsByKind("on_success"), OnDead: o.specsByKind("on_dead"),
 		Require: o.sortedLabels("require"), Needs: o.amounts("needs"), Labels: o.sortedLabels("labels"), ConcurrencyKey: o.values["key"], UniqueKey: o.values["unique"], UniqueUntilStart: o.flag("until_start"), UniqueUntilResolved: o.flag("until_resolved"),
-		Replace: o.flag("replace"), AtLatest: o.dur("at_latest"),
+		Replace: o.flag("replace"), AtLatest: o.dur("at_latest"), SubmittedBy: o.num("from"), Deadline: o.dur("deadline"),
 		Traceparent: []byte(o.values["trace"]), Tracestate: o.values["tracestate"], Program: o.values["program"],
 	}
 	if _, ok := o.values["broadcast"]; ok {

@@ -18,7 +18,7 @@ func TestEveryOptionIsSubmitted(t *testing.T) {
 		default:
 			v.Set(reflect.ValueOf(7).Convert(v.Type()))
 		}
-		if o.HasSteps || o.HasBlobs { // derived from the rest of the task
+		if o.HasSteps || o.HasBlobs || o.Defaults != 0 { // derived from the rest of the task or spec
 			continue
 		}
 		if o.ArchiveLimit != 0 { // set only on archived tasks
