@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import math
 import functools
+import math
 import time
 from typing import Any
 

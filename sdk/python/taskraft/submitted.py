@@ -150,7 +150,7 @@ class Submitted(Askable, Generic[R]):
         timeout: Duration | None = None,
         **changes: Unpack[Changes],
     ) -> TaskRecord:
-        """Runs a DEAD or CANCELLED task again, with a fresh set of attempts.
+        """Runs a DEAD or CANCELLED task again, with a fresh set of attempts. A start time that is still ahead stays.
 
         dependents also retries the tasks that were cancelled because this one did not succeed.
         at_once does not wait for the task's own dependencies. from_step redoes that step of a

@@ -72,12 +72,14 @@ def hangs_once() -> None:
         effects.append(f"cleaned up in {number}")
 
 
-def test_hung_handler_is_retried_and_only_unwinds():
+def test_hung_handler_is_retried_and_only_unwinds(caplog):
     with working(hangs_once):
         hangs_once.submit_sync().result_sync(30)
         peer.set()
         until(lambda: len(effects) == 3, "the first attempt has unwound")
     assert effects == ["charged in 2", "cleaned up in 2", "cleaned up in 1"]
+    assert caplog.text.count("attempt 1: timed_out") == 1
+    assert "in hangs_once" in caplog.text
 
 
 @define

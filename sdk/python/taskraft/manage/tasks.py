@@ -17,9 +17,9 @@ from ..convert import simplify, to_integer, to_labels, to_list, to_scalar, to_te
 from ..durations import Duration, rfc3339, to_seconds
 from ..enum_labels import earlier_labels
 from ..fields import read_time
+from ..key_scope import KeyScope
 from ..notices import log_warnings
 from ..output import OutputLine, read_line
-from ..key_scope import KeyScope
 from ..options import check_definition
 from ..pages import chained, listed, query
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
@@ -302,7 +302,8 @@ class TaskCalls(Calls):
     ) -> SweepRecord:
         """Retries the tasks that match, with any changes, and returns as cancel_all.
 
-        Without a state in the filter, only DEAD tasks match. Needs feature level 4.
+        Without a state in the filter, only DEAD tasks match. It skips a task that has expired, or whose
+        unique key a later task has had. Needs feature level 4.
         """
         expressions, body = _bulk_request(filter, fields, dry_run)
         return await self._start_sweep("/v1/tasks:retry", expressions, {**body, "dependents": dependents}, timeout)

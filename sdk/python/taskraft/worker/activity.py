@@ -7,7 +7,7 @@ import contextlib
 import sys
 import threading
 import time
-from types import FrameType
+from types import FrameType, TracebackType
 from typing import Any
 
 from ..errors import Stopped
@@ -40,6 +40,7 @@ class Activity:
                 self._state = None  # its frames would keep the handler's variables alive
                 if self._interrupted:
                     _set_pending_exception(self._thread, None)
+        self._task = None  # the task refers to the attempt, and so to this object
 
     def idle_time(self, elapsed: float) -> float:
         """Returns for how many seconds the handler has run no code. elapsed is the time since the previous call."""
@@ -51,6 +52,15 @@ class Activity:
         self._idle = self._idle + elapsed if state == self._state else 0.0
         self._state = state
         return self._idle
+
+    def traceback(self) -> TracebackType | None:
+        """Returns where the handler's thread is, or None for a coroutine that awaits."""
+        frame = sys._current_frames().get(self._thread.ident or 0) if self._occupies_thread() else None
+        found = None
+        while frame is not None:
+            found = TracebackType(found, frame, frame.f_lasti, frame.f_lineno or 0)
+            frame = frame.f_back
+        return found
 
     def interrupt(self, why: str) -> None:
         """Makes the handler's thread raise Stopped, once, when it next runs Python code.
@@ -72,7 +82,8 @@ class Activity:
 
     def _occupies_thread(self) -> bool:
         """Reports whether the thread is inside the handler. A coroutine is only if it blocks its event loop."""
-        return self._running and (self._task is None or getattr(self._task.get_coro(), "cr_running", False))
+        task = self._task
+        return self._running and (task is None or getattr(task.get_coro(), "cr_running", False))
 
 
 def _state_of(thread: threading.Thread) -> object:

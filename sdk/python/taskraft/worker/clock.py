@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 
 from ..durations import seconds
+from ..errors import Stopped
 from . import activity
 from .attempt import Attempt
 from .handler import log_failure
@@ -84,13 +85,15 @@ class Clock(SupervisedThread):
         """Lets the retry of a stopped attempt start if its handler hangs. The handler then only unwinds."""
         watched = attempt._activity
         waited = now - attempt.stopped_at
-        # Without a running handler, the attempt is in middleware or in a transfer.
+        # Before its handler begins, the attempt is in middleware or in a transfer.
         idle = waited if watched is None else watched.idle_time(min(elapsed, 2 * TICK))
         if idle < activity.HUNG or waited < seconds(attempt.assignment.get("stop_grace", "")) or attempt._in_pool:
             return
+        error = Stopped(attempt._stopping)
         if watched is not None:
+            error.__traceback__ = watched.traceback()
             watched.interrupt(attempt._stopping)
         why = f"{attempt._stopping}: the handler hangs, and has run no code for {activity.HUNG:g} s"
         report = failed(attempt, why, **step_fields(attempt._timed_out_in))
         if self._table.abandon(attempt, report):
-            log_failure(attempt, report)
+            log_failure(attempt, report, error)

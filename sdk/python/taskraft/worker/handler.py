@@ -139,7 +139,6 @@ async def _call_async(task: Task[Any, Any], attempt: Attempt) -> Any:
         return await attempt.steps.run(task.function(*args, **kwargs))
     finally:
         activity.end()
-        attempt._activity = None  # it would keep the asyncio task alive
 
 
 def read_arguments(
@@ -188,7 +187,8 @@ def _conclude(attempt: Attempt, report: Report | None, error: BaseException | No
             report, error = failed(attempt, f"the handler's {what} cannot be reported: {headline(e)}"), e
     assert report is not None
     if "error" in report.body:
-        log_failure(attempt, report, error)
+        if not attempt._abandoned:  # otherwise the failure was logged when the handler hung
+            log_failure(attempt, report, error)
         if attempt.inline:
             attempt._error = error
     elif report.body.get("reason") == "UNWELL" and attempt._unwell_may_be_fatal:
