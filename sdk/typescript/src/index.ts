@@ -43,6 +43,7 @@ export { Call, call } from "./tasks/call.js";
 export type { Changes } from "./tasks/changes.js";
 export type { FollowOptions, Update } from "./tasks/follow.js";
 export type { TaskInfo } from "./tasks/info.js";
+export type { ByKey, KeyScope } from "./tasks/key-scope.js";
 export type { Amounts, Duration, Options, StoredOptions } from "./tasks/options.js";
 export type { Output, OutputLine, OutputOptions } from "./tasks/output.js";
 export type { AskOptions, ValueOptions } from "./tasks/recipient.js";

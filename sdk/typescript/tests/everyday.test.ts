@@ -1,4 +1,4 @@
-/** A plain task survives what ordinary programs do, and is not dropped or moved in time without a warning. */
+/** A plain task survives what ordinary programs do, and is not dropped or moved in time. */
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -7,8 +7,6 @@ import { after, before, test, type TestContext } from "node:test";
 
 import { applySchedules, call, type Client, connect, type Json, outboxInsert, periodic, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
 import { inline, Master } from "taskraft/testing";
-import { noteSubmit } from "../dist/client/running-task.js";
-import { FIRST_ATTEMPTS } from "../dist/core/tracking.js";
 import { warned } from "../dist/core/log.js";
 import { flatten, revive } from "../dist/worker/flat-error.js";
 import { declarations } from "../dist/worker/periodic.js";
@@ -158,17 +156,11 @@ test("an attempt that reaches its task's deadline makes the task DEAD", async (t
   assert.equal(await dead, true);
 });
 
-test("a listener that makes every TaskraftWarning fatal spares a correct program", async (t) => {
+test("a warning of the masters is a TaskraftNotice", async (t) => {
   warned.clear();
   const emitted = t.mock.method(process, "emitWarning", () => undefined);
-  const send = task("labelled", { queue: "notices", labels: { team: "mail" } }, () => undefined);
-  const submitted = await send.using({ labels: { tenant: "7" }, delay: "1h" }).submit();
-  await submitted.cancel();
-  await submitted.retry();
   await client.queues.update("notices", { retain: "7d" });
-  const names = emitted.mock.calls.map((one) => one.arguments[1]);
-  assert.ok(names.length >= 3, "each of the calls warns");
-  assert.deepEqual(new Set(names), new Set(["TaskraftNotice"]));
+  assert.deepEqual(emitted.mock.calls.map((one) => one.arguments[1]), ["TaskraftNotice"]);
 });
 
 test("an attempt has the worker's async context, and not that of the previous attempt", async (t) => {
@@ -201,97 +193,70 @@ test("a handler that ignores its signal ends with the program, but cuts no clean
   const start = (queue: string): Promise<string> => run(directory, [process.execPath, "worker.mjs", queue], { TASKRAFT_HTTP: master.http });
   const [listening, ...exiting] = await Promise.all(["listening", "plain", "awaiting", "timer"].map(start));
   for (const output of exiting) {
-    assert.match(output, /^the cleanup is done\n.*continue beside their next attempts: \d+: .*exiting, because the handlers/s);
+    assert.match(output, /^the cleanup is done\n.*keep them until they end or the process exits: \d+\n.*exiting, because the handlers/s);
   }
   assert.match(listening!, /its own exit/);
   assert.doesNotMatch(listening!, /exiting/);
 });
 
-test("the masters' warnings are emitted on every path of a submit, each once", async (t) => {
-  const warnings = watchWarnings(t);
-  const late = (kind: string, input?: string) => call(kind, input, { delay: 60, expiresIn: 30 });
-  const paths: Record<string, (kind: string) => Promise<unknown>> = {
-    single: (kind) => client.submit(late(kind)),
-    shared: (kind) => Promise.all([client.submit(late(kind)), client.submit(late(kind))]),
-    large: (kind) => client.submit(late(kind, "x".repeat(100_000))),
-    many: (kind) => client.submitMany([late(kind)]),
-    batch: (kind) => client.batch([late(kind)]),
-    outbox: (kind) => outboxInsert("sqlite", late(kind)),
-  };
-  for (const [kind, submit] of Object.entries(paths)) {
-    await submit(kind);
-    await submit(kind);
-    assert.match(warnings(), new RegExp(`^a task of kind "?${kind}.* expires before it is due.*$`));
+test("a submit or an update that could never run is rejected on every path", async (t) => {
+  const recorder = inline();
+  t.after(recorder.close);
+  const limits = [{ expiresIn: 30 }, { deadline: 30 }];
+  for (const late of [{ delay: 60 }, { runAt: NEXT_YEAR }].flatMap((start) => limits.map((limit) => call("remind", 1, { ...start, ...limit })))) {
+    const paths = [client.submit(late), client.submitMany([late]), client.batch([late]), outboxInsert("sqlite", late), recorder.client.submit(late)];
+    await Promise.all(paths.map((path) => assert.rejects(path, /never run/)));
   }
-  await client.submit(call("trial", 1, { uniqueKey: "customer-17" }));
-  await client.submit(call("sync", 1, { uniqueKey: "customer-17" }));
-  assert.match(warnings(), /has its unique key/);
-  await client.schedule("cleanup", "@yearly", call("cleanup", 1, { queue: "shop" }));
-  await client.schedule("cleanup", "@yearly", call("cleanup", 1, { queue: "blog" }));
-  assert.match(warnings(), /^schedule cleanup .*shop/);
+  for (const to of [client, recorder.client]) {
+    const expiring = await to.submit(call("remind", 1, { expiresIn: "1h" }));
+    await expiring.update({ delay: "1m" });
+    await assert.rejects(expiring.update({ delay: "2h" }), /NEVER_RUNS/);
+  }
 });
 
-test("a retry or an update that moves a task in time warns, and keepStart undoes a cancel", async (t) => {
-  const warnings = watchWarnings(t);
-  const cancelled = async (options: object) => {
-    const submitted = await client.submit(call("remind", 1, { queue: "reminders", ...options }));
-    await submitted.cancel();
-    return submitted;
-  };
-  for (const options of [{ delay: "7d" }, { runAt: NEXT_YEAR }]) {
-    warned.clear();
-    assert.equal((await (await cancelled(options)).retry()).state, "READY");
-    assert.match(warnings(), /^the task was due later, and starts now.*keep_start.*$/);
+test("a unique key belongs to its queue and kind", async (t) => {
+  const recorder = inline();
+  t.after(recorder.close);
+  const uniqueKey = "customer-17";
+  const trial = task("trial", () => 1);
+  for (const to of [client, recorder.client]) {
+    const scopes = [["notify", "default"], ["trial", "default"], ["notify", "staging"]] as const;
+    const [notify, other, staging] = await to.submitMany(scopes.map(([kind, queue]) => call(kind, 1, { queue, uniqueKey })));
+    assert.equal((await to.find(uniqueKey, { task: trial }))?.id, other!.id);
+    assert.equal((await to.find(uniqueKey, { queue: "staging" }))?.id, staging!.id);
+    assert.equal((await to.signalWithStart(call("notify", 1, { uniqueKey }), "go")).id, notify!.id);
+    await to.signal({ uniqueKey, kind: "trial" }, "go");
+    await assert.rejects(to.value({ uniqueKey }, "progress", { task: trial }), new RegExp(`task ${other!.id} `));
+    for (const lookUp of [() => to.find(uniqueKey), () => to.signal({ uniqueKey }, "go"), () => to.value({ uniqueKey }, "progress")]) {
+      await assert.rejects(lookUp, /KEY_AMBIGUOUS/);
+    }
   }
-  warned.clear();
-  await (await cancelled({ delay: "7d" })).retry({ payload: call("remind", 2) });
-  assert.match(warnings(), /^the task was due later, and starts now/);
-  warned.clear();
-  const reads = t.mock.method(client.masters, "get");
-  await (await cancelled({})).retry();
-  assert.equal(reads.mock.callCount(), 0);
-  const kept = await (await cancelled({ runAt: NEXT_YEAR })).retry({ changes: { keepStart: true } });
-  assert.deepEqual([kept.state, kept.eligibleTime, warnings()], ["SCHEDULED", NEXT_YEAR, ""]);
-  await cancelled({ delay: "7d" });
-  await client.tasks.retry("queue=reminders state=CANCELLED", { dryRun: true });
-  assert.match(warnings(), /before they are due/);
-  const expiring = await client.submit(call("remind", 1, { expiresIn: "1h" }));
-  await expiring.update({ delay: "1m" });
-  assert.equal(warnings(), "");
-  await expiring.update({ delay: "2h" });
-  assert.match(warnings(), /reaches its expires_in or deadline/);
 });
 
-test("only a handler that holds the unique key itself is warned of its submit", async (t) => {
+test("a retry keeps a future start unless it is told not to", async () => {
+  const submitted = await client.submit(call("remind", 1, { queue: "reminders", runAt: NEXT_YEAR }));
+  await submitted.cancel();
+  const kept = await submitted.retry();
+  assert.deepEqual([kept.state, kept.eligibleTime], ["SCHEDULED", NEXT_YEAR]);
+  await submitted.cancel();
+  assert.equal((await submitted.retry({ changes: { keepStart: false } })).state, "READY");
+});
+
+test("a handler's submit of its own unique key creates its successor", async (t) => {
   const warnings = watchWarnings(t);
   let proceed: (() => void) | undefined;
-  const sync: Task<undefined, boolean> = task("sync", { queue: "successors", uniqueKey: "sync-17" }, async () => {
+  const sync: Task<undefined, number> = task("sync", { queue: "successors", uniqueKey: "sync-17" }, async () => {
     await new Promise<void>((resolve) => (proceed = resolve));
-    return (await sync.submit()).existing;
+    return (await sync.using({ delay: "1h" }).submit()).id;
   });
   startWorker(t, [sync]);
   const first = await sync.submit();
   await until(() => proceed, "the handler runs");
-  assert.deepEqual([(await sync.submit()).existing, warnings()], [true, ""]);
+  assert.equal((await sync.submit()).id, first.id);
   proceed!();
-  assert.equal(await first.result(), true);
-  assert.match(warnings(), /^a task of kind sync was not submitted.*uniqueUntil: "start".*onExisting: "replace"$/);
-});
-
-test("a busy kind is tracked only after a submit with a unique key", async (t) => {
-  const warnings = watchWarnings(t);
-  const crawl: Task<string | undefined, boolean> = task("crawl", { queue: "busy" }, async (uniqueKey: string | undefined) => {
-    const tracked = noteSubmit([]) !== undefined;
-    if (uniqueKey) {
-      await crawl.using({ uniqueKey }).submit();
-    }
-    return tracked;
-  });
-  startWorker(t, [crawl]);
-  const first = await Promise.all(Array.from({ length: FIRST_ATTEMPTS }, () => crawl.run()));
-  assert.deepEqual([first.every(Boolean), await crawl.run()], [true, false]);
-  assert.equal(await crawl.using({ uniqueKey: "site-7" }).run("site-7"), true);
-  assert.match(warnings(), /^a task of kind crawl was not submitted/);
+  const successor = await first.result();
+  assert.notEqual(successor, first.id);
+  assert.deepEqual([(await client.find("sync-17"))?.id, warnings()], [successor, ""]);
 });
 
 test("using adds to the labels, resources and callbacks of the definition", () => {
@@ -397,5 +362,22 @@ test("periodic declares schedules, which a worker or a deployment stores", async
 
   startWorker(t, [report]);
   assert.equal(await client.task(lastTask).result(), 7);
-  await until(async () => (await client.schedules.get("report")).app === "", "a worker without an application");
+  await until(async () => (await client.schedules.get("report")).app === "*", "a worker without an application");
+});
+
+test("a schedule belongs to its code without an app, and an invalid one fails the start", async (t) => {
+  t.after(() => declarations().clear());
+  const purge = periodic(task("purge", { queue: "owned" }, () => undefined), "CRON_TZ=Asia/Tokyo 0 9 * * *");
+  const first = new Worker([purge], { log: () => undefined });
+  await first.known;
+  const { app, spec, dormantSince } = await client.schedules.get("purge");
+  assert.deepEqual([app, spec?.overlap, spec?.timeZone, dormantSince], ["*", "OVERLAP_LATEST", "Asia/Tokyo", undefined]);
+  await first.stop();
+
+  declarations().clear();
+  startWorker(t, [purge]);
+  await until(async () => (await client.schedules.get("purge")).dormantSince, "the removed schedule has stopped");
+
+  periodic(purge, "61 * * * *");
+  await assert.rejects(work([purge], { log: () => undefined }), /schedule purge .*61/);
 });

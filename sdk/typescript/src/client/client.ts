@@ -21,6 +21,7 @@ import type { Json, Sent } from "../core/values.js";
 import { Batch } from "../tasks/batch.js";
 import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tasks/broadcast.js";
 import { type Call, checkInputs, type Definition } from "../tasks/call.js";
+import { type ByKey, inScope, type KeyScope, keyOf, SCOPE, toByKey } from "../tasks/key-scope.js";
 import { callbacksOf, type Duration, duration, OPTIONS } from "../tasks/options.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "../tasks/recipient.js";
 import { createSchedule, SCHEDULE, type ScheduleOptions, scheduleSpec } from "../tasks/schedule.js";
@@ -34,7 +35,7 @@ import { Payloads } from "../transport/payloads.js";
 import { fromEnvironment, SETTINGS, type Settings } from "../transport/settings.js";
 import * as bulk from "./bulk.js";
 import { type ClustersFile, Places } from "./places.js";
-import { noteSubmit, warnOfOwnKey } from "./running-task.js";
+import { warnOfOwnTask, withSubmitter } from "./running-task.js";
 
 /** The result of a call. For calls of different tasks, it is a union. */
 type ResultOf<One> = One extends Call<infer Result> ? Result : never;
@@ -141,10 +142,9 @@ export class Client {
   /** Submits a task. When it returns, the task is on the disks of a majority. Concurrent submits share requests. */
   async submit<Result>(call: Call<Result>, options?: RequestOptions): Promise<Submitted<Result>> {
     const checking = checkInputs([call]);
-    const caller = noteSubmit([call]);
     const masters = this.#of([call]);
     const limit = masters.limit(submitBounds(options));
-    const spec = call.spec();
+    const spec = withSubmitter(call.spec(), masters.cluster);
     if (checking) {
       await checking;
       limit.signal?.throwIfAborted();
@@ -158,7 +158,7 @@ export class Client {
       const { id, existing, replaced } = await sending;
       span?.end({ "taskraft.task": Number(id) });
       const submitted = new Submitted<Result>(masters, Number(id), existing, replaced).withKeys(call.keys);
-      warnOfOwnKey(caller, call, submitted);
+      warnOfOwnTask(call, submitted);
       return submitted;
     } catch (e) {
       span?.fail(e);
@@ -176,13 +176,12 @@ export class Client {
   async submitMany<Result>(given: readonly Call<Result>[], options?: RequestOptions): Promise<Submitted<Result>[]> {
     const calls = listCalls(given);
     await checkInputs(calls);
-    const caller = noteSubmit(calls);
     const masters = this.#of(calls);
     const limit = masters.limit(submitBounds(options));
     return traced(calls, async (trace) => {
       const accepted: Submitted<Result>[] = [];
       const payloads = new Payloads(masters, limit);
-      const all = bulk.divide(await payloads.refer(specsOf(calls, trace)));
+      const all = bulk.divide(await payloads.refer(specsOf(calls, trace).map((spec) => withSubmitter(spec, masters.cluster))));
       bulk.checkPositions(all, calls.length);
       for (const part of all) {
         const { ids, existing = [], replaced = [] } = await payloads
@@ -192,7 +191,7 @@ export class Client {
         (ids as string[]).forEach((id, i) => {
           const call = calls[accepted.length]!;
           const submitted = new Submitted<Result>(masters, Number(id), existing[i], replaced[i]).withKeys(call.keys);
-          warnOfOwnKey(caller, call, submitted);
+          warnOfOwnTask(call, submitted);
           accepted.push(submitted);
         });
       }
@@ -269,12 +268,13 @@ export class Client {
   }
 
   /** Sends a signal to a task, or to the unfinished task that has a unique key: see Submitted.signal. */
-  async signal(task: number | { uniqueKey: string }, name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
+  async signal(task: number | ByKey, name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
     if (typeof task !== "object") {
       return new Submitted(this.masters, task).signal(name, value, options);
     }
     const [body, request] = toSignal(name, value, options);
-    await this.masters.change("POST", "/v1/tasks:signal", { ...body, uniqueKey: keyOf(task?.uniqueKey) }, request);
+    const { uniqueKey, ...scope } = toByKey(task);
+    await inScope(scope, (fields) => this.masters.change("POST", "/v1/tasks:signal", { ...body, uniqueKey, ...fields }, request));
   }
 
   /**
@@ -295,19 +295,19 @@ export class Client {
   }
 
   /** Returns the latest value that a task has published: see Submitted.value. A unique key also finds the newest finished task. */
-  async value<Value = unknown>(task: number | { uniqueKey: string }, name: string, options: ValueOptions & WithDefinition = {}): Promise<Value> {
+  async value<Value = unknown>(task: number | ByKey, name: string, options: ValueOptions & WithDefinition = {}): Promise<Value> {
     checked("value()", options, DEFINITION);
     return this.#recipient(task, options).value(name) as Promise<Value>;
   }
 
   /** Yields the values that a task publishes: see Submitted.watchValue. */
-  watchValue<Value = unknown>(task: number | { uniqueKey: string }, name: string, options: ValueOptions & WithDefinition = {}): AsyncGenerator<Value, void, void> {
+  watchValue<Value = unknown>(task: number | ByKey, name: string, options: ValueOptions & WithDefinition = {}): AsyncGenerator<Value, void, void> {
     checked("watchValue()", options, DEFINITION);
     return this.#recipient(task, options).watch(name);
   }
 
   /** Sends a task a request, and returns its answer: see Submitted.ask. By a unique key, a repeated request also finds a finished task. */
-  async ask<Answer = unknown>(task: number | { uniqueKey: string }, name: string, value?: unknown, options: AskOptions & WithDefinition = {}): Promise<Answer> {
+  async ask<Answer = unknown>(task: number | ByKey, name: string, value?: unknown, options: AskOptions & WithDefinition = {}): Promise<Answer> {
     checked("ask()", options, { ...ASK, ...DEFINITION });
     return this.#recipient(task, options).ask(name, value, options.requestId) as Promise<Answer>;
   }
@@ -320,19 +320,20 @@ export class Client {
     return traced([call], (trace) => recipient.ask(name, value, options.requestId, { ...trace, ...call.spec() }) as Promise<Answer>);
   }
 
-  #recipient(task: number | { uniqueKey: string }, options: ValueOptions & WithDefinition): Recipient {
-    const which = typeof task === "object" ? { uniqueKey: keyOf(task?.uniqueKey) } : toId(task);
+  #recipient(task: number | ByKey, options: ValueOptions & WithDefinition): Recipient {
+    const which = typeof task === "object" ? toByKey(task, options.task?.kind) : toId(task);
     return new Recipient(this.masters, which, options.task?.handling.keys, options);
   }
 
   /** Returns the unfinished task that has a unique key, if there is one. `task` is its definition, as for `task`. */
   async find<Result = unknown>(
     uniqueKey: string,
-    options: RequestOptions & { task?: Definition<Result> } = {},
+    options: RequestOptions & KeyScope & { task?: Definition<Result> } = {},
   ): Promise<Submitted<Sent<Result>> | undefined> {
-    const request = checked("find()", options, DEFINITION);
+    const request = checked("find()", options, { ...DEFINITION, ...SCOPE });
+    const { queue, kind = options.task?.kind } = options;
     try {
-      const { id } = await this.masters.get(`/v1/tasks:find?${query({ unique_key: keyOf(uniqueKey) })}`, request);
+      const { id } = await inScope({ queue, kind }, (fields) => this.masters.get(`/v1/tasks:find?${query({ unique_key: keyOf(uniqueKey), ...fields })}`, request));
       return this.task(id, options.task);
     } catch (e) {
       if (e instanceof Refused && e.reason === "TASK_NOT_FOUND") {
@@ -399,14 +400,6 @@ function listCalls<Result>(calls: Iterable<Call<Result>>): readonly Call<Result>
   return Array.isArray(calls) ? calls : [...calls];
 }
 
-function keyOf(given: unknown): string {
-  const uniqueKey = asText(given);
-  if (typeof uniqueKey !== "string" || uniqueKey === "") {
-    throw new TypeError(`got the unique key ${is.show(uniqueKey)}, want a string that is not empty`);
-  }
-  return uniqueKey;
-}
-
 /** Other queues take the options of a task as the second argument of a submit. */
 function submitBounds(options: RequestOptions | undefined): RequestOptions {
   for (const [name, value] of is.isObject(options) ? Object.entries(options) : []) {
@@ -450,7 +443,7 @@ export function client(): Client {
 
 /** Gives a task what its handler waits for, or will wait for: see Client.signal. */
 export function signal(
-  task: number | { uniqueKey: string },
+  task: number | ByKey,
   name: string,
   value?: unknown,
   options?: SendSignalOptions,

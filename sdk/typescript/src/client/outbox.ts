@@ -1,10 +1,7 @@
 /** Submitting a task inside a database transaction. See docs/guides/outbox.md. */
 
-import { parseSeconds } from "../core/durations.js";
-import { notice } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import { checkSpecs } from "../core/spec-checks.js";
-import type { Json } from "../core/values.js";
 import { type Call, checkInputs } from "../tasks/call.js";
 
 /** A database's SQL dialect. MariaDB is "mysql". */
@@ -33,17 +30,8 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
   }
   const spec = call.spec();
   checkSpecs({ "": JSON.parse(JSON.stringify(spec)) }, Infinity); // only the masters know their limit for callbacks
-  warnOfEarlyExpiry(spec);
   const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
   span?.end();
   const sql = `INSERT INTO taskraft_outbox (task) VALUES (${PLACEHOLDERS[dialect]})`;
   return { sql, values: [JSON.stringify({ ...span?.fields, ...spec })] };
-}
-
-/** Warns of a task for the outbox that expires before it is due. The masters' warning would reach only the relay. */
-function warnOfEarlyExpiry({ kind, delay, runAt, atLatest, expiresIn }: Json): void {
-  const wait = runAt ? (Date.parse(runAt) - Date.now()) / 1000 : parseSeconds(delay);
-  if (Math.min(wait, parseSeconds(atLatest) || Infinity) >= parseSeconds(expiresIn)) {
-    notice(`a task of kind ${kind} expires before it is due, and will not run: expiresIn counts from the submit, so add the delay to it`);
-  }
 }

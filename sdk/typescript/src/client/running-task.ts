@@ -1,27 +1,26 @@
-/** The warning that a task's own unique key has swallowed its successor. */
+/** A handler's submit of its own unique key, which creates the successor of its task. */
 
+import { lacks, SUCCESSORS } from "../core/feature.js";
 import { notice } from "../core/log.js";
-import { keepTracking, runningTask, type RunningTask } from "../core/tracking.js";
+import { runningTask } from "../core/tracking.js";
+import type { Json } from "../core/values.js";
 import type { Call } from "../tasks/call.js";
 import type { Submitted } from "../tasks/submitted.js";
 
-/** Precedes a submit, and returns the task whose handler makes it, if that attempt is tracked. */
-export function noteSubmit(calls: readonly Call<unknown>[]): RunningTask | undefined {
-  for (const { kind, options } of calls) {
-    if (options.uniqueKey) {
-      keepTracking(kind);
-    }
+/** @internal Names the task whose handler is calling in a spec with a unique key, and returns the spec. */
+export function withSubmitter(spec: Json, cluster: string): Json {
+  const caller = spec.uniqueKey ? runningTask() : undefined;
+  if (caller?.cluster === cluster && caller.level >= SUCCESSORS) {
+    spec.submittedBy = String(caller.task);
   }
-  return runningTask();
+  return spec;
 }
 
-/** @internal Warns if a handler's submit was dropped because the handler's own task holds the unique key. */
-export function warnOfOwnKey(caller: RunningTask | undefined, call: Call<unknown>, submitted: Submitted<unknown>): void {
-  if (!submitted.existing || submitted.replaced || !call.options.uniqueKey) {
-    return;
-  }
+/** @internal Warns if a handler's submit has returned the handler's own task, so that no successor will run. */
+export function warnOfOwnTask(call: Call<unknown>, submitted: Submitted<unknown>): void {
+  const caller = submitted.existing && !submitted.replaced ? runningTask() : undefined;
   if (caller?.task === submitted.id && caller.cluster === submitted.cluster) {
-    const remedy = 'submit these tasks with uniqueUntil: "start", or with onExisting: "replace"';
-    notice(`a task of kind ${call.kind} was not submitted, because the task that submits it holds its uniqueKey: ${remedy}`);
+    const cause = call.options.requestId ? "requestId: give each run its own" : `uniqueKey: ${lacks("a successor with the same key", SUCCESSORS)}`;
+    notice(`a task of kind ${call.kind} was not submitted, because the task that submits it has its ${cause}`);
   }
 }

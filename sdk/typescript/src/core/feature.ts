@@ -29,6 +29,15 @@ export const HOLDS = 7;
 /** An application owns the schedules that its workers declare. */
 export const APP_SCHEDULES = 7;
 
+/** Workers report hung handlers and blocked event loops, and a late success counts. */
+export const SUPERVISION = 8;
+
+/** A declared schedule has an owner without an application, and belongs to its queue. */
+export const DECLARATIONS = 8;
+
+/** A handler's submit of its own unique key creates its successor. */
+export const SUCCESSORS = 8;
+
 /** Returns the message for a feature that a cluster does not have yet. */
 export function lacks(feature: string, level: number): string {
   return `${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`;

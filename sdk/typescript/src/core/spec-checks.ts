@@ -66,6 +66,12 @@ export function checkSpecs(specs: Record<string, Json>, maxPayload: number): voi
   }
 }
 
+/** @internal Returns the field, expires_in or deadline, that ends a task before it can start. `spec` has the names of a response. */
+export function limitBeforeStart(spec: Json): string | undefined {
+  const wait = spec.run_at ? (Date.parse(spec.run_at) - Date.now()) / 1000 : parseSeconds(spec.delay);
+  return ["expires_in", "deadline"].find((name) => parseSeconds(spec[name]) <= Math.min(wait, parseSeconds(spec.at_latest) || Infinity));
+}
+
 function violations(prefix: string, given: Json, maxPayload: number, isCallback = false): { field: string; description: string }[] {
   const found: { field: string; description: string }[] = [];
   const add = (name: string, description: string | false | undefined): unknown => description && found.push({ field: prefix + name, description });
@@ -82,6 +88,8 @@ function violations(prefix: string, given: Json, maxPayload: number, isCallback 
   const [bytes, most] = [decodedSize(spec.payload), isCallback ? maxPayload : largest(spec.content_type)];
   add("payload", bytes > most && `got ${bytes} bytes, want at most ${most}`);
   add("run_at", spec.run_at && spec.delay && "cannot be combined with delay");
+  const limit = limitBeforeStart(spec);
+  add(limit ?? "", limit && "the task would never run: want more than the time until its start, because both count from the submit");
   add("unique_until", spec.unique_until && !spec.unique_key && "given without a unique_key");
   for (const name of ["on_success", "on_dead"]) {
     (spec[name] ?? []).forEach((callback: Json, i: number) => found.push(...violations(`${prefix}${name}[${i}].`, callback, maxPayload, true)));

@@ -38,6 +38,8 @@ export interface Suspended extends Teller {
 /** @internal All that an attempt needs from its worker, which may be in another thread or process. */
 export interface Host {
   readonly cluster: string;
+  /** The cluster's feature level, as far as the worker has made use of it. */
+  readonly level?: number;
   /** The worker's slots. Unset in isolates and in test modes, where no other handler runs beside this one. */
   readonly slots?: number;
   /** Has a step recorded. Returns a StepOutcome, or why the masters refuse it. Also takes the requests of requests.ts. */
@@ -125,8 +127,13 @@ export class Attempt {
   began = 0;
   /** @internal Set when the handler first takes a workflow operation. */
   workflow: Workflow | undefined;
+  /** @internal Its task was given back while the handler kept its slot. */
+  abandoned = false;
+  /** @internal That of the keeper when the worker asked for it. Unset once it has begun. */
+  epoch: number | undefined;
   /** @internal */
   readonly host: Host;
+  #watchesStop = false; // the handler has its signal, or has read a reason to stop
   #failures = 0;
   #stopping: StopReason | undefined;
   #controller: AbortController | undefined;
@@ -177,8 +184,17 @@ export class Attempt {
     return this.assignment.labels ?? {};
   }
 
-  /** Fires when the handler has to end. Its reason is a Stopped. */
+  /**
+   * Fires when the handler has to end. Its reason is a Stopped. A handler that has taken it may return early, so a result
+   * after it has fired does not complete the task.
+   */
   get signal(): AbortSignal {
+    this.#watchesStop = true;
+    return this.stopSignal;
+  }
+
+  /** @internal Is `signal` for the worker. */
+  get stopSignal(): AbortSignal {
     if (!this.#controller) {
       this.#controller = new AbortController();
       if (this.#stopping) {
@@ -198,9 +214,22 @@ export class Attempt {
     return this.assignment.gpus ?? [];
   }
 
-  /** Why the handler has to end, if it has to. */
+  /** Why the handler has to end, if it has to. Once the handler has read a reason, its result does not complete the task. */
   get stopping(): StopReason | undefined {
+    this.#watchesStop ||= this.#stopping !== undefined;
     return this.#stopping;
+  }
+
+  /** @internal Is `stopping` for the worker. */
+  get stopReason(): StopReason | undefined {
+    return this.#stopping;
+  }
+
+  /** @internal Throws Stopped if the handler may have cut its work short, or its task was given back. */
+  checkUninterrupted(): void {
+    if (this.#stopping && (this.#watchesStop || this.abandoned)) {
+      throw new Stopped(this.#stopping);
+    }
   }
 
   /** Reports how far the handler is, from 0 to 1, and in words. It never throws. */

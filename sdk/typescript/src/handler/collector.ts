@@ -6,7 +6,7 @@ import { describe, isError } from "../core/describe.js";
 import { type Duration, parseSeconds } from "../core/durations.js";
 import { Permanent, Snooze, Stopped } from "../core/errors.js";
 import { shared } from "../core/shared.js";
-import { keepTracking, runningTask } from "../core/tracking.js";
+import { runningTask } from "../core/tracking.js";
 import type { Attempt } from "./attempt.js";
 import { CollectorQueue, type Limits } from "./collector-queue.js";
 
@@ -83,14 +83,10 @@ export function collector(fn: CollectorFunction<any, unknown>, options: Collecto
   };
 }
 
-/** Finds the attempt of a handler that has not passed it. That needs async context tracking, which is slower. */
+/** Finds the attempt of a handler that has not passed it. */
 function trackedAttempt(): Attempt | undefined {
-  const attempt = runningTask()?.attempt?.deref() as Attempt | undefined;
-  if (!attempt || attempt.finished) {
-    return undefined;
-  }
-  keepTracking(attempt.kind);
-  return attempt;
+  const attempt = runningTask()?.attempt.deref() as Attempt | undefined;
+  return attempt?.finished ? undefined : attempt;
 }
 
 /** Returns why an attempt's worker cannot fill the calls of a collector, or "". */

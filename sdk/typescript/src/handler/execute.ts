@@ -2,7 +2,7 @@
 
 import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
-import { asRunningTask, beginTracking, endTracking } from "../core/tracking.js";
+import { asRunningTask } from "../core/tracking.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
@@ -27,8 +27,6 @@ export class Execution {
   io: IoWatch | undefined;
   #sagaIo: IoWatch | undefined;
   #unhook: (() => void) | undefined;
-  /** Whether the client can tell that its caller is this handler. */
-  #tracked = false;
 
   constructor(
     readonly attempt: Attempt,
@@ -44,9 +42,11 @@ export class Execution {
 
   start(task: AnyTask, input: unknown): void {
     const { attempt } = this;
-    this.#tracked = beginTracking(attempt.kind);
+    if (attempt.abandoned) {
+      attempt.checkUninterrupted(); // middleware has held it up, and its task may run elsewhere
+    }
     const handle = async (): Promise<unknown> => task.handler(input, attempt);
-    const call = this.#tracked ? (): Promise<unknown> => asRunningTask(attempt, handle) : handle;
+    const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
     attempt.running = this;
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();
@@ -97,10 +97,6 @@ export class Execution {
     this.#sagaIo?.close();
     this.#unhook?.();
     this.#unhook = undefined;
-    if (this.#tracked) {
-      this.#tracked = false;
-      endTracking();
-    }
     return running;
   }
 

@@ -13,7 +13,7 @@ export interface Changes {
   /** The new start time, from now. 0 or less runs the task now. */
   delay?: Duration | undefined;
   runAt?: Date | undefined;
-  /** Only in a retry: a task that has never started keeps a start time that is still ahead. Needs feature level 7. */
+  /** Only in a retry: false runs the task now, although its start time is still ahead. */
   keepStart?: boolean | undefined;
   /** The time limit of each further attempt. */
   timeout?: Duration | undefined;
@@ -40,12 +40,12 @@ export function toChanges(where: string, changes: Changes): Json {
   const { delay, timeout, runAt, keepStart, ...rest } = converted(changes, CHANGES);
   const write = (name: string, value: Duration | undefined): unknown => writeOption(name, value, anyDuration.want, duration);
   const start = delay !== undefined && isNegative(delay) ? 0 : delay; // released masters reject a negative delay
-  return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString(), keepStart: keepStart || undefined };
+  return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString(), keepStart };
 }
 
 /** Reports whether changes say when the task starts. */
 function namesStart({ delay, runAt, keepStart }: Changes): boolean {
-  return delay !== undefined || runAt !== undefined || keepStart === true;
+  return delay !== undefined || runAt !== undefined || keepStart !== undefined;
 }
 
 /** @internal Adds the options that the caller gave a call to the changes of a retry, which take precedence. */

@@ -16,6 +16,7 @@ import type { Masters } from "../transport/masters.js";
 import { uniqueHex } from "../transport/numbers.js";
 import { Payloads } from "../transport/payloads.js";
 import { hasEnded } from "../transport/watcher.js";
+import { type ByKey, inScope, type KeyScope } from "./key-scope.js";
 
 const FIRST_WAIT = 1; // seconds. A numbered call stays short, and a timeout can then name the task.
 const GRACE = 1; // seconds after a wait for the masters' response to arrive
@@ -45,6 +46,7 @@ export const ASK: Shape<AskOptions> = { ...REQUEST, requestId: text };
 export class Recipient {
   #id = 0;
   readonly #uniqueKey: string | undefined;
+  readonly #scope: KeyScope = {};
   readonly #signal: AbortSignal | undefined;
   /** On the clock of `now`. */
   readonly #end: number;
@@ -52,12 +54,13 @@ export class Recipient {
 
   constructor(
     readonly masters: Masters,
-    task: number | { uniqueKey: string },
+    task: number | ByKey,
     readonly keys: Keys | undefined,
     { timeout, signal }: ValueOptions,
   ) {
     if (typeof task === "object") {
       this.#uniqueKey = task.uniqueKey;
+      this.#scope = task;
     } else {
       this.#id = task;
     }
@@ -129,7 +132,8 @@ export class Recipient {
         return masters.change("POST", `/v1/tasks/${this.#id}:ask`, body, { limit, wait });
       }
       const payloads = new Payloads(masters, limit);
-      return payloads.supply(await payloads.refer(start ? [start] : []), () => masters.change("POST", "/v1/tasks:ask", body, { limit, wait }));
+      const ask = (): Promise<Json> => inScope(this.#scope, (fields) => masters.change("POST", "/v1/tasks:ask", { ...body, ...fields }, { limit, wait }));
+      return payloads.supply(await payloads.refer(start ? [start] : []), ask);
     };
     const response = await this.#found(send(), "ask");
     return { ...response, value: response.answer };
@@ -139,7 +143,8 @@ export class Recipient {
   async #nextValue(name: string, version: number, waits: boolean): Promise<Json> {
     const which = { name, after: version || undefined };
     for (let gone; ; ) {
-      const response = await (waits ? waitingForTask(this.#poll(which)) : this.#found(this.masters.get(this.#path(which), { signal: this.#signal })));
+      const get = (scope: Json): Promise<Json> => this.masters.get(this.#path(which, scope), { signal: this.#signal });
+      const response = await (waits ? waitingForTask(this.#poll(which)) : this.#found(inScope(this.#scope, get)));
       await this.#download(response);
       const missing = response.value && absent(response.value, "result"); // a newer version has replaced it meanwhile
       if (response.value ? !missing || missing === gone : !waits || hasEnded(response) || this.#left === 0) {
@@ -149,8 +154,8 @@ export class Recipient {
     }
   }
 
-  #path(parameters: Json): string {
-    return this.#id ? `/v1/tasks/${this.#id}:value?${query(parameters)}` : `/v1/tasks:value?${query({ ...parameters, unique_key: this.#uniqueKey })}`;
+  #path(parameters: Json, scope: Json): string {
+    return this.#id ? `/v1/tasks/${this.#id}:value?${query(parameters)}` : `/v1/tasks:value?${query({ ...parameters, ...scope, unique_key: this.#uniqueKey })}`;
   }
 
   /** Calls GetValue with a wait. A caller that has a timeout outlasts any outage within it. */
@@ -162,7 +167,8 @@ export class Recipient {
     try {
       for (;;) {
         try {
-          return await this.#found(this.masters.wait((timeout) => this.#path({ ...parameters, timeout }), this.#left, over.signal));
+          const wait = (scope: Json): Promise<Json> => this.masters.wait((timeout) => this.#path({ ...parameters, timeout }, scope), this.#left, over.signal);
+          return await this.#found(inScope(this.#scope, wait));
         } catch (e) {
           if (!(e instanceof NoMaster && this.#hasTimeout) || over.signal.aborted) {
             throw e;

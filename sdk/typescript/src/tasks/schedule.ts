@@ -15,6 +15,7 @@ export interface SchedulePolicies {
   timeZone?: string;
   misfire?: string;
   maxMisfires?: number;
+  /** Default: "latest", so a run waits for the previous one, and at most one run waits. */
   overlap?: string;
   /** Delays each run by a random duration below this one. */
   jitter?: Duration;
@@ -50,7 +51,8 @@ export const SCHEDULE: is.Shape<ScheduleOptions> = { ...REQUEST, ...POLICIES, pa
 
 /** @internal Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields. */
 export function scheduleSpec(cron: string, call: Call<unknown>, options: SchedulePolicies): Json {
-  const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", jitter, start, end, runAtCreate } = is.converted(options, POLICIES);
+  const namesZone = /^\s*(CRON_)?TZ=/.test(String(cron));
+  const { timeZone = namesZone ? undefined : "UTC", misfire = "last", maxMisfires, overlap, jitter, start, end, runAtCreate } = is.converted(options, POLICIES);
   const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
   const span = { startTime: start?.toISOString(), endTime: end?.toISOString(), runAtCreate: runAtCreate || undefined };
   is.requireWritable({ ...policies, ...span }, POLICIES);

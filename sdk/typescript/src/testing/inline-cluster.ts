@@ -4,9 +4,11 @@ import { Refused, TaskraftError } from "../core/errors.js";
 import { VERDICTS } from "../core/feature.js";
 import { log } from "../core/log.js";
 import { now, onAbort, pause } from "../core/pause.js";
+import { limitBeforeStart } from "../core/spec-checks.js";
 import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
+import type { ByKey } from "../tasks/key-scope.js";
 import { hasEnded } from "../transport/watcher.js";
 import type { InlineWorker } from "../worker/inline-host.js";
 import { KeptHandler } from "../worker/kept.js";
@@ -72,7 +74,7 @@ export class InlineCluster {
 
   /** Adds a task, and runs it until it has finished or waits for a signal. */
   async submit(spec: Json, follows?: number): Promise<number> {
-    this.#checkNotDead(spec.uniqueKey);
+    this.#checkNotDead(keyOf({ uniqueKey: spec.uniqueKey, start: spec }));
     const task = this.#add(spec, { follows });
     await this.#run(task);
     return task.record.id;
@@ -92,8 +94,8 @@ export class InlineCluster {
 
   /** Answers AskTask. Without an id, the request has a unique key. */
   async ask(id: number | undefined, request: Json): Promise<Json> {
-    const { name, requestId, uniqueKey } = request;
-    id ??= this.#tasks.findLast((task) => task.record.spec.unique_key === uniqueKey && task.hasReceived(name, requestId))?.record.id;
+    const { name, requestId } = request;
+    id ??= this.#tasks.findLast((task) => task.hasKey(keyOf(request)) && task.hasReceived(name, requestId))?.record.id;
     if (id === undefined) {
       id = Number((await this.signalByKey(request)).id);
     } else if (!hasEnded(this.record(id))) {
@@ -104,8 +106,9 @@ export class InlineCluster {
   }
 
   /** Answers GetValue, without waiting. Without an id, the query has a unique key. */
-  value(id: number | undefined, { name, after = 0, request_id, unique_key }: Json): Json {
-    id ??= this.records.findLast(({ spec }) => spec.unique_key === unique_key)?.id;
+  value(id: number | undefined, { name, after = 0, request_id, unique_key, queue, kind }: Json): Json {
+    const key = { uniqueKey: unique_key, queue, kind };
+    id ??= (this.#holder(key) ?? this.#tasks.findLast((task) => task.hasKey(key))?.record)?.id;
     if (id === undefined) {
       throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no task has the unique key ${unique_key}` });
     }
@@ -132,21 +135,28 @@ export class InlineCluster {
   }
 
   /** Returns the record of the unfinished task that has a unique key. */
-  find(uniqueKey: string): Json {
-    const found = this.#holder(uniqueKey);
+  find(key: ByKey): Json {
+    const found = this.#holder(key);
     if (!found) {
-      throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no unfinished task has the unique key ${uniqueKey}` });
+      throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no unfinished task has the unique key ${key.uniqueKey}` });
     }
     return found;
   }
 
-  #holder(uniqueKey: string): Json | undefined {
-    return this.records.find((record) => record.spec.unique_key === uniqueKey && holdsKey(record));
+  /** Throws Refused if tasks of several queues or kinds hold the key. */
+  #holder(key: ByKey): Json | undefined {
+    const holders = this.#tasks.filter((task) => task.hasKey(key) && holdsKey(task.record));
+    const scopes = new Set(holders.map(({ keyScope }) => `queue ${keyScope.queue}, kind ${keyScope.kind}`));
+    if (scopes.size > 1) {
+      const detail = `several tasks hold the unique key ${key.uniqueKey}, so name a queue or a kind: ${[...scopes].join("; ")}`;
+      throw new Refused(409, { reason: "KEY_AMBIGUOUS", detail });
+    }
+    return holders[0]?.record;
   }
 
   /** Throws Refused if a DEAD task holds a unique key. */
-  #checkNotDead(uniqueKey: string | undefined): void {
-    const holder = uniqueKey ? this.#holder(uniqueKey) : undefined;
+  #checkNotDead(key: ByKey): void {
+    const holder = key.uniqueKey ? this.#holder(key) : undefined;
     if (holder?.state === "DEAD") {
       const detail = `task ${holder.id} is DEAD, and keeps the unique key until it is resolved`;
       throw new Refused(409, { reason: "UNIQUE_KEY_TAKEN", detail, metadata: { holder: String(holder.id) } });
@@ -162,14 +172,20 @@ export class InlineCluster {
       const detail = movesSuspended ? `task ${id} is suspended, and cannot get a new start time` : `task ${id} is ${state}: only a waiting task can be updated`;
       throw new Refused(409, { reason: "NOT_CHANGEABLE", detail });
     }
+    const limit = limitBeforeStart({ ...task.record.spec, delay: changes.delay, run_at: changes.runAt, at_latest: undefined });
+    if (limit) {
+      throw new Refused(409, { reason: "NEVER_RUNS", detail: `task ${id} would reach its ${limit} before it starts` });
+    }
     task.update(changes);
     return task.exported;
   }
 
   /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
-  async signalByKey({ uniqueKey, start, ...signal }: Json): Promise<Json> {
-    this.#checkNotDead(uniqueKey);
-    const found = start ? this.#holder(uniqueKey) : this.find(uniqueKey);
+  async signalByKey(signal: Json): Promise<Json> {
+    const { start } = signal;
+    const key = keyOf(signal);
+    this.#checkNotDead(key);
+    const found = start ? this.#holder(key) : this.find(key);
     const { id } = found ?? this.#add(start, {}).record;
     await this.signal(id, signal);
     return { id, started: !found };
@@ -297,7 +313,7 @@ export class InlineCluster {
   /** Drops a handler, so that tests meet replays, unless that may cut off its work. */
   #suspend(task: InlineTask, attempt: Attempt, { changes, mayStay }: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
     const working = task.secondRun || (hasHooks() && !attempt.running?.io?.idle);
-    if (!working || !mayStay || attempt.stopping || attempt.finished) {
+    if (!working || !mayStay || attempt.stopReason || attempt.finished) {
       return { dropped: {} };
     }
     return new Promise((resolve) => {
@@ -403,4 +419,9 @@ export class InlineCluster {
 function holdsKey(record: Json): boolean {
   const untilResolved = /resolved$/i.test(record.spec.unique_until ?? ""); // also UNIQUE_UNTIL_RESOLVED
   return !hasEnded(record) || (record.state === "DEAD" && untilResolved);
+}
+
+/** Returns the unique key of a request, in the scope of the task that the request may start. */
+function keyOf({ uniqueKey, start, queue, kind }: Json): ByKey {
+  return start ? { uniqueKey, queue: start.queue || "default", kind: start.kind } : { uniqueKey, queue, kind };
 }

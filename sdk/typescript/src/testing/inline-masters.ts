@@ -41,7 +41,8 @@ export class InlineMasters implements InlineHost {
       return this.inline.value(of ? Number(of) : undefined, Object.fromEntries(new URLSearchParams(parameters)));
     }
     if (path.startsWith("/v1/tasks:find?")) {
-      return this.inline.find(new URLSearchParams(path.slice(path.indexOf("?"))).get("unique_key")!);
+      const { unique_key, queue, kind } = Object.fromEntries(new URLSearchParams(path.slice(path.indexOf("?"))));
+      return this.inline.find({ uniqueKey: unique_key!, queue, kind });
     }
     const [, id] = /^\/v1\/tasks\/(\d+)$/.exec(path) ?? unsupported(path);
     return this.inline.exported(Number(id));

@@ -3,6 +3,7 @@
 import { parseSeconds, seconds } from "../core/durations.js";
 import { FIELDS } from "../core/records.js";
 import type { Json } from "../core/values.js";
+import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Report } from "../worker/report.js";
 import { isSignal, SIGNAL } from "../workflow/history.js";
@@ -23,6 +24,8 @@ export class Clock {
 export class InlineTask {
   /** As the API's JSON has it. */
   readonly record: Json;
+  /** The queue and the kind that its unique key belongs to. A task that moves keeps them. */
+  readonly keyScope: KeyScope;
   readonly finished: Promise<Json>;
   finish!: (record: Json) => void;
   attempt: Attempt | undefined;
@@ -57,8 +60,15 @@ export class InlineTask {
   ) {
     const spec: Json = { queue: "default", ...Object.fromEntries(Object.entries(given).map(asAnswered)) };
     this.record = { ...fields, state: "READY", spec, submit_time: clock.read(), attempts: 0, failures: 0, steps: [], waits: [] };
+    this.keyScope = { queue: spec.queue || "default", kind: spec.kind };
     this.finished = new Promise((resolve) => (this.finish = resolve));
     this.#input = { payload: spec.payload, content_type: spec.content_type };
+  }
+
+  /** Reports whether the task has had a unique key, in the scope that the look-up names. */
+  hasKey({ uniqueKey, queue, kind }: ByKey): boolean {
+    const inScope = (!queue || queue === this.keyScope.queue) && (!kind || kind === this.keyScope.kind);
+    return inScope && this.record.spec.unique_key === uniqueKey;
   }
 
   get #waits(): Json[] {

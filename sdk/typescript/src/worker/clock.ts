@@ -3,14 +3,18 @@
 import { clearInterval, setInterval } from "node:timers";
 
 import { now } from "../core/pause.js";
+import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
+import { threw } from "./report.js";
 import type { Table } from "./table.js";
+import { HUNG, Watchdog } from "./watchdog.js";
 
 const TICK = 0.25; // seconds
 const MARGIN = 0.5; // seconds for a handler to end
 
 /** Looks at everything that runs, four times a second. */
 export class Clock {
+  readonly watchdog = new Watchdog();
   readonly #timer: NodeJS.Timeout;
   #lastLook = now();
 
@@ -34,12 +38,20 @@ export class Clock {
     return now() >= this.heart.contact + 0.99 * this.heart.me.ttl - MARGIN - TICK;
   }
 
+  /** Lets the retry of an attempt start, because its handler hangs. */
+  #abandon(attempt: Attempt): void {
+    const why = `${attempt.stopReason}: the handler hangs, and has run no code for ${HUNG.seconds} s`;
+    this.heart.me.log(`task ${attempt.task}, attempt ${attempt.number}: ${why}`);
+    this.table.abandon(attempt, threw(attempt, why));
+  }
+
   #look(): void {
     const elapsed = now() - this.#lastLook;
     this.#lastLook += elapsed;
     const fenced = this.fenced();
     let news = false;
     const running = this.table.running();
+    this.heart.keeper.vitals.tick = now();
     this.heart.cover(running, true);
     for (const attempt of running) {
       if (attempt.timerPauses > 0) {
@@ -52,15 +64,16 @@ export class Clock {
       }
       if (now() >= attempt.overdue) {
         attempt.overdue = Infinity;
-        const { task, kind, stopping } = attempt;
+        const { task, kind, stopReason } = attempt;
         const what = `the handler of task ${task}, kind ${kind}`;
-        this.heart.me.log(`${what}, goes on though it had to stop (${stopping}): it keeps its slot until it returns`);
+        this.heart.me.log(`${what}, goes on though it had to stop (${stopReason}): it keeps its slot until it returns`);
       }
       news ||= attempt.live?.fresh === true;
       if (attempt.output?.unsent) {
         attempt.output.wake();
       }
     }
+    this.watchdog.check(running).filter(({ stopReason }) => stopReason !== "draining").forEach((attempt) => this.#abandon(attempt));
     if (news) {
       this.heart.beatNow();
     }

@@ -12,6 +12,7 @@ import { Keeper } from "./keeper.js";
 import type { Requests } from "./requests.js";
 import { RunningSteps } from "./running.js";
 import { MAX_BYTES, type Table } from "./table.js";
+import { MAX_FENCES } from "./vitals.js";
 
 const FIRST = 0.02; // seconds until the first one, by when a poll has told the masters of the worker
 const HUNG = 6; // TTLs for which the event loop may be blocked, unless the timeout of a task allows more
@@ -28,11 +29,13 @@ export class Heart {
   /** Whether a leader has accepted the last heartbeat, or an attach since then. */
   answered = false;
   #setKnown: () => void = () => undefined;
-  readonly #keeper: Keeper;
+  readonly keeper: Keeper;
   readonly #closed = new AbortController();
   readonly #wake = new Bell();
   readonly #runningSteps: RunningSteps;
   #last: Promise<unknown> = Promise.resolve(); // one heartbeat at a time
+  #fenceCount = 0; // in the keeper's memory
+  #compactAt = 0; // the count at which the fences of finished attempts are removed
   #term = "";
   #sessionless = 0; // since when it has attempts but no session
   #refusal = ""; // that was logged
@@ -44,20 +47,21 @@ export class Heart {
   ) {
     this.#runningSteps = new RunningSteps(requests);
     this.known = new Promise((resolve) => (this.#setKnown = resolve));
-    this.#keeper = new Keeper(me);
-    this.#keeper.vitals.contact = now();
+    this.keeper = new Keeper(me);
+    this.keeper.vitals.contact = now();
+    this.keeper.vitals.tick = now();
     this.cover([]);
   }
 
   /** When the last heartbeat was sent that was answered: the masters have kept the tasks since then. */
   get contact(): number {
-    return this.#keeper.vitals.contact;
+    return this.keeper.vitals.contact;
   }
 
   /** Notes that a stream, whose attach was sent at that time, has the session. */
   attached(sent: number): void {
-    this.#keeper.vitals.contact = sent;
-    this.#keeper.update();
+    this.keeper.vitals.contact = sent;
+    this.keeper.update();
     this.answered = true;
     this.#setKnown();
   }
@@ -67,15 +71,36 @@ export class Heart {
    * attempts no longer count.
    */
   cover(attempts: Attempt[], only = false): void {
-    const { vitals } = this.#keeper;
+    const { vitals } = this.keeper;
     const least = Math.max(now() + HUNG * this.me.ttl, only ? 0 : vitals.until);
     vitals.until = attempts.reduce((latest, attempt) => Math.max(latest, endOfGrace(attempt)), least);
-    this.#keeper.update();
+    this.keeper.update();
   }
 
+  /** Notes that an attempt begins. false: the masters may have requeued it while the event loop was blocked. */
+  claim(attempt: Attempt): boolean {
+    const { vitals } = this.keeper;
+    const { epoch } = attempt;
+    attempt.epoch = undefined;
+    if (this.#fenceCount < this.#compactAt) {
+      vitals.setLastFence(this.#fenceCount++, attempt.exactFence);
+    } else {
+      const begun = this.table.begun().slice(0, MAX_FENCES);
+      vitals.setFences(begun.map(BigInt));
+      this.#fenceCount = begun.length;
+      this.#compactAt = Math.min(2 * begun.length + 256, MAX_FENCES);
+    }
+    return epoch === undefined || !this.isOutdated(epoch);
+  }
+
+  /** Reports whether the keeper has declared the worker blocked since it had this epoch. */
+  isOutdated(epoch: number): boolean {
+    return epoch % 2 === 1 || epoch !== this.keeper.vitals.epoch;
+  }
+
+  /** Ends its own heartbeats. The keeper continues until it is closed too. */
   close(): void {
     this.#closed.abort();
-    this.#keeper.close();
     this.#wake.ring();
   }
 
@@ -137,8 +162,8 @@ export class Heart {
     }
     const sent = now();
     const answer = await this.#send(body);
-    this.#keeper.vitals.contact = sent;
-    this.#keeper.update(); // the response may have named new members
+    this.keeper.vitals.contact = sent;
+    this.keeper.update(); // the response may have named new members
     this.#refusal = "";
     this.#sessionless = 0;
     told.forEach(([live, progress]) => (live.sent = progress));

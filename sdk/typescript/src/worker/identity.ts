@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 
 import { NoMaster, type TaskraftError } from "../core/errors.js";
-import { APP_SCHEDULES } from "../core/feature.js";
+import { APP_SCHEDULES, DECLARATIONS, SUPERVISION } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type Amounts, seconds } from "../tasks/options.js";
@@ -15,6 +15,9 @@ import type { Emitter } from "./events.js";
 
 export const GONE = new Set(["NO_SESSION", "BOOT_REPLACED"]); // the tasks are others' by now
 export const BAD = new Set(["INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"]); // it is a report's own fault
+
+/** The feature levels that change a request for tasks, the highest first. */
+export const LEVELS = [SUPERVISION, APP_SCHEDULES];
 
 /** What a worker says of itself when it asks for tasks. */
 export interface Hello {
@@ -38,11 +41,10 @@ export class Identity {
   ttl: number; // seconds that the masters wait for a silent worker
   /** Throws if a queue is in another cluster. */
   checkQueue: (queue: string | undefined) => void = () => undefined;
-  /** Set if the worker belongs to an application. */
   declarer: Declarer | undefined;
-  /** The latest request for tasks had the application. */
-  announced = false;
-  #session = ""; // the latest session's id, and whether it has the application
+  /** The feature level for which the latest request for tasks was written. */
+  level = 0;
+  #session = ""; // the latest session's id and level
   #told = -Infinity; // when it was logged that no master answers
 
   constructor(
@@ -65,18 +67,30 @@ export class Identity {
     }
   }
 
-  /** Returns what a request for tasks says of the worker's application, unless some master may not know those fields. */
+  /** Returns the fields of a request for tasks that depend on the cluster's feature level. */
   async announcement(allows: (level: number) => Promise<boolean>): Promise<Json> {
-    const { declarer } = this;
-    this.announced = declarer !== undefined && (await allows(APP_SCHEDULES));
-    return this.announced ? { app: declarer!.app, schedules: declarer!.revisions } : {};
+    const allowed = await Promise.all(LEVELS.map(allows));
+    this.level = LEVELS[allowed.indexOf(true)] ?? 0;
+    const { app = "", announced } = this.declarer ?? {};
+    const fields: Json = {};
+    if (this.level >= SUPERVISION) {
+      fields.supervises = true;
+    }
+    if (announced && this.level >= DECLARATIONS) {
+      fields.declarations = { schedules: announced };
+    }
+    if (announced && app && this.level >= APP_SCHEDULES) {
+      fields.app = app;
+      fields.schedules = Object.fromEntries(announced.map(({ name, revision }) => [name, revision]));
+    }
+    return fields;
   }
 
   /** Notes the session in the masters' response to an attach or a poll. */
   noteSession({ session }: Json): void {
-    if (this.declarer && this.#session !== `${session} ${this.announced}`) {
-      this.#session = `${session} ${this.announced}`;
-      this.declarer.onSessionOpened();
+    if (this.#session !== `${session} ${this.level}`) {
+      this.#session = `${session} ${this.level}`;
+      this.declarer?.onSessionOpened();
     }
   }
 

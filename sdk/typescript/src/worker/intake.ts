@@ -21,6 +21,8 @@ const FOR_GOOD = new Set(["BOOT_REPLACED", "INVALID_FIELD", "MALFORMED_REQUEST"]
 export class Intake {
   /** More tasks came than there are slots. */
   full = false;
+  /** That of the keeper when the present stream or poll began. */
+  epoch = 0;
   #refused: number | undefined; // since when, for a reason that may pass
   #replaced: number[] = []; // when polls were replaced lately
   #answered = false; // once at least
@@ -47,6 +49,7 @@ export class Intake {
    */
   take(assignments: Json[] = []): Attempt[] {
     const fresh = this.table.take(assignments.map((assignment) => new Attempt(assignment, this.host)));
+    fresh.forEach((attempt) => (attempt.epoch = this.epoch));
     const excess = this.table.excess(fresh);
     if (excess.length === 0) {
       return fresh;

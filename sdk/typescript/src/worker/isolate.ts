@@ -138,22 +138,22 @@ export class Isolate {
 
   async #run(attempt: Attempt, assignment: Json): Promise<Finished> {
     let disarm = (): void => undefined;
-    const ignore = onAbort(attempt.signal, () => {
+    const ignore = onAbort(attempt.stopSignal, () => {
       this.#remote.hasChildren(); // the handler may end their parents
-      this.#send({ stop: attempt.stopping! });
+      this.#send({ stop: attempt.stopReason! });
       disarm = after(GRACE, () => this.#kill());
     });
     try {
       return await new Promise((resolve, reject) => {
-        attempt.signal.throwIfAborted();
+        attempt.stopSignal.throwIfAborted();
         this.#interrupt = (why) => {
           if (attempt.output) {
             attempt.output.truncated = true;
           }
-          reject(attempt.signal.reason ?? why);
+          reject(attempt.stopSignal.reason ?? why);
         };
         this.#receive = (message) => message.fence === assignment.fence && this.#handle(attempt, message, resolve);
-        this.#send({ run: assignment, cluster: attempt.cluster, watchesIo: attempt.host.watchesIo(attempt) });
+        this.#send({ run: assignment, cluster: attempt.cluster, level: attempt.host.level ?? 0, watchesIo: attempt.host.watchesIo(attempt) });
       });
     } catch (e) {
       const interrupted = attempt.oldestStep(); // the isolate is gone
@@ -165,7 +165,7 @@ export class Isolate {
       this.#receive = this.#interrupt = undefined;
       ignore();
       disarm();
-      if (attempt.signal.aborted && this.usable && this.#remote.hasChildren()) {
+      if (attempt.stopSignal.aborted && this.usable && this.#remote.hasChildren()) {
         this.#kill(); // they would continue the work of a task that was stopped
       }
       this.#retire();

@@ -15,7 +15,7 @@ import { Relay, type Relayed } from "./relay.js";
 
 /** A message from the worker. */
 export type ToIsolate =
-  | { run: Json; cluster: string; watchesIo: boolean }
+  | { run: Json; cluster: string; level: number; watchesIo: boolean }
   | { stop: StopReason }
   | { recorded: number; outcome: string }
   | { credit: number; fence: string }
@@ -70,8 +70,9 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
   let presentFence = "";
   let presentRelay: Relay | undefined;
 
-  const hostOf = (fence: string, cluster: string, watchesIo: boolean, relay: Relay): Host => ({
+  const hostOf = (fence: string, { cluster, level, watchesIo }: Extract<ToIsolate, { run: Json }>, relay: Relay): Host => ({
     cluster,
+    level,
     watchesIo: () => watchesIo,
     late: (late) => port.send({ fence, late, cluster }),
     log: (log) => port.send({ fence, log }),
@@ -101,7 +102,7 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
     if ("run" in message) {
       const fence: string = (presentFence = message.run.fence);
       const relay = (presentRelay = new Relay(message.run.complete_output === true, (output) => port.send({ fence, ...output })));
-      present = new Attempt(message.run, hostOf(fence, message.cluster, message.watchesIo, relay));
+      present = new Attempt(message.run, hostOf(fence, message, relay));
       present.output = relay.buffer;
       const own = { fence, task: present.task, kind: present.kind, finished: false };
       void origin.run(own, run, find(present.kind), present).then(async (finished) => {
@@ -156,6 +157,7 @@ async function run(found: Promise<AnyTask>, attempt: Attempt): Promise<Finished>
     task = await found;
     const handle = async (): Promise<unknown> => execute(task!, await inputOf(task!, attempt), attempt);
     value = await (shared.tracing ? shared.tracing.under(attempt.assignment, handle) : handle());
+    attempt.checkUninterrupted();
   } catch (e) {
     const failed = attempt.failedSteps?.culprit(e);
     const culprit = failed && { name: failed.name, elapsed: now() - failed.began };

@@ -6,11 +6,13 @@
 
 import * as threads from "node:worker_threads";
 
+import { SUPERVISION } from "../core/feature.js";
 import { now } from "../core/pause.js";
-import type { Roster } from "../transport/roster.js";
+import type { Json } from "../core/values.js";
 import { EMBEDDED } from "./embedded.js";
 import type { Identity } from "./identity.js";
-import { type Order, Vitals } from "./keeper-thread.js";
+import type { Order, Session } from "./keeper-thread.js";
+import { Vitals } from "./vitals.js";
 
 const BOOT = `
 const { parentPort, workerData } = require("node:worker_threads");
@@ -25,8 +27,7 @@ export class Keeper {
   readonly vitals = new Vitals();
   readonly #key = ++lastKey;
   #shared: typeof running;
-  #boot = "";
-  #roster: Roster | undefined;
+  #session: Session | undefined;
 
   constructor(readonly me: Identity) {
     const failed = (e: Error): void => me.log(`heartbeats depend on the event loop, because their thread has failed: ${e.message}`);
@@ -42,14 +43,26 @@ export class Keeper {
   update(): void {
     const { masters, id, boot, ttl } = this.me;
     this.vitals.ttl = ttl;
+    this.vitals.supervises = this.me.level >= SUPERVISION;
     const { roster } = masters;
-    if (boot !== this.#boot || roster !== this.#roster) {
-      this.#roster = roster;
-      this.#boot = boot;
+    if (boot !== this.#session?.boot || roster !== this.#session.roster) {
       const { masters: addresses, token = "", tokenFile = "", caFile = "", certFile = "", trustProxy = "" } = masters.settings;
       const settings = { masters: [...addresses], token, tokenFile, caFile, certFile, trustProxy };
-      this.#post({ key: this.#key, session: { settings, roster, id, boot, memory: this.vitals.memory } });
+      this.#session = { settings, roster, id, boot, memory: this.vitals.memory };
+      this.#post({ key: this.#key, session: this.#session });
     }
+  }
+
+  /** Whether the thread has started. */
+  get runs(): boolean {
+    return this.#shared !== undefined;
+  }
+
+  /** Has the thread send the session's last report. It blocks the event loop meanwhile, so that no handler continues. */
+  reportBlocking(body: Json, patience: number): void {
+    const sent = new Int32Array(new SharedArrayBuffer(4));
+    this.#post({ key: this.#key, session: this.#session, report: { body, patience, sent } });
+    Atomics.wait(sent, 0, 0, 1000 * patience);
   }
 
   close(): void {

@@ -11,6 +11,7 @@ import { Clock } from "./clock.js";
 import { Heart } from "./heart.js";
 import { GONE, type Identity } from "./identity.js";
 import { Intake } from "./intake.js";
+import { linger } from "./lingering.js";
 import { Poller } from "./poller.js";
 import { Recorder } from "./recorder.js";
 import { Reporter } from "./reporter.js";
@@ -70,6 +71,7 @@ export class Link implements Host {
     const intake = (this.intake = new Intake(me, table, heart, this, (attempts) => start(this, attempts)));
     this.clock = new Clock(table, heart, () => {
       this.#stream?.update();
+      this.#stream?.reattachIfOutdated();
       onTick();
     });
     this.#stream = streams ? new Stream(me, table, heart, intake, requests, exitWhenDone) : undefined;
@@ -88,6 +90,10 @@ export class Link implements Host {
 
   get cluster(): string {
     return this.me.masters.cluster;
+  }
+
+  get level(): number {
+    return this.me.level;
   }
 
   record(step: Json): Promise<string> {
@@ -131,11 +137,6 @@ export class Link implements Host {
     return this.#uploaders[assignment.complete_output ? 1 : 0];
   }
 
-  /** Makes sure that the session has the worker's application. A poll has it as soon as the cluster can record it. */
-  async announceApp(): Promise<void> {
-    await this.#stream?.announceApp();
-  }
-
   /** Takes no tasks for a while. */
   unwell(): void {
     this.intake.unwell();
@@ -171,10 +172,12 @@ export class Link implements Host {
     await this.#poller.handBack();
   }
 
-  /** Hands back what still runs, waits for the masters to confirm the last reports, and says goodbye. */
+  /** Hands back what still runs, waits for the masters to confirm the last reports, and says goodbye, unless a handler lingers. */
   async close(): Promise<void> {
+    const { keeper } = this.heart;
+    const lingers = (attempt: Attempt): boolean => keeper.runs && attempt.running !== undefined && !attempt.abandoned;
     this.#uploaders.forEach((uploader) => uploader.close());
-    for (const { task, kind } of this.table.releaseAll()) {
+    for (const { task, kind } of this.table.releaseAll(lingers)) {
       this.me.log(`the handler of task ${task}, kind ${kind}, did not end: the task is handed back`);
     }
     const [confirmed] = await Promise.all([this.table.quiet(SETTLE), this.suspensions.close(SETTLE)]);
@@ -186,7 +189,14 @@ export class Link implements Host {
     this.transfers.close();
     this.clock.close();
     this.heart.close();
-    await this.#stream?.close();
+    const goodbye = this.table.held().length === 0 || (!confirmed && this.table.running().length === 0);
+    if (!goodbye) {
+      linger(this.me, this.table, keeper, this.clock.watchdog);
+      return this.#stream?.close(false);
+    }
+    this.clock.watchdog.close();
+    keeper.close();
+    await this.#stream?.close(true);
     try {
       await this.me.ask("report", { goodbye: true }, { patience: 2, answerTime: 2 });
     } catch (e) {

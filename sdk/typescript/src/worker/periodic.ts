@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 
 import { type Client, client } from "../client/client.js";
 import * as is from "../core/checks.js";
-import { APP_SCHEDULES, lacks } from "../core/feature.js";
+import { APP_SCHEDULES, DECLARATIONS, lacks } from "../core/feature.js";
 import { notice } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
@@ -21,11 +21,14 @@ declare module "../core/shared.js" {
   }
 }
 
+/** @internal The application of a worker that names none. */
+export const ANY_APP = "*";
+
 const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$/;
 
 /** The options of `periodic`. */
 export interface PeriodicOptions<Input> extends SchedulePolicies {
-  /** The schedule's name, which is unique in the cluster; default: the task's kind in lower case. */
+  /** The schedule's name; default: the task's kind in lower case. */
   name?: string;
   /** The input of each run. */
   input?: Input;
@@ -54,8 +57,8 @@ export function declarations(): Map<string, Declaration> {
 
 /**
  * Submits a task at the times of a cron expression, such as "0 9 * * MON", and returns the task. Every worker that
- * handles the task creates or updates the schedule when it starts. If the workers have an `app`, a schedule that leaves
- * the code stops firing. docs/guides/schedules.md has the policies.
+ * handles the task creates or updates the schedule when it starts. A schedule that leaves the code stops firing. By
+ * default, a run waits for the previous one. docs/guides/schedules.md has the policies.
  */
 export function periodic<Input, Result>(task: Task<Input, Result>, cron: string, ...[options]: PeriodicArguments<Input>): Task<Input, Result> {
   if (typeof task?.kind !== "string" || typeof cron !== "string") {
@@ -88,23 +91,36 @@ export async function applySchedules(options: { app?: string; client?: Client } 
   const { app = "", client: to = client() } = options;
   for (const declaration of declarations().values()) {
     const masters = to.mastersFor(declaration.call);
-    await store(masters, declaration, app && (await supportsApps(masters, {})) ? app : "", true, {});
+    const level = await featureLevel(masters, {});
+    await store(masters, declaration, { level, app: storableApp(app, level), replace: true }, {});
   }
   return [...declarations().keys()];
 }
 
-/** @internal Asks whether a cluster's schedules can belong to applications, and warns if they cannot. */
-export async function supportsApps(masters: Masters, request: RequestOptions): Promise<boolean> {
-  const { feature_level = 1 } = await masters.get("/v1/cluster/status", request);
-  if (feature_level < APP_SCHEDULES) {
+/** @internal Asks for a cluster's feature level. */
+export async function featureLevel(masters: Masters, request: RequestOptions): Promise<number> {
+  return (await masters.get("/v1/cluster/status", request)).feature_level ?? 1;
+}
+
+/** @internal Returns an application if a cluster of this feature level can record it, and otherwise "". */
+export function storableApp(app: string, level: number): string {
+  if (level >= (app === ANY_APP ? DECLARATIONS : APP_SCHEDULES)) {
+    return app;
+  }
+  if (app && app !== ANY_APP) {
     notice(`schedules are stored without their application: ${lacks("the option app", APP_SCHEDULES)}`);
   }
-  return feature_level >= APP_SCHEDULES;
+  return "";
 }
 
 /** @internal Creates a schedule or updates it, and returns the stored schedule. A paused schedule stays paused. */
-export async function store(masters: Masters, declaration: Declaration, app: string, replace: boolean, request: RequestOptions): Promise<Json> {
-  const { name, call, spec, revision } = declaration;
+export async function store(
+  masters: Masters,
+  { name, call, spec, revision }: Declaration,
+  { level, app, replace }: { level: number; app: string; replace: boolean },
+  request: RequestOptions,
+): Promise<Json> {
   await checkInputs([call]);
-  return createSchedule(masters, { name, spec, replace, ...(app && { app, revision }) }, request);
+  const hasRevision = app !== "" || level >= DECLARATIONS;
+  return createSchedule(masters, { name, spec, replace, app: app || undefined, revision: hasRevision ? revision : undefined }, request);
 }

@@ -81,7 +81,8 @@ export class Poller {
     const { slots } = this.table;
     const poll_seq = String(++this.#seq);
     const acknowledges = this.requests.allowsNow(ACKNOWLEDGEMENTS) || undefined;
-    const announcement = this.me.declarer && (await this.me.announcement((level) => this.requests.allows(level)));
+    const announcement = await this.me.announcement((level) => this.requests.allows(level));
+    this.intake.epoch = this.heart.keeper.vitals.epoch;
     let answer: Json | undefined;
     let patience = 0;
     while (!answer) {

@@ -57,7 +57,7 @@ export function threw(attempt: Attempt, error: unknown): Report {
 }
 
 function classify(attempt: Attempt, error: unknown): Report {
-  const { stopping } = attempt;
+  const stopping = attempt.stopReason;
   if (error instanceof Disagreement) {
     // Only masters of feature level 7 have binding outcomes, and they know `elsewhere`.
     return failed(attempt, explain(error), { permanent: true, elsewhere: true });
@@ -96,7 +96,7 @@ export function failed(attempt: Attempt, error: string, more: Json = {}): Report
 
 /** Reports whether a failure makes the task DEAD. Masters of earlier versions do not say which attempt is the last. */
 export function isFatal(attempt: Attempt, permanent: boolean): boolean {
-  const { stopping } = attempt;
+  const stopping = attempt.stopReason;
   if (stopping === "cancelled" || stopping === "lost") {
     return false;
   }

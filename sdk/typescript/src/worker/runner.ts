@@ -3,6 +3,7 @@
 import { AsyncResource } from "node:async_hooks";
 
 import { Stopped } from "../core/errors.js";
+import { SUPERVISION } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { isPending } from "../core/schema.js";
 import { shared } from "../core/shared.js";
@@ -44,6 +45,7 @@ export class Runner {
     this.events.emit("started", { attempt });
     try {
       result = await (span ? span.within(() => this.#handle(task, attempt, span.fields)) : this.#handle(task, attempt));
+      attempt.checkUninterrupted();
       report = returned(attempt, result);
     } catch (e) {
       error = e;
@@ -66,7 +68,7 @@ export class Runner {
     if (report.body.error && uploading) {
       attempt.park = error = undefined;
     }
-    // A late result is still sent, because the masters decide. But they have normally ended the attempt by now.
+    // A late result is still sent, because the masters decide. But they have normally rejected it by now.
     const late = report.to === "completions" ? lateness(attempt) : undefined;
     error ??= late;
     if (report.to === "completions" && !late) {
@@ -100,12 +102,13 @@ export class Runner {
   }
 }
 
-/** Returns why an attempt was over before its handler returned, if it was. A blocked event loop delays `stopping`. */
-function lateness({ stopping, deadline }: Attempt): Stopped | undefined {
-  if (stopping && stopping !== "draining") {
-    return new Stopped(stopping);
+/** Returns why the masters reject the result of a handler that has returned, if they do. A blocked event loop delays the stop. */
+function lateness({ stopReason, deadline, host }: Attempt): Stopped | undefined {
+  if (stopReason === "cancelled" || stopReason === "lost") {
+    return new Stopped(stopReason);
   }
-  return now() >= deadline ? new Stopped("timed_out") : undefined;
+  const hasTimedOut = stopReason === "timed_out" || now() >= deadline;
+  return hasTimedOut && (host.level ?? 0) < SUPERVISION ? new Stopped("timed_out") : undefined;
 }
 
 function attributesOf({ task, queue, kind, number, fence }: Attempt, worker: string): Json {

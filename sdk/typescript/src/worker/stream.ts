@@ -4,12 +4,11 @@ import { hostname } from "node:os";
 import { setImmediate } from "node:timers";
 
 import { NoMaster, Refused } from "../core/errors.js";
-import { APP_SCHEDULES } from "../core/feature.js";
 import { after, now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { WebSocket } from "../transport/websocket.js";
 import type { Heart } from "./heart.js";
-import type { Identity } from "./identity.js";
+import { type Identity, LEVELS } from "./identity.js";
 import type { Intake } from "./intake.js";
 import type { Requests } from "./requests.js";
 import { type Ended, type Table, toBody } from "./table.js";
@@ -68,10 +67,10 @@ export class Stream {
     }
   }
 
-  /** Attaches again if the stream lacks the worker's application, and the cluster can now record it. */
-  async announceApp(): Promise<void> {
-    const lacksApp = (): boolean => this.#attached && this.me.declarer !== undefined && !this.me.announced;
-    if (lacksApp() && (await this.requests.allows(APP_SCHEDULES)) && lacksApp()) {
+  /** Attaches again if the cluster has reached a feature level that the attach has left out, or the keeper has ended the stream's use. */
+  reattachIfOutdated(): void {
+    const isOutdated = (): boolean => this.heart.isOutdated(this.intake.epoch) || LEVELS.some((level) => level > this.me.level && this.requests.allowsNow(level));
+    if (this.#attached && isOutdated()) {
       this.#socket!.close();
     }
   }
@@ -86,11 +85,13 @@ export class Stream {
     this.#finish(true);
   }
 
-  /** Says goodbye on the stream, where that cannot overtake the attach. */
-  async close(): Promise<void> {
+  /** Closes the stream. A goodbye is said on it, where that cannot overtake the attach. */
+  async close(goodbye: boolean): Promise<void> {
     this.#closed.abort();
-    this.#socket?.send({ goodbye: true });
-    const disarm = after(GOODBYE_TIME, () => this.#socket?.close());
+    if (goodbye) {
+      this.#socket?.send({ goodbye: true });
+    }
+    const disarm = after(goodbye ? GOODBYE_TIME : 0, () => this.#socket?.close());
     await this.#ended;
     disarm();
   }
@@ -106,7 +107,7 @@ export class Stream {
       let why: unknown;
       try {
         const socket = await this.#open(signal);
-        const announcement = socket && me.declarer && (await me.announcement((level) => this.requests.allows(level)));
+        const announcement = socket && (await me.announcement((level) => this.requests.allows(level)));
         if (!socket || signal.aborted) {
           socket?.close();
           return this.#finish(signal.aborted);
@@ -169,6 +170,7 @@ export class Stream {
     const load = { slots: table.slots, held: table.held(), stuck, withheld };
     const attach = { worker_id: me.id, boot_id: me.boot, ...me.hello, ...announcement, ...where, ...load };
     this.#socket = socket;
+    this.intake.epoch = this.heart.keeper.vitals.epoch;
     this.#told = { stuck: String(stuck), withheld };
     socket.busy = true;
     socket.send({ attach });

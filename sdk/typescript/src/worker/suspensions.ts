@@ -77,7 +77,7 @@ export class Suspensions {
     const advice = seconds(assignment.keep) || 0;
     const claim = { bytes: request.bytes, isolated: isolate !== undefined, yieldsAt: now() + Math.max(advice, ioTime ?? 0) };
     const keepFor = Math.max(advice, this.#timeLeft(attempt, secondRun));
-    const mayStay = request.mayStay && keepFor > 0 && !attempt.stopping && !attempt.finished && !this.#draining;
+    const mayStay = request.mayStay && keepFor > 0 && !attempt.stopReason && !attempt.finished && !this.#draining;
     const allowed = !assignment.no_keep || Boolean(assignment.resumes); // at level 5, a lapse sets no_keep too
     const kept = mayStay && allowed && this.limits.admits(claim, secondRun);
     if (secondRun && mayStay && !kept) {
@@ -118,7 +118,7 @@ export class Suspensions {
       return undefined; // as for most plain tasks
     }
     const handler = this.#kept.get(task);
-    const resumes = handler !== undefined && handler.attempt.assignment.fence === assignment.resumes && !handler.attempt.stopping;
+    const resumes = handler !== undefined && handler.attempt.assignment.fence === assignment.resumes && !handler.attempt.stopReason;
     if (this.#postponed.get(task) !== undefined) {
       this.#keepTimes.interrupt(task);
     }

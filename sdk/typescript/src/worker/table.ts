@@ -15,7 +15,7 @@ const STUCK = 1; // seconds that a handler may take to obey its signal
 
 /** Reports whether a running attempt has timed out, was cancelled or was lost more than so many seconds ago. */
 export function isStuck(attempt: Attempt, seconds: number): boolean {
-  return Boolean(attempt.stopping) && attempt.stopping !== "draining" && now() > attempt.stoppedAt + seconds;
+  return Boolean(attempt.stopReason) && attempt.stopReason !== "draining" && now() > attempt.stoppedAt + seconds;
 }
 
 /** An attempt that has ended, and how. */
@@ -80,11 +80,24 @@ export class Table {
     const { fence, broadcast } = attempt.assignment;
     if (this.#running.delete(fence)) {
       this.taken -= broadcast ? 0 : 1;
-      this.#unconfirmed.add(fence);
-      this.#unsent.push([attempt, report]);
-      this.ended.ring();
+      if (!attempt.abandoned) {
+        this.#queue(attempt, report);
+      }
       this.shared.freed();
     } // else it was handed back before
+  }
+
+  /** Reports an attempt whose handler hangs, and keeps its slot. */
+  abandon(attempt: Attempt, report: Report): void {
+    attempt.abandoned = true;
+    this.#queue(attempt, report);
+    this.wake(); // a shutdown does not wait for it
+  }
+
+  #queue(attempt: Attempt, report: Report): void {
+    this.#unconfirmed.add(attempt.assignment.fence);
+    this.#unsent.push([attempt, report]);
+    this.ended.ring();
   }
 
   /** Stops the handlers that the masters name. */
@@ -105,7 +118,12 @@ export class Table {
 
   /** Returns the fences of everything that no master has confirmed. */
   held(): string[] {
-    return [...this.#running.keys(), ...this.#unconfirmed];
+    return [...this.#running.keys(), ...[...this.#unconfirmed].filter((fence) => !this.#running.has(fence))];
+  }
+
+  /** Returns the fences that `held` does, without those of attempts that wait to begin. */
+  begun(): string[] {
+    return this.held().filter((fence) => this.#running.get(fence)?.epoch === undefined);
   }
 
   /**
@@ -116,7 +134,7 @@ export class Table {
    * their task was taken from them, and of other clusters, they know nothing.
    */
   room(): number {
-    const unknown = this.shared.shared || this.running().some((a) => a.stopping);
+    const unknown = this.shared.shared || this.running().some((a) => a.stopReason);
     return unknown ? Math.max(this.shared.free, 0) : this.slots;
   }
 
@@ -175,10 +193,13 @@ export class Table {
     return over();
   }
 
-  /** Hands back what still runs, and returns it. */
-  releaseAll(): Attempt[] {
-    const left = this.running();
-    left.forEach((attempt) => this.finish(attempt, released(attempt)));
+  /** Hands back what still runs, apart from what is kept, and returns it. */
+  releaseAll(keeps: (attempt: Attempt) => boolean = () => false): Attempt[] {
+    const left = this.running().filter((attempt) => !keeps(attempt));
+    for (const attempt of left) {
+      this.finish(attempt, released(attempt));
+      attempt.abandoned = true;
+    }
     return left;
   }
 

@@ -64,7 +64,7 @@ export class Transfers {
     try {
       while (wanted.length > 0) {
         await Promise.all(wanted.splice(0, DOWNLOADS).map(fill));
-        attempt.signal.throwIfAborted();
+        attempt.stopSignal.throwIfAborted();
       }
       return undefined;
     } catch (e) {
@@ -156,8 +156,8 @@ export class Transfers {
         return await transfer();
       } catch (e) {
         const attempt = this.#running(fence);
-        if (!attempt || (attempt.stopping && attempt.stopping !== "draining") || (e instanceof Refused && e.reason === "ATTEMPT_ENDED")) {
-          throw new Stopped(attempt?.stopping ?? "lost");
+        if (!attempt || (attempt.stopReason && attempt.stopReason !== "draining") || (e instanceof Refused && e.reason === "ATTEMPT_ENDED")) {
+          throw new Stopped(attempt?.stopReason ?? "lost");
         }
         if (e instanceof Refused && !["", "NO_BLOB"].includes(e.reason) && [400, 403, 404, 413, 422].includes(e.status)) {
           throw new Permanent(e.message);

@@ -54,6 +54,9 @@ export class Uploader {
       return this.table.finish(attempt, report);
     }
     attempt.output.close();
+    if (this.#closed.signal.aborted) {
+      return this.table.finish(attempt, this.complete ? released(attempt) : report); // a lingering handler's output is not sent
+    }
     this.#reports.set(attempt, { report, since: now() });
     this.#wake.ring();
   }
@@ -158,7 +161,7 @@ export class Uploader {
   #releaseReports(failing: boolean): void {
     for (const [attempt, { report, since }] of this.#reports) {
       const { done, failure } = attempt.output!;
-      if (done || (failing && attempt.stopping) || (!this.complete && now() - since > PATIENCE)) {
+      if (done || (failing && attempt.stopReason) || (!this.complete && now() - since > PATIENCE)) {
         attempt.output!.discard();
         this.#reports.delete(attempt);
         if (this.complete && report.to === "completions" && (failure || !done)) {

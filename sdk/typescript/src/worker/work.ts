@@ -68,11 +68,11 @@ async function rethrowAndExitIfStuck(error: unknown): Promise<never> {
   throw error;
 }
 
-/** Ends the process if a handler would otherwise continue beside the next attempt of its task. */
+/** Ends the process if a handler would otherwise keep it alive. Its task is handed back at the exit. */
 function exitIfHandlersRun(worker: Worker): void {
   const tasks = worker.abandoned();
   if (tasks.length > 0) {
-    worker.writeLog(`exiting, because the handlers of these requeued tasks are still running: ${tasks.join(", ")}`);
+    worker.writeLog(`exiting, because the handlers of these tasks are still running: ${tasks.join(", ")}`);
     process.exit();
   }
 }

@@ -49,8 +49,8 @@ export interface WorkerOptions<Time extends Duration = number> {
   /** The worker's name; default: the host's with a random part. */
   id?: string;
   /**
-   * The application, which then owns the schedules of `periodic`: no other application or queue can take them, and a
-   * schedule that leaves the code stops firing.
+   * The application's name. A schedule of `periodic` stops firing when its declaration leaves the code, and with `app`
+   * also when its whole task does.
    */
   app?: string;
   labels?: Readonly<Record<string, string>>;
@@ -101,7 +101,7 @@ const WORKER: is.Shape<WorkerOptions> = {
 
 /** Takes tasks from the masters and runs their handlers, as one part of a program. */
 export class Worker {
-  /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, after an internal error, if `healthAddr` cannot be bound, or with `HandlerStuck`. */
+  /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, after an internal error, if `healthAddr` cannot be bound or a schedule is rejected, or with `HandlerStuck`. */
   readonly done: Promise<void>;
   readonly #tasks: Map<string, AnyTask>;
   readonly #links: Link[];
@@ -111,7 +111,7 @@ export class Worker {
   readonly #slots: number;
   readonly #exitWhenStuck: number;
   readonly #healthServer: HealthServer | undefined;
-  /** Set until the health address is bound. No handler starts before that. */
+  /** Set until the health address is bound, and the schedules have had their first try. No handler starts before that. */
   #binding: Promise<void> | undefined;
   #stuckError: HandlerStuck | undefined;
   #hasEnded = false;
@@ -125,8 +125,8 @@ export class Worker {
   readonly #haste = new AbortController();
   readonly #stopping = new AbortController();
   #stopped: Promise<void> | undefined;
-  /** The attempts whose tasks were requeued at the shutdown, while their handlers were running. */
-  #requeued: readonly Attempt[] = [];
+  /** The attempts whose handlers were still running at the end of the shutdown. */
+  #outlasting: readonly Attempt[] = [];
 
   /** Begins to take tasks. */
   constructor(tasks: readonly AnyTask[], options?: WorkerOptions<Duration>);
@@ -165,18 +165,26 @@ export class Worker {
     if (healthAddr) {
       const checks = new Map([["/livez", () => this.#whyNotLive()], ["/readyz", () => this.#whyNotReady()]]);
       this.#healthServer = new HealthServer(healthAddr, checks, this.#log);
-      this.#binding = this.#healthServer.listening.then(() => (this.#binding = undefined));
     }
-    const bindFailed = new Promise<never>((_, reject) => this.#binding?.catch(reject));
     const first = places[0]?.[0];
-    if (first && isInlineHost(first)) {
+    const isInline = first !== undefined && isInlineHost(first);
+    const declarer = new Declarer(this.#of, options.app ?? "", (kind) => this.#tasks.has(kind), Object.keys(queues), this.#log);
+    const declaring = isInline ? undefined : declarer.declareAtStart(this.#stopping.signal);
+    if (this.#healthServer || declaring) {
+      this.#binding = Promise.all([this.#healthServer?.listening, declaring]).then(() => (this.#binding = undefined));
+    }
+    const startFailed = new Promise<never>((_, reject) => {
+      this.#binding?.catch(reject);
+      declaring?.then(() => declarer.run(this.#stopping.signal)).catch(reject);
+    });
+    if (isInline) {
       const { signal } = this.#stopping;
       const worker = { queues: Object.keys(queues), tasks: this.#tasks, runner: new Runner(middleware, this.#events) };
       this.#links = [];
       this.#emitReady();
       const caughtUp = first.serve(worker, signal);
-      this.done = Promise.race([bindFailed, exitWhenDone ? caughtUp : new Promise<void>((resolve) => onAbort(signal, () => resolve()))]);
-      void bindFailed.catch(() => this.stop());
+      this.done = Promise.race([startFailed, exitWhenDone ? caughtUp : new Promise<void>((resolve) => onAbort(signal, () => resolve()))]);
+      void startFailed.catch(() => this.stop());
       return;
     }
     const room = new Slots(slots);
@@ -185,8 +193,6 @@ export class Worker {
       this.#checkStuck();
       waitingSlots.check(this.#running(), now());
     };
-    const app = typeof options.app === "string" ? options.app : "";
-    const declarer = new Declarer(this.#of, app, (kind) => this.#tasks.has(kind), this.#log);
     let id = options.id;
     this.#links = places.map(([masters, some]) => {
       const hello = {
@@ -199,7 +205,7 @@ export class Worker {
       };
       const me = new Identity(masters, hello, this.#log, this.#events, id);
       me.checkQueue = (queue) => this.#of.checkFollowing(masters.cluster, queue);
-      me.declarer = app ? declarer : undefined;
+      me.declarer = declarer;
       id = me.id;
       me.generated = !options.id;
       this.#log(`worker ${id} takes tasks of ${some.join(", ")}${masters.cluster && ` in cluster ${masters.cluster}`}`);
@@ -211,16 +217,16 @@ export class Worker {
       const link: Link = new Link(me, suspensions, room, (to, attempts) => this.#start(to, attempts), linkOptions);
       return link;
     });
-    declarer.run(this.#stopping.signal, () => Promise.all(this.#links.map((link) => link.announceApp()))).catch(this.#links[0]?.crash);
     // It ends with the first cluster that gives no more tasks: who starts it should know why.
     const crashed = Promise.race(this.#links.map((link) => link.crashed)).then((e) => Promise.reject(e));
-    this.done = Promise.race([...this.#links.map((link) => link.done), crashed, bindFailed]).then(() => this.#stuckError && this.stop());
+    this.done = Promise.race([...this.#links.map((link) => link.done), crashed, startFailed]).then(() => this.#stuckError && this.stop());
     this.done.catch((e: Error) => {
       this.#log(`worker ${this.id} gets no more tasks: ${e.message}`);
       this.#events.emit("error", e);
     });
     // A worker that cannot report would keep its tasks RUNNING, so it hands them back.
-    Promise.race([crashed, bindFailed]).catch(() => this.#stopInBackground(AbortSignal.abort()));
+    crashed.catch(() => this.#stopInBackground(AbortSignal.abort()));
+    startFailed.catch(() => this.#stopInBackground());
     this.#emitReady();
   }
 
@@ -248,7 +254,7 @@ export class Worker {
     return this.#links[0]?.me.id ?? "inline";
   }
 
-  /** Ends when the masters know the worker, and broadcasts reach it. Rejects if `healthAddr` cannot be bound. */
+  /** Ends when the masters know the worker, and broadcasts reach it. Rejects if `healthAddr` cannot be bound, or a schedule is rejected. */
   get known(): Promise<void> {
     return Promise.all([this.#binding, ...this.#links.map((link) => link.heart.known)]).then(() => undefined);
   }
@@ -321,9 +327,9 @@ export class Worker {
     return (this.#stopped ??= this.#stop(this.#haste.signal)).finally(ignore);
   }
 
-  /** @internal Returns the tasks that were requeued at the shutdown, and whose handlers are still running. */
+  /** @internal Returns the tasks whose handlers have outlasted the shutdown, and are still running. */
   abandoned(): number[] {
-    return this.#requeued.filter((attempt) => attempt.running).map((attempt) => attempt.task);
+    return this.#outlasting.filter((attempt) => attempt.running).map((attempt) => attempt.task);
   }
 
   /** @internal Writes a message to the worker's log. */
@@ -339,18 +345,17 @@ export class Worker {
       this.#log(`stopping: ${running} running, for ${this.#drainTimeout} s at most`);
     }
     await Promise.all(this.#links.map((link) => link.drain()));
-    const ignored = (attempt: Attempt): boolean => this.#isStuckTooLong(attempt);
+    const ignored = (attempt: Attempt): boolean => attempt.abandoned || this.#isStuckTooLong(attempt);
     await Promise.all(this.#links.map((link) => link.table.idle(this.#drainTimeout, ignored, haste)));
     this.#running().forEach((attempt) => attempt.stop("draining"));
     await Promise.all(this.#links.map((link) => link.table.idle(STOP_GRACE, ignored)));
     this.#checkStuck(); // the waits above may have ended before the clock's next tick
-    this.#requeued = this.#running();
+    this.#outlasting = this.#running();
     await Promise.all(this.#links.map((link) => link.close()));
     await this.#isolates.close();
     const abandoned = this.abandoned();
     if (abandoned.length > 0) {
-      const remedy = "make them stop at their signal, or call process.exit() after your cleanup";
-      this.#log(`warning: the handlers of these requeued tasks continue beside their next attempts: ${abandoned.join(", ")}: ${remedy}`);
+      this.#log(`the handlers of these tasks are still running, and keep them until they end or the process exits: ${abandoned.join(", ")}`);
     }
     await this.#healthServer?.close();
     this.#hasEnded = true;
@@ -376,13 +381,17 @@ export class Worker {
 
   #run(link: Link, attempt: Attempt): void {
     const task = this.#tasks.get(attempt.kind);
-    if (attempt.stopping || !link.table.runs(attempt) || (attempt.assignment.self_fence && link.clock.fenced())) {
+    if (attempt.stopReason || !link.table.runs(attempt) || (attempt.assignment.self_fence && link.clock.fenced())) {
       link.table.finish(attempt, released(attempt)); // it has waited for too long, or was given away too long ago
       return;
     }
     const downloading = link.transfers.fetch(attempt);
     if (downloading) {
       downloading.then((failure) => (failure ? this.#finishUnstarted(link, attempt, failure) : this.#run(link, attempt))).catch(link.crash);
+      return;
+    }
+    if (!link.heart.claim(attempt)) {
+      link.table.finish(attempt, released(attempt));
       return;
     }
     const continued = link.suspensions.assigned(attempt);

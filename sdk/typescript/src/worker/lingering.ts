@@ -1,0 +1,69 @@
+/**
+ * Handlers that outlast the shutdown of their worker.
+ *
+ * Nothing can interrupt a handler on the event loop. If its task were handed back, the next attempt would run beside it. So
+ * the session keeps the task until the handler ends or hangs, or the process exits. None of this keeps the process alive.
+ */
+
+import { clearInterval, setInterval } from "node:timers";
+
+import { NoMaster } from "../core/errors.js";
+import { now } from "../core/pause.js";
+import type { Json } from "../core/values.js";
+import type { Identity } from "./identity.js";
+import type { Keeper } from "./keeper.js";
+import { released, threw } from "./report.js";
+import { type Ended, type Table, toBody } from "./table.js";
+import type { Watchdog } from "./watchdog.js";
+
+const TICK_MILLISECONDS = 250;
+const PATIENCE = 2; // seconds
+
+/** Has the keeper's thread keep the session for the attempts that the table still runs, and then says goodbye. */
+export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Watchdog): void {
+  let unconfirmed: Ended[] = [];
+  let sending = false;
+
+  const nextBody = (): Json => {
+    unconfirmed = [...unconfirmed, ...table.nextReports()];
+    return { ...toBody(unconfirmed), goodbye: table.running().length === 0 };
+  };
+
+  const onExit = (): void => {
+    table.releaseAll();
+    keeper.reportBlocking(nextBody(), PATIENCE);
+  };
+
+  const tick = async (): Promise<void> => {
+    keeper.vitals.tick = now();
+    for (const attempt of watchdog.check(table.running())) {
+      table.finish(attempt, attempt.stopReason === "draining" ? released(attempt) : threw(attempt, new Error("the handler hangs")));
+    }
+    if (sending) {
+      return;
+    }
+    const body = nextBody();
+    if (unconfirmed.length === 0 && !body.goodbye) {
+      return;
+    }
+    sending = true;
+    const error = await me.ask("report", body, { patience: PATIENCE, answerTime: PATIENCE }).then(() => undefined, (e: Error) => e);
+    sending = false;
+    if (error instanceof NoMaster && !body.goodbye) {
+      return;
+    }
+    if (error) {
+      me.log(`no master took the reports of the last handlers: ${error.message}`);
+    }
+    unconfirmed = [];
+    if (body.goodbye) {
+      clearInterval(timer);
+      process.off("exit", onExit);
+      watchdog.close();
+      keeper.close();
+    }
+  };
+
+  const timer = setInterval(() => void tick(), TICK_MILLISECONDS).unref();
+  process.on("exit", onExit);
+}
