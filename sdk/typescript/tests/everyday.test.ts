@@ -240,6 +240,8 @@ test("a retry keeps a future start unless it is told not to", async () => {
   assert.deepEqual([kept.state, kept.eligibleTime], ["SCHEDULED", NEXT_YEAR]);
   await submitted.cancel();
   assert.equal((await submitted.retry({ changes: { keepStart: false } })).state, "READY");
+  await submitted.cancel();
+  assert.equal((await submitted.retry({ changes: { keepStart: false, delay: "1h" } })).state, "SCHEDULED");
 });
 
 test("a handler's submit of its own unique key creates its successor", async (t) => {

@@ -40,12 +40,14 @@ export function toChanges(where: string, changes: Changes): Json {
   const { delay, timeout, runAt, keepStart, ...rest } = converted(changes, CHANGES);
   const write = (name: string, value: Duration | undefined): unknown => writeOption(name, value, anyDuration.want, duration);
   const start = delay !== undefined && isNegative(delay) ? 0 : delay; // released masters reject a negative delay
-  return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString(), keepStart };
+  const times = { delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString() };
+  const hasStart = delay !== undefined || runAt !== undefined; // the API takes only one of the three
+  return { ...rest, ...times, keepStart: hasStart ? keepStart || undefined : keepStart };
 }
 
 /** Reports whether changes say when the task starts. */
 function namesStart({ delay, runAt, keepStart }: Changes): boolean {
-  return delay !== undefined || runAt !== undefined || keepStart !== undefined;
+  return delay !== undefined || runAt !== undefined || keepStart === true;
 }
 
 /** @internal Adds the options that the caller gave a call to the changes of a retry, which take precedence. */

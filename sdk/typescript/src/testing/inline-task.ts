@@ -3,8 +3,8 @@
 import { parseSeconds, seconds } from "../core/durations.js";
 import { FIELDS } from "../core/records.js";
 import type { Json } from "../core/values.js";
-import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import type { Attempt } from "../handler/attempt.js";
+import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import type { Report } from "../worker/report.js";
 import { isSignal, SIGNAL } from "../workflow/history.js";
 import { ANSWERED, REJECTED } from "../workflow/outcomes.js";

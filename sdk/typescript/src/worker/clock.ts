@@ -7,7 +7,7 @@ import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
 import { threw } from "./report.js";
 import type { Table } from "./table.js";
-import { HUNG, Watchdog } from "./watchdog.js";
+import { Watchdog } from "./watchdog.js";
 
 const TICK = 0.25; // seconds
 const MARGIN = 0.5; // seconds for a handler to end
@@ -40,7 +40,7 @@ export class Clock {
 
   /** Lets the retry of an attempt start, because its handler hangs. */
   #abandon(attempt: Attempt): void {
-    const why = `${attempt.stopReason}: the handler hangs, and has run no code for ${HUNG.seconds} s`;
+    const why = `${attempt.stopReason}: the handler hangs, and keeps its slot until it returns`;
     this.heart.me.log(`task ${attempt.task}, attempt ${attempt.number}: ${why}`);
     this.table.abandon(attempt, threw(attempt, why));
   }
