@@ -32,7 +32,7 @@ test("archived tasks are found, retried and deleted", async () => {
   await first.cancel();
   assert.equal((await first.get()).archived, true);
   assert.deepEqual(await ids("text=ADA@ archived=true"), [first.id]);
-  assert.equal((await first.retry()).id, first.id);
+  assert.equal((await first.retry({ changes: { keepStart: false } })).id, first.id);
   assert.equal(await client.task(first.id, shout).result(), "ADA@EXAMPLE.ORG");
   const second = await shout.submit("ada@example.org");
   await second.result();

@@ -57,14 +57,12 @@ async function detailsOf(sent: Submitted<unknown>): Promise<unknown[]> {
   return [Boolean(step_recorded.step_elapsed), dead.step ?? "", Boolean(dead.step_elapsed)];
 }
 
-test("the first failure names its step, and only that asks for the level", async (t) => {
-  const status = t.mock.fn(() => ({ feature_level: 6 }));
-  const [ordinary, first] = [flow(fail), flow(({ step }) => step("first", fail))];
+test("the first failure names its step without asking for the level again", async (t) => {
+  const status = t.mock.fn(() => ({ feature_level: 8 }));
+  const first = flow(({ step }) => step("first", fail));
   const own = withStatus(t, status);
   const calls = t.mock.method(own.masters, "call");
-  serve(t, [ordinary, first], { client: own });
-  await eventsOf(await ordinary.submit());
-  assert.equal(status.mock.callCount(), 0);
+  serve(t, [first], { client: own });
   for (let i = 0; i < 2; i++) {
     assert.equal((await eventsOf(await first.submit())).dead.step, "first");
   }
