@@ -119,6 +119,7 @@ func (w *frozenWorkload) level2Commands() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	w.tenants()
 	w.holdsAndApps()
+	w.scopesAndSuccessors()
 }
 
 // blobs creates a task whose payload and attachment are the same blob.
@@ -198,6 +199,25 @@ func (w *frozenWorkload) holdsAndApps() {
 			Schedule: name, Cron: "@yearly", Task: &fsmpb.TaskSpec{Queue: "shop"}, App: "shop", Revision: "r1", StartAt: 1, EndAt: farFuture, RunAtCreate: true,
 		}}})
 	}
+}
+
+// scopesAndSuccessors leaves one key in two scopes, a supervised attempt with a successor, a moved task
+// with a key, and a schedule under a longer name that has a waiting run.
+func (w *frozenWorkload) scopesAndSuccessors() {
+	session := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
+		Worker: "w8", Boot: "b1", Slots: 8, Ttl: int64(time.Hour), Queues: []*fsmpb.QueueWeight{{Queue: "blog", Weight: 1}}, Supervises: true,
+		App: fsm.CodeOwner, Schedules: map[string]string{fsm.DeclarationKey(fsm.CodeOwner, "shop-report", "blog", ""): "r1"},
+	}}}).Session.ID
+	ids := w.submit(
+		&fsmpb.TaskSpec{Queue: "blog", Kind: "sync", UniqueKey: "7", RequestId: "post-7"},
+		&fsmpb.TaskSpec{Queue: "blog", Kind: "index", UniqueKey: "7", RequestId: "post-7"},
+	)
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 1}}})
+	w.submit(&fsmpb.TaskSpec{Queue: "blog", Kind: "sync", UniqueKey: "7", SubmittedBy: ids[0]})
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids[1:], Change: &fsmpb.Change{Queue: new("slow")}}}})
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{
+		Schedule: "shop-report", Cron: "@yearly", Task: &fsmpb.TaskSpec{Queue: "blog"}, App: fsm.CodeOwner, Revision: "r1", DefaultOverlap: true, RunAtCreate: true,
+	}}})
 }
 
 // batches creates one batch in a single command, one in chunks, and one that is canceled.

@@ -125,7 +125,8 @@ func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
 	}
 	_, err = b.ReportTasks(t.Context(), &taskraftv1.ReportTasksRequest{WorkerId: "w1", BootId: "w1-boot", Goodbye: true})
 	wantStatus(t, err, codes.PermissionDenied, reason.OtherToken, "")
-	_, err = b.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "pay", RequestId: "r"}})
+	sharesQueue := k.dialWithTokenCert(k.createToken("c", "submit:mail"))
+	_, err = sharesQueue.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "mail", RequestId: "r"}})
 	wantStatus(t, err, codes.AlreadyExists, reason.KeyTaken, "")
 
 	// The creator of a task may read it, including its contents, and may wait for it and cancel it.

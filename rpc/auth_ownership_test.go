@@ -78,7 +78,9 @@ func TestSchedulesCountAgainstTokenRate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := k.CreateSchedule(ctx, newSchedule("free", "@every 1s", "")); err != nil {
+	free := newSchedule("free", "@every 1s", "")
+	free.Spec.Overlap = taskraftv1.OverlapPolicy_OVERLAP_ALLOW // no worker runs its tasks
+	if _, err := k.CreateSchedule(ctx, free); err != nil {
 		t.Fatal(err)
 	}
 	fired := func(name string, least uint64) uint64 {

@@ -207,7 +207,7 @@ func TestBadParents(t *testing.T) {
 // arrives in one message or is staged.
 func TestBatchIsRejectedForOneBlockedTask(t *testing.T) {
 	m := startMaster(t)
-	holder := submit(t, m, &spec{Queue: "other", UniqueKey: "k"})
+	holder := move(t, m, submit(t, m, &spec{Queue: "bulk", UniqueKey: "k"}), "other")
 	if _, err := m.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "bulk", Settings: &taskraftv1.QueueSettings{MaxTasks: proto.Uint64(6)}}); err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +239,7 @@ func TestBatchIsRejectedForOneBlockedTask(t *testing.T) {
 		}
 	}
 	q, err := m.GetQueue(t.Context(), &taskraftv1.GetQueueRequest{Name: "bulk"})
-	if err != nil || q.GetQueue().GetSubmittedTotal() != 0 || q.GetQueue().GetScheduled() != 0 {
+	if err != nil || q.GetQueue().GetSubmittedTotal() != 1 || q.GetQueue().GetScheduled() != 0 {
 		t.Errorf("something of the refused batches is there: %v, %v", q, err)
 	}
 	if _, err := sendBatch(t.Context(), m, nil, bulkSpecs(6, nil), 2); err != nil {

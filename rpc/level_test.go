@@ -18,6 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -111,19 +113,72 @@ func TestCallsBelowLevel4(t *testing.T) {
 			}
 		})
 	}
+	finalize(t, m, 4)
+	for _, use := range uses {
+		if err := use.call(); err != nil {
+			t.Errorf("%s at level 4: %v", use.name, err)
+		}
+	}
+}
+
+func finalize(t *testing.T, m *testMaster, level uint32) {
+	t.Helper()
 	// Finalizing is rejected until the master has recorded its new version.
 	for deadline := time.Now().Add(time.Minute); ; <-time.After(20 * time.Millisecond) {
-		err := m.node.Finalize(ctx, 4, false)
+		err := m.node.Finalize(t.Context(), level, false)
 		if err == nil {
-			break
+			return
 		}
 		if time.Now().After(deadline) {
 			t.Fatal(err)
 		}
 	}
-	for _, use := range uses {
-		if err := use.call(); err != nil {
-			t.Errorf("%s at level 4: %v", use.name, err)
+}
+
+// SDKs send the fields of level 8 without knowing the cluster's level.
+func TestDefaultsChangeAtLevel8(t *testing.T) {
+	m, ctx := startUpgraded(t, 7), t.Context()
+	schedules := taskraftv1.NewScheduleServiceClient(m.conn)
+	for i, want := range []struct {
+		timeout   time.Duration
+		overlap   taskraftv1.OverlapPolicy
+		sharesKey bool
+		app       string
+	}{{5 * time.Minute, taskraftv1.OverlapPolicy_OVERLAP_ALLOW, true, ""}, {time.Hour, taskraftv1.OverlapPolicy_OVERLAP_LATEST, false, "*"}} {
+		finalize(t, m, uint32(7+i))
+		name := fmt.Sprint("level", 7+i)
+		id := submit(t, m, &spec{Queue: name, Kind: "a", UniqueKey: name, SubmittedBy: 1})
+		if other := submit(t, m, &spec{Queue: "elsewhere", UniqueKey: name}); (other == id) != want.sharesKey {
+			t.Errorf("%s: two queues have the tasks %d and %d", name, id, other)
+		}
+		if _, err := m.SignalTask(ctx, &taskraftv1.SignalTaskRequest{UniqueKey: name, Queue: name, Kind: new("a"), Name: "go"}); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		created, err := schedules.CreateSchedule(ctx, &taskraftv1.CreateScheduleRequest{
+			Name: name, KeepOwner: true, Spec: &taskraftv1.ScheduleSpec{Cron: "@yearly", Task: &spec{}},
+		})
+		if got := created.GetSchedule().GetSpec().GetOverlap(); err != nil || got != want.overlap {
+			t.Errorf("%s: the schedule has the policy %v, %v", name, got, err)
+		}
+		// The same worker polls at both levels, so its session must gain the declarations.
+		polled, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{
+			WorkerId: "upgraded", BootId: "b", Queues: []*taskraftv1.QueueWeight{{Queue: name}}, Slots: 2, Max: 1, PollSeq: uint64(i + 1),
+			Wait: durationpb.New(time.Minute), Steps: true, Supervises: true, Declarations: &taskraftv1.Declarations{},
+		})
+		if got := polled.GetAssignments(); err != nil || len(got) != 1 || got[0].GetTimeout().AsDuration().Round(5*time.Minute) != want.timeout {
+			t.Fatalf("%s: got %v, %v, want a timeout of %v", name, got, err, want.timeout)
+		}
+		complete := &taskraftv1.Completion{Task: id, Fence: polled.GetAssignments()[0].GetFence()}
+		if _, err := m.CompleteTask(ctx, &taskraftv1.CompleteTaskRequest{WorkerId: "upgraded", BootId: "b", Completion: complete}); err != nil {
+			t.Fatal(err)
+		}
+		_, err = m.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(state *fsm.Machine) {
+			if s := state.SessionOf("upgraded"); s.App != want.app || s.Supervises != (i == 1) {
+				t.Errorf("%s: the session is %+v", name, s)
+			}
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 }

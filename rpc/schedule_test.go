@@ -53,7 +53,7 @@ func TestBadSchedules(t *testing.T) {
 		{"start in milliseconds", "spec.start_time", with(func(s *taskraftv1.ScheduleSpec) { s.StartTime = timestamppb.New(time.Unix(time.Now().UnixMilli(), 0)) })},
 		{"application", "app", &taskraftv1.CreateScheduleRequest{Name: "s", Spec: newScheduleRequest("s", "@daily").Spec, App: "my shop", Revision: "r"}},
 		{"no revision", "revision", &taskraftv1.CreateScheduleRequest{Name: "s", Spec: newScheduleRequest("s", "@daily").Spec, App: "shop"}},
-		{"no application", "revision", &taskraftv1.CreateScheduleRequest{Name: "s", Spec: newScheduleRequest("s", "@daily").Spec, Revision: "r"}},
+		{"a declaration as an edit", "keep_owner", &taskraftv1.CreateScheduleRequest{Name: "s", Spec: newScheduleRequest("s", "@daily").Spec, Revision: "r", KeepOwner: true}},
 		{"misfire policy", "spec.misfire", with(func(s *taskraftv1.ScheduleSpec) { s.Misfire = 99 })},
 		{"overlap policy", "spec.overlap", with(func(s *taskraftv1.ScheduleSpec) { s.Overlap = 99 })},
 		{"max without all", "spec.max_misfires", with(func(s *taskraftv1.ScheduleSpec) { s.MaxMisfires = 3 })},

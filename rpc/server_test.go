@@ -123,6 +123,15 @@ func submit(t *testing.T, m *testMaster, spec *taskraftv1.TaskSpec) uint64 {
 	return resp.GetId()
 }
 
+// move moves a waiting task to a queue, and returns its id.
+func move(t *testing.T, m *testMaster, id uint64, queue string) uint64 {
+	t.Helper()
+	if _, err := m.UpdateTask(t.Context(), &taskraftv1.UpdateTaskRequest{Id: id, Changes: &taskraftv1.TaskChanges{Queue: &queue}}); err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
 // pullTask polls for one task as worker w, which is running the attempts in held. It fails the test
 // if none arrives within 10 s.
 func pullTask(t *testing.T, m *testMaster, w string, seq uint64, queue string, held ...uint64) *taskraftv1.Assignment {

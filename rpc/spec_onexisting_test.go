@@ -38,8 +38,9 @@ func TestReplace(t *testing.T) {
 		t.Errorf("the task is %v (%v), want the payload three", got, err)
 	}
 
-	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: replacingSpec("other", "four")})
-	wantStatus(t, err, codes.AlreadyExists, reason.UniqueKeyTaken, "tasks[0].queue")
+	if other := submit(t, m, replacingSpec("other", "four")); other == id {
+		t.Errorf("a submit to another queue has replaced task %d", id)
+	}
 	stream, err := taskraftv1.NewBatchServiceClient(m.conn).SubmitBatch(t.Context())
 	if err != nil {
 		t.Fatal(err)

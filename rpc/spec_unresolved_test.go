@@ -34,7 +34,7 @@ func TestGetReturnsEveryOption(t *testing.T) {
 	seen := map[string]bool{
 		"run_at": true, "expires_in": true, // returned as times of the task
 		"after_items": true, "cmd": true, // converted to after, and to kind and payload
-		"on_existing": true, "at_latest": true, // these affect only the submit itself
+		"on_existing": true, "at_latest": true, "submitted_by": true, // these affect only the submit itself
 	}
 	same := func(want, got *taskraftv1.TaskSpec) {
 		t.Helper()

@@ -38,6 +38,7 @@ func TestCheckSchedule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	want.Overlap = rpc.ResolveOverlap(want, nil)
 	if got := resp.GetSchedule().GetSpec(); !proto.Equal(got, want) {
 		t.Errorf("masters show\n%v\nwant\n%v", got, want)
 	}

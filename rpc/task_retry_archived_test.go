@@ -22,7 +22,10 @@ func TestArchivedVersionIsOutdatedByLiveArchivedOrDeletedSuccessor(t *testing.T)
 		key := fmt.Sprint(c)
 		older := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: key})
 		other := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: "other " + key})
-		newer := submitKilled(t, m, &v1.TaskSpec{Queue: c.queue, UniqueKey: key})
+		newer := move(t, m, submit(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: key}), c.queue)
+		if _, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: newer}); err != nil {
+			t.Fatal(err)
+		}
 		if c.deleted {
 			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: newer}); err != nil {
 				t.Fatal(err)

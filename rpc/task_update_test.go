@@ -86,7 +86,7 @@ func TestRetryChecksTheCommand(t *testing.T) {
 func TestRetryNamesTheHolderOfItsKey(t *testing.T) {
 	k := startKeyedMaster(t)
 	id := submitDead(t, k, &taskraftv1.TaskSpec{Queue: "mail", UniqueKey: "k"})
-	holder := fmt.Sprintf("task %d has", submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "pay", UniqueKey: "k"}))
+	holder := fmt.Sprintf("task %d has", move(t, k.testMaster, submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", UniqueKey: "k"}), "pay"))
 	for queue, named := range map[string]bool{"pay": true, "other": false} {
 		_, err := k.dialWithTokenCert(k.createToken(queue, "operate:mail", "watch:"+queue)).RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id})
 		wantStatus(t, err, codes.AlreadyExists, reason.UniqueKeyTaken, "")

@@ -29,34 +29,12 @@ func startAfter(d time.Duration) *taskraftv1.TaskSpec_Delay {
 	return &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(d)}
 }
 
-func TestSubmitsThatDropATaskWarn(t *testing.T) {
-	const replace = taskraftv1.OnExisting_ON_EXISTING_REPLACE
+func TestDelayOfMoreThanAYearWarns(t *testing.T) {
 	m := startMaster(t)
-	tomorrow := &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Now().Add(24 * time.Hour))}
-	for _, tt := range []struct {
-		name string
-		spec *taskraftv1.TaskSpec
-		want string
-	}{
-		{"the first", &taskraftv1.TaskSpec{Queue: "mail", Kind: "remind", UniqueKey: "17"}, ""},
-		{"a duplicate", &taskraftv1.TaskSpec{Queue: "mail", Kind: "remind", UniqueKey: "17"}, ""},
-		{"another kind", &taskraftv1.TaskSpec{Queue: "mail", Kind: "sync", UniqueKey: "17"}, `because a task of kind "remind" in queue mail has its unique key`},
-		{"another queue", &taskraftv1.TaskSpec{Queue: "crm", Kind: "remind", UniqueKey: "17"}, `in queue crm was not submitted`},
-		{"a debounce", &taskraftv1.TaskSpec{Queue: "mail", Kind: "remind", UniqueKey: "17", OnExisting: replace}, ""},
-		{"a debounce of another kind", &taskraftv1.TaskSpec{Queue: "mail", Kind: "sync", UniqueKey: "17", OnExisting: replace}, `has replaced a task of kind "remind"`},
-		{"a delay of a leap year", &taskraftv1.TaskSpec{Start: startAfter(366 * 24 * time.Hour)}, ""},
-		{"a day in milliseconds", &taskraftv1.TaskSpec{Start: startAfter(86_400_000 * time.Second)}, "delay of more than a year"},
-		{"expiry after the delay", &taskraftv1.TaskSpec{Start: startAfter(time.Hour), ExpiresIn: days(1)}, ""},
-		{"expiry within the delay", &taskraftv1.TaskSpec{Start: startAfter(48 * time.Hour), ExpiresIn: days(1)}, "expires before it is due"},
-		{"expiry before the start time", &taskraftv1.TaskSpec{Start: tomorrow, ExpiresIn: durationpb.New(time.Hour)}, "expires before it is due"},
-	} {
-		resp, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: tt.spec})
-		wantWarning(t, tt.name, resp.GetWarnings(), err, tt.want)
+	for delay, want := range map[time.Duration]string{366 * 24 * time.Hour: "", 86_400_000 * time.Second: "delay of more than a year"} {
+		resp, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Start: startAfter(delay)}})
+		wantWarning(t, delay.String(), resp.GetWarnings(), err, want)
 	}
-	many, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: []*taskraftv1.TaskSpec{
-		{Kind: "a", UniqueKey: "18"}, {Kind: "b", UniqueKey: "18"}, {Kind: "b", UniqueKey: "18"},
-	}})
-	wantWarning(t, "within one call", many.GetWarnings(), err, `"b" in queue default was not submitted`)
 }
 
 func TestDelayBeyondTheRangeOfADurationIsShownAsSent(t *testing.T) {
@@ -80,47 +58,6 @@ func TestPastAndDistantStartTimesAreAccepted(t *testing.T) {
 		if got := resp.GetTask().GetState(); err != nil || got != tt.want {
 			t.Errorf("%s: %v, %v, want %v", name, got, err, tt.want)
 		}
-	}
-}
-
-func TestUpdateBeyondTheExpiryWarns(t *testing.T) {
-	m := startMaster(t)
-	id := submit(t, m, &taskraftv1.TaskSpec{ExpiresIn: days(2)})
-	for delay, want := range map[int]string{1: "", 3: "will not run"} {
-		changes := &taskraftv1.TaskChanges{Start: &taskraftv1.TaskChanges_Delay{Delay: days(delay)}}
-		resp, err := m.UpdateTask(t.Context(), &taskraftv1.UpdateTaskRequest{Id: id, Changes: changes})
-		wantWarning(t, changes.String(), resp.GetWarnings(), err, want)
-	}
-}
-
-func TestRetryOfTasksThatAreDueLater(t *testing.T) {
-	m := startMaster(t)
-	keep := &taskraftv1.TaskChanges{Start: &taskraftv1.TaskChanges_KeepStart{KeepStart: true}}
-	cancelled := func(spec *taskraftv1.TaskSpec) *taskraftv1.Task {
-		resp, err := m.CancelTask(t.Context(), &taskraftv1.CancelTaskRequest{Id: submit(t, m, spec)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return resp.GetTask()
-	}
-	reminder := &taskraftv1.TaskSpec{Start: startAfter(7 * 24 * time.Hour)}
-	one, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: cancelled(reminder).GetId()})
-	wantWarning(t, "one task", one.GetWarnings(), err, "--keep-start")
-	one, err = m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: cancelled(&taskraftv1.TaskSpec{}).GetId()})
-	wantWarning(t, "a task that was due", one.GetWarnings(), err, "")
-
-	later, due := cancelled(reminder), cancelled(&taskraftv1.TaskSpec{})
-	all, err := m.RetryTasks(t.Context(), &taskraftv1.RetryTasksRequest{Filter: "state=cancelled", ValidateOnly: true})
-	wantWarning(t, "a dry run", all.GetWarnings(), err, "starts 1 of these tasks now")
-	all, err = m.RetryTasks(t.Context(), &taskraftv1.RetryTasksRequest{Filter: "state=cancelled", Changes: keep})
-	wantWarning(t, "with keep_start", all.GetWarnings(), err, "")
-	resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: later.GetId()})
-	if got := resp.GetTask(); err != nil || got.GetState() != taskraftv1.TaskState_SCHEDULED || !got.GetEligibleTime().AsTime().Equal(later.GetEligibleTime().AsTime()) {
-		t.Errorf("the reminder is now %v, %v", got, err)
-	}
-	resp, err = m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: due.GetId()})
-	if got := resp.GetTask().GetState(); err != nil || got != taskraftv1.TaskState_READY {
-		t.Errorf("the task that was due is %v, %v", got, err)
 	}
 }
 

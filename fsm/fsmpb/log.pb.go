@@ -3396,6 +3396,7 @@ type Signal struct {
 	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // feature.Workflows
 	Ask       bool   `protobuf:"varint,7,opt,name=ask,proto3" json:"ask,omitempty"`                             // feature.Values: the sender waits for an answer
 	// With unique_key: the queue and the kind that the key belongs to. An unset field matches all.
+	// The signal of a Submit must name those of its task.
 	Queue         string  `protobuf:"bytes,8,opt,name=queue,proto3" json:"queue,omitempty"`     // feature.KeyScopes
 	Kind          *string `protobuf:"bytes,9,opt,name=kind,proto3,oneof" json:"kind,omitempty"` // feature.KeyScopes
 	unknownFields protoimpl.UnknownFields

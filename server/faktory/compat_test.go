@@ -54,6 +54,9 @@ func TestUnusualJobsRoundTrip(t *testing.T) {
 	c.expect("+OK", `PUSH {"jid":"in-ten-years","jobtype":"a","args":[],"at":"2999-01-01T00:00:00Z"}`,
 		`PUSH {"jid":"too-late","jobtype":"a","args":[],"custom":{"expires_at":"2001-01-01T00:00:00Z"}}`, "QUEUE resume Nowhere", "QUEUE REMOVE nowhere")
 	eventually(t, "CANCELLED", func() string { return m.newestTask(t, "label.jid=too-late").GetState().String() })
+	soon := time.Now().Add(time.Second).Format(time.RFC3339Nano)
+	c.expect("+OK", `PUSH {"jid":"due-too-late","jobtype":"a","args":[],"at":"2999-01-01T00:00:00Z","custom":{"expires_at":"`+soon+`"}}`)
+	eventually(t, "CANCELLED", func() string { return m.newestTask(t, "label.jid=due-too-late").GetState().String() })
 	var many []string
 	for i := range 100 {
 		many = append(many, fmt.Sprint("q", i))

@@ -164,10 +164,10 @@ func (j *job) toTaskSpec(payload []byte, settings *fsmpb.QueueSettings, now time
 	}
 	if expires, err := parseTime("", jsonString(j.Custom.ExpiresAt)); err == nil && !expires.IsZero() && expires.Sub(now) < maxTaskDelay {
 		t.ExpiresIn = durationpb.New(max(expires.Sub(now), time.Millisecond))
-		// The job has already expired, but a task's lifetime must be positive. Delay the task's
-		// start, so that no waiting worker gets it before it expires.
-		if !expires.After(now) {
-			t.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Minute)}
+		// Faktory accepts a job that expires before it is due, but the masters reject such a start. A
+		// label that no worker has keeps the task from starting instead.
+		if !expires.After(now) || !expires.After(at) {
+			t.Start, t.Require = nil, map[string]string{"faktory": "expired"}
 		}
 	}
 	return t, nil

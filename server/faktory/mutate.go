@@ -208,11 +208,12 @@ func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) 
 	// To requeue a waiting job, kill it and then retry it. If the retry fails, the job is not lost,
 	// but stays in the dead set.
 	case "requeue":
+		startNow := &taskraftv1.TaskChanges{Start: &taskraftv1.TaskChanges_KeepStart{KeepStart: false}}
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{Reason: "requeue"})
 		}
 		if err == nil {
-			err = do("retry", &taskraftv1.RetryTaskRequest{})
+			err = do("retry", &taskraftv1.RetryTaskRequest{Changes: startNow})
 		}
 	default:
 		if dead {

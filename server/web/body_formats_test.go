@@ -115,20 +115,22 @@ func TestInvalidShorthandsAreRejected(t *testing.T) {
 	}
 }
 
-func TestAmbiguousBodiesGetAWarning(t *testing.T) {
+func TestAmbiguousBase64IsRejected(t *testing.T) {
 	m := startMaster(t)
-	const name = "Taskraft-Warning"
-	a := m.wantStatus(201, "POST", "/tasks", `{"kind": "send", "payload": "test"}`)
-	if got := a.header.Get(name); !strings.Contains(got, `payload: "test" is decoded as base64`) {
-		t.Errorf("%s: %q", name, got)
-	}
-	a = m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [`+strings.Repeat(`{"payload": "test"},`, 9)+`{}]}`)
-	if got := a.header.Get(name); !strings.HasPrefix(got, "tasks[0].payload: ") || !strings.HasSuffix(got, "; and 6 more") {
-		t.Errorf("%s: %q", name, got)
-	}
-	a = m.wantStatus(201, "POST", "/tasks", `{"payload": "aGVsbG8="}`)
-	if a.header.Get(name) != "" {
-		t.Errorf("%s: %q", name, a.header.Get(name))
+	const problem = "would be decoded as base64"
+	m.wantProblem(m.call("POST", "/tasks", `{"kind": "send", "payload": "test"}`), 400, "MALFORMED_REQUEST", problem)
+	m.wantProblem(m.call("POST", "/v1/tasks:batch", `{"tasks": [{}, {"payload": "test"}]}`), 400, "MALFORMED_REQUEST", "tasks[1].payload: ")
+	m.wantProblem(m.call("POST", "/v1/schedules", `{"name": "s", "spec": {"cron": "@daily", "task": {"payload": "test"}}}`), 400, "MALFORMED_REQUEST", problem)
+	m.wantStatus(201, "POST", "/tasks", `{"payload": "aGVsbG8="}`)
+	m.wantStatus(201, "POST", "/tasks", `{"payload": "test", "content_type": "application/octet-stream"}`)
+}
+
+func TestAmbiguousBase64OfAnSDKGetsAWarning(t *testing.T) {
+	m := startMaster(t)
+	body := `{"tasks": [` + strings.Repeat(`{"payload": "test"},`, 9) + `{}]}`
+	got := m.wantStatus(201, "POST", "/v1/tasks:batch", body, "Taskraft-Call", strings.Repeat("ab", 16)+" 1 1").header.Get("Taskraft-Warning")
+	if !strings.HasPrefix(got, `tasks[0].payload: "test" is decoded as base64`) || !strings.HasSuffix(got, "; and 6 more") {
+		t.Errorf("the warning is %q", got)
 	}
 }
 
@@ -136,9 +138,9 @@ func TestRetryWarnsInHeader(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/tasks", `{"kind": "remind", "delay": "168h"}`)
 	m.wantStatus(200, "POST", "/v1/tasks/1:cancel", `{}`)
-	got := m.wantStatus(200, "POST", "/v1/tasks/1:retry", `{}`).header.Get("Taskraft-Warning")
-	if !strings.Contains(got, "keep_start") {
-		t.Errorf("the retry's warning is %q, want one that names keep_start", got)
+	got := m.wantStatus(200, "POST", "/v1/tasks/1:retry", `{"changes": {"delay": "20000h"}}`).header.Get("Taskraft-Warning")
+	if !strings.Contains(got, "delay") {
+		t.Errorf("the retry's warning is %q, want one about its delay", got)
 	}
 }
 

@@ -40,7 +40,7 @@ func TestDormantScheduleOverHTTP(t *testing.T) {
 		t.Errorf("the poll has the session %q, want 1", session)
 	}
 	mustContain(t, "the list", m.mustGetPage("/ui/schedules"), "none while it is dormant", "<dt>End</dt>")
-	mustContain(t, "the form", m.mustGetPage("/ui/schedule?name=purge"), "The code of the application shop declares this schedule")
+	mustContain(t, "the form", m.mustGetPage("/ui/schedule?name=purge"), "Workers declare this schedule in their code")
 
 	m.wantStatus(200, "POST", "/v1/workers/w:poll", poll+`"app": "shop", "schedules": {"purge": "r1"}}`)
 	if schedule := m.wantStatus(200, "GET", "/v1/schedules/purge", ""); schedule.stringAt("dormant_since") != "" {

@@ -21,9 +21,8 @@ func TestSubmitThatWaitsKeepsItsTraceContext(t *testing.T) {
 // The body of the response is the task, so the warnings of the submit go into a header.
 func TestSubmitThatWaitsWarnsInHeader(t *testing.T) {
 	m := startMaster(t)
-	m.wantStatus(201, "POST", "/v1/tasks", `{"kind": "a", "unique_key": "k"}`)
-	got := m.wantStatus(202, "POST", "/v1/tasks", `{"kind": "b", "unique_key": "k"}`, "Prefer", "wait=1")
-	if warning := got.header.Get("Taskraft-Warning"); !strings.Contains(warning, "was not submitted") {
+	got := m.wantStatus(202, "POST", "/v1/tasks", `{"kind": "a", "delay": "20000h"}`, "Prefer", "wait=1")
+	if warning := got.header.Get("Taskraft-Warning"); !strings.Contains(warning, "more than a year") {
 		t.Errorf("got the warning %q", warning)
 	}
 }

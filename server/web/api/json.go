@@ -175,12 +175,27 @@ func (b *requestBody) unmarshal(data []byte, v any) error {
 		}
 		field.Set(fresh)
 	}
-	warnings, err := taskinput.Unmarshal(data, m)
+	decode := taskinput.UnmarshalStrict
+	if b.isEncodedByProgram(m) {
+		decode = taskinput.Unmarshal
+	}
+	warnings, err := decode(data, m)
 	if b != nil {
 		b.localTry.addWarnings(warnings)
 		b.localTry.inputErr, _ = errors.AsType[*taskinput.Error](err)
 	}
 	return err
+}
+
+// isEncodedByProgram reports whether base64 in the body is accepted even if it looks like plain text.
+// SDKs, which send call ids, encode arbitrary bytes. So do uploads, and so do workers, for which a
+// rejected result would repeat finished work.
+func (b *requestBody) isEncodedByProgram(m proto.Message) bool {
+	switch m.ProtoReflect().Descriptor().ParentFile() {
+	case taskraftv1.File_taskraft_v1_task_proto, taskraftv1.File_taskraft_v1_batch_proto, taskraftv1.File_taskraft_v1_schedule_proto:
+		return b != nil && b.localTry.req.Header.Get(callHeader) != ""
+	}
+	return true
 }
 
 // cleanProtoError removes the protobuf library's prefix and non-breaking spaces from an error

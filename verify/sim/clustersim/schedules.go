@@ -8,13 +8,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// schedules has one schedule for each misfire policy, with different overlap policies. The leader
+// schedules covers every misfire policy, with different overlap policies. The leader
 // evaluates their rules, and the checker's model checks every fire time with its own implementation
 // of rules (S11).
 var schedules = []*fsmpb.SetSchedule{
 	{Schedule: "last", Cron: "@every 2s", Misfire: uint32(fsm.MisfireLast), Overlap: uint32(fsm.OverlapSkip)},
 	{Schedule: "skip", Cron: "* * * * *", TimeZone: "Europe/Berlin", Misfire: uint32(fsm.MisfireSkip), Overlap: uint32(fsm.OverlapAllow)},
 	{Schedule: "all", Cron: "@every 5s", Misfire: uint32(fsm.MisfireAll), MaxMisfires: 3, Overlap: uint32(fsm.OverlapCancelOld)},
+	{Schedule: "latest", Cron: "@every 3s", Misfire: uint32(fsm.MisfireLast), Overlap: uint32(fsm.OverlapLatest)},
 }
 
 // createSchedules creates the schedules.

@@ -116,6 +116,7 @@ func (p *workerProcess) waitWhileFrozen(ctx context.Context) {
 
 func (p *workerProcess) hello() leader.Hello {
 	h := leader.Hello{Worker: p.name, Boot: p.boot, Queues: p.queues, Slots: p.slots, TTL: sessionTTL, App: p.app, Schedules: p.revisions}
+	h.Supervises = p.slots%2 == 0 // a job that ignores its abort then succeeds late
 	for _, j := range p.jobs {
 		h.Held = append(h.Held, j.fence)
 	}

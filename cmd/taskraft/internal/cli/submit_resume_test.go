@@ -26,7 +26,7 @@ type fakeSubmitServer struct {
 
 	mu               sync.Mutex
 	kinds            []string // the kinds of the accepted tasks, in id order
-	idsByRequestID   map[string]uint64
+	idsByRequestID   map[scopedKey]uint64
 	takenUniqueKey   string // a unique key that another task holds
 	requestIDsFull   bool   // no new request id can be stored
 	rejectKind       string // a task of this kind is rejected
@@ -34,8 +34,13 @@ type fakeSubmitServer struct {
 	applyLostCall    bool   // the call with the lost response still takes effect
 }
 
+// scopedKey is a request id with the kind that it belongs to.
+type scopedKey struct{ kind, id string }
+
+func requestKey(t *taskraftv1.TaskSpec) scopedKey { return scopedKey{t.GetKind(), t.GetRequestId()} }
+
 func newFakeSubmitServer(t *testing.T) *fakeSubmitServer {
-	srv := &fakeSubmitServer{cluster: leaderconntest.New(t, 1), idsByRequestID: make(map[string]uint64)}
+	srv := &fakeSubmitServer{cluster: leaderconntest.New(t, 1), idsByRequestID: make(map[scopedKey]uint64)}
 	srv.cluster.Call = srv.call
 	srv.cluster.Lead(srv.cluster.Masters[0])
 	return srv
@@ -71,12 +76,12 @@ func (srv *fakeSubmitServer) submit(tasks []*taskraftv1.TaskSpec) (resp *taskraf
 	}
 	resp = new(taskraftv1.SubmitTasksResponse)
 	for _, t := range tasks {
-		id, known := srv.idsByRequestID[t.GetRequestId()]
+		id, known := srv.idsByRequestID[requestKey(t)]
 		if !known && (t.GetUniqueKey() == "" || t.GetUniqueKey() != srv.takenUniqueKey) {
 			srv.kinds = append(srv.kinds, t.GetKind())
 			id = uint64(len(srv.kinds))
 			if t.GetRequestId() != "" {
-				srv.idsByRequestID[t.GetRequestId()] = id
+				srv.idsByRequestID[requestKey(t)] = id
 			}
 		}
 		resp.Ids = append(resp.Ids, id)
@@ -87,7 +92,7 @@ func (srv *fakeSubmitServer) submit(tasks []*taskraftv1.TaskSpec) (resp *taskraf
 
 // check returns the error with which a real master would reject the tasks, or nil.
 func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
-	kindsInCall := make(map[string]string) // request id → kind
+	inCall := make(map[scopedKey]bool)
 	full := false
 	for i, t := range tasks {
 		item := map[string]string{"item": strconv.Itoa(i)}
@@ -97,16 +102,13 @@ func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
 		if t.GetRequestId() == "" {
 			continue
 		}
-		id, known := srv.idsByRequestID[t.GetRequestId()]
-		kind, seen := kindsInCall[t.GetRequestId()]
-		if known {
-			kind, seen = srv.kinds[id-1], true
-		}
-		if seen && kind != t.GetKind() {
+		id, known := srv.idsByRequestID[requestKey(t)]
+		differs := t.GetTimeout() != nil || (known && srv.kinds[id-1] != t.GetKind()) // the files of these tests set no timeout
+		if (known || inCall[requestKey(t)]) && differs {
 			item["id"] = strconv.FormatUint(id, 10)
 			return leaderconntest.Status(codes.AlreadyExists, reason.RequestIDConflict, item)
 		}
-		kindsInCall[t.GetRequestId()] = t.GetKind()
+		inCall[requestKey(t)] = true
 		full = full || (srv.requestIDsFull && !known)
 	}
 	if full {
@@ -205,7 +207,7 @@ func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 	srv := newFakeSubmitServer(t)
 	id := strings.Repeat("A", 26)
 	srv.kinds = []string{"other"}
-	srv.idsByRequestID = map[string]uint64{id: 1}
+	srv.idsByRequestID = map[scopedKey]uint64{{"k1", id}: 1}
 	file, _ := taskLines(2, func(int) string { return "" })
 	r := run(t, "submit", "-f", writeTempFile(t, "tasks.jsonl", file), "--masters", srv.cluster.Masters[0].Addr, "--continue", "0+2@"+id)
 	r.wantCode(t, exit.Conflict, "tasks.jsonl:1: this task differs from the one submitted earlier", "  hint: run the command again with --continue 0+2@"+id)

@@ -1,0 +1,51 @@
+package rpc_test
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+func newDeclaration(queue, cron string) *taskraftv1.CreateScheduleRequest {
+	return &taskraftv1.CreateScheduleRequest{
+		Name: "nightly", App: "*", Revision: cron, Spec: &taskraftv1.ScheduleSpec{Cron: cron, Task: &spec{Queue: queue, Kind: "k"}},
+	}
+}
+
+func TestTenantsDeclareSchedulesOfOneName(t *testing.T) {
+	k := startKeyedMaster(t)
+	for _, tt := range []struct{ queue, want string }{{"shop", "nightly"}, {"blog", "blog.nightly"}} {
+		tenant := scheduleClient(k.dialWithTokenCert(k.createToken(tt.queue, "submit:"+tt.queue, "work:"+tt.queue)))
+		for _, cron := range []string{"@daily", "@hourly"} {
+			resp, err := tenant.CreateSchedule(t.Context(), newDeclaration(tt.queue, cron))
+			if s := resp.GetSchedule(); err != nil || s.GetName() != tt.want || s.GetSpec().GetCron() != cron {
+				t.Errorf("%s in %s: got %v, %v, want the schedule %s", cron, tt.queue, s, err, tt.want)
+			}
+		}
+	}
+}
+
+func TestWorkerThatMayNotStoreItsSchedule(t *testing.T) {
+	k, ctx := startKeyedMaster(t), t.Context()
+	worker := scheduleClient(k.dialWithTokenCert(k.createToken("worker", "work:mail")))
+	_, err := worker.CreateSchedule(ctx, newDeclaration("mail", "@daily"))
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
+
+	applied := newDeclaration("mail", "@daily")
+	applied.App, applied.Revision = "", ""
+	if _, err := k.CreateSchedule(ctx, applied); err != nil {
+		t.Fatal(err)
+	}
+	for cron, warning := range map[string]string{"@daily": "", "@hourly": "differs from its declaration"} {
+		resp, err := worker.CreateSchedule(ctx, newDeclaration("mail", cron))
+		wantWarning(t, cron, resp.GetWarnings(), err, warning)
+		if !resp.GetExisting() || resp.GetSchedule().GetSpec().GetCron() != "@daily" {
+			t.Errorf("%s: got %v, want the applied schedule", cron, resp)
+		}
+	}
+	_, err = worker.CreateSchedule(ctx, newDeclaration("pay", "@daily"))
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
+}
