@@ -226,11 +226,11 @@ const (
 	VerdictReleased = record.VerdictReleased
 )
 
-// The types that select tasks by their unique keys.
-type (
-	KeyScope = record.KeyScope
-	KeyQuery = record.KeyQuery
-)
+// KeyScope is the queue and kind that a unique key or an idempotency key belongs to.
+type KeyScope = record.KeyScope
+
+// KeyQuery selects the tasks that were submitted with a unique key.
+type KeyQuery = record.KeyQuery
 
 // The bits of Options.Defaults.
 const (

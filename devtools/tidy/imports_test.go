@@ -113,10 +113,10 @@ var layers = []layer{
 		reason:   "it starts programs and asks the kernel to confine them",
 	},
 	{
-		dir: "worker/post", local: []string{"internal/input/retryafter", "internal/codec/blobref", "internal/calls/tracing", "internal/security/trust", "worker"}, external: slices.Concat(openTelemetry, []string{"golang.org/x/net/http"}),
+		dir: "worker/post", local: []string{"internal/calls/handlerinfo", "internal/input/retryafter", "internal/codec/blobref", "internal/calls/tracing", "internal/security/trust", "worker"}, external: slices.Concat(openTelemetry, []string{"golang.org/x/net/http"}),
 		reason: "it makes HTTP requests, and knows nothing of the masters",
 	},
-	{dir: "task", local: []string{"internal/calls/handlerinfo", "client", "worker", "rpc/taskraftv1"}, external: []string{}, reason: noServerReason},
+	{dir: "task", local: []string{"internal/calls/handlerinfo", "client", "worker", "rpc/taskraftv1"}, external: []string{"google.golang.org/protobuf"}, reason: noServerReason},
 	{
 		dir: "sealed", local: []string{"client", "internal/dirsync", "internal/input/textfile", "worker", "rpc/taskraftv1"}, external: []string{"github.com/tink-crypto/tink-go", "google.golang.org/protobuf"},
 		reason: noServerReason,
@@ -138,7 +138,7 @@ var layers = []layer{
 		reason: "it connects the other protocols to the gRPC server",
 	},
 	{dir: "server/servertest", local: []string{"cluster", "rpc", "server"}, external: []string{}, reason: "each test brings the frontends that it needs"},
-	{dir: "outbox", local: []string{"client", "client/taskjson", "rpc/reason"}, external: grpcModules, reason: "who writes tasks into his own database brings its driver"},
+	{dir: "outbox", local: []string{"internal/calls/handlerinfo", "client", "client/taskjson", "rpc/reason"}, external: grpcModules, reason: "who writes tasks into his own database brings its driver"},
 	{dir: "client/taskjson", local: []string{"client", "internal/input/taskinput", "rpc/taskraftv1"}, external: grpcModules, reason: "the outbox and the command line read tasks alike"},
 	{dir: "internal/codec/grpccodec", local: []string{"internal/codec/protofast", "rpc/taskraftv1"}, external: grpcModules, reason: noServerReason},
 	{dir: "internal/codec/blobref", local: []string{}, external: []string{}, reason: "masters and SDKs name blobs alike"},
