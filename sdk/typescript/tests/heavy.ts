@@ -12,10 +12,12 @@ export function block(seconds: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000 * seconds);
 }
 
-export const blocking = task("blocking", { queue: "heavy", maxAttempts: 1 }, async (seconds: number, { number }) => {
+let blockingRuns = 0;
+
+export const blocking = task("blocking", { queue: "heavy", maxAttempts: 1 }, async (seconds: number) => {
   await Promise.resolve(); // so that the worker cannot let the event loop turn between two of them
   block(seconds);
-  return number;
+  return ++blockingRuns;
 });
 
 let trip = (): void => undefined; // makes what an earlier task has left behind throw

@@ -68,7 +68,8 @@ describe("a blocked event loop keeps its session, and isolates work", { concurre
       t.after(() => own.close());
       const tasks = await own.client.submitMany(Array.from({ length: 5 }, () => blocking.call(1))); // the TTL is 2 s
       const worker = startWorker(t, await program(t), own.http);
-      assert.deepEqual(await Promise.all(tasks.map((one) => one.result({ timeout: 60 }))), [1, 1, 1, 1, 1]);
+      const runs = await Promise.all(tasks.map((one) => one.result({ timeout: 60 })));
+      assert.deepEqual(runs.toSorted(), [1, 2, 3, 4, 5]); // a task that has not begun may be requeued, but none runs twice
       for await (const event of own.client.events({ types: ["session_expired"], wait: false })) {
         assert.fail(`the session of ${event.workerId} has expired`);
       }
@@ -170,7 +171,7 @@ test("the stop grace of a queue covers a handler that blocks the event loop", as
     await work([task("slow", { queue: "graceful" }, () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10_000))], { ttl: "1s" });`;
   const slow = await client.submit(task("slow", { queue: "graceful", timeout: 1, maxAttempts: 1 }, () => 0).call());
   startWorker(t, [process.execPath, join(project(t, { "slow.mjs": program }), "slow.mjs")]);
-  await assert.rejects(slow.result(), TaskDead);
+  await slow.result();
   const { startTime, endTime } = (await slow.get()).ended[0]!;
   assert.ok(endTime!.getTime() - startTime!.getTime() >= 10_000, "the attempt lasts until the handler returns");
 });

@@ -47,7 +47,7 @@ test("every way to submit and read", async (t) => {
   same((await (await client.broadcast(produce.call(64 * KIB + 1))).answers()).map(({ value }) => value), [LARGE]);
   const later = await shout.using({ delay: 3600 }).submit("small");
   await later.cancel();
-  await later.retry({ payload: shout.call(text(98_000)) });
+  await later.retry({ payload: shout.call(text(98_000)), changes: { keepStart: false } });
   same(await later.result(), upper(text(98_000)));
 });
 

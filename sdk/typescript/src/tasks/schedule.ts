@@ -51,7 +51,7 @@ export const SCHEDULE: is.Shape<ScheduleOptions> = { ...REQUEST, ...POLICIES, pa
 
 /** @internal Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields. */
 export function scheduleSpec(cron: string, call: Call<unknown>, options: SchedulePolicies): Json {
-  const namesZone = /^\s*(CRON_)?TZ=/.test(String(cron));
+  const namesZone = typeof cron === "string" && /^\s*(CRON_)?TZ=/.test(cron);
   const { timeZone = namesZone ? undefined : "UTC", misfire = "last", maxMisfires, overlap, jitter, start, end, runAtCreate } = is.converted(options, POLICIES);
   const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
   const span = { startTime: start?.toISOString(), endTime: end?.toISOString(), runAtCreate: runAtCreate || undefined };
