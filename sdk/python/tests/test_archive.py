@@ -21,7 +21,7 @@ def test_archived_tasks_are_found_retried_and_deleted(client):
     task.cancel_sync()
     assert task.record_sync().archived
     assert [t.id for t in client.tasks_sync(text="ADA@", archived=True)] == [task.id]
-    assert task.retry_sync().id == task.id
+    assert task.retry_sync(keep_start=False).id == task.id
     assert client.task(task.id).result_sync() == "ADA@EXAMPLE.ORG"
     task.delete_sync()
     assert list(client.tasks_sync(text="ada@")) == []
@@ -31,7 +31,7 @@ def test_large_values_are_archived(client):
     client.update_queue_sync("archive", retain_count=0, archive="all")
     task = shout.using(delay=3600).submit_sync("a" * 700_000)
     task.cancel_sync()
-    task.retry_sync()
+    task.retry_sync(keep_start=False)
     assert client.task(task.id).result_sync() == "A" * 700_000
     assert task.record_sync().archived
 

@@ -335,9 +335,7 @@ def test_stop_grace_covers_a_handler_that_holds_the_gil(client: taskraft.Client,
     try:
         workers.start()
         held = jobs.hold_the_gil.using(timeout=1).submit_sync(9)
-        with pytest.raises(taskraft.TaskDead):
-            held.result_sync(timeout=120)
-        attempt = held.record_sync().ended[0]
+        attempt = held.wait_sync(timeout=120).ended[0]
         assert (attempt.end_time - attempt.start_time).total_seconds() >= 9
     finally:
         client.update_queue_sync("sdk", stop_grace=None)

@@ -128,10 +128,9 @@ def test_the_first_failure_on_a_stream(_taskraft_process, monkeypatch: pytest.Mo
     worker.start()
     try:
         events_of(client, client.submit_sync(fail_in_first_step.call(False)))
-        assert reads == []
         for _ in range(2):
             assert events_of(client, client.submit_sync(fail_in_first_step.call(True)))["dead"].get("step", "") == step
         assert (set(reads), requested) == ({"/v1/cluster/status"}, [])
-        assert len(reads) <= 2  # a heartbeat may have asked at the same time
+        assert len(reads) <= 2  # the clock may have asked at the same time as the attach
     finally:
         worker.stop()

@@ -49,7 +49,7 @@ def test_every_way_to_submit_and_read(client):
         assert [target.value == LARGE for target in client.broadcast_sync(produce.call(64 * KIB + 1)).answers_sync(timeout=60)] == [True]
         task = shout.using(delay=3600).submit_sync("small")
         task.cancel_sync()
-        task.retry_sync(payload=shout.call(text(98_000)))
+        task.retry_sync(payload=shout.call(text(98_000)), keep_start=False)
         assert digest(task.result_sync(60)) == digest(text(98_000).upper())
     assert [t.spec.payload.upper() == t.result != b"" for t in client.tasks_sync(labels={"way": "all"}, full=True)] == [True] * 12
 

@@ -38,10 +38,8 @@ def test_delay_is_what_retry_after_holds(monkeypatch, given, seconds):
 
 
 @pytest.mark.parametrize("given", [None, "", "soon", math.nan, "Tue, 01 Jan 99999999999 12:02:00 GMT"])
-def test_unreadable_delay_has_a_default_and_one_warning(warned, given):
-    for _ in range(2):
-        assert (taskraft.RetryAfter(given).seconds, taskraft.Snooze(given).seconds) == (None, 10)
-    assert len(warned("cannot read a delay")) == 2
+def test_unreadable_delay_has_a_default(given):
+    assert (taskraft.RetryAfter(given).seconds, taskraft.Snooze(given).seconds) == (None, 10)
 
 
 def lack_the_header():

@@ -66,7 +66,7 @@ def later(): raise taskraft.RetryAfter(0)  # only its second and last attempt is
 def test_each_failure_is_one_event(with_logging, tmp_path, taskraft_master):
     (tmp_path / "reported.py").write_text(JOBS)
     kinds = ("on_thread", "on_loop", "in_process", "in_step", "dies", "exits", "too_large", "overruns", "unprintable", "later")
-    calls = [taskraft.call(kind, queue="reported", max_attempts=1, timeout=0.1 if kind == "overruns" else None) for kind in kinds]
+    calls = [taskraft.call(kind, queue="reported", max_attempts=1, timeout=0.1 if kind == "overruns" else 300) for kind in kinds]
     calls[-1] = taskraft.call("later", queue="reported", max_attempts=2)
     ids = {kind: task.id for kind, task in zip(kinds, taskraft_master.client.submit_many_sync(calls), strict=True)}
     env = {"TASKRAFT_HTTP": taskraft_master.http, "PYTHONPATH": f"{ROOT}:{ROOT}/tests", "SENTRY_EVENTS": str(tmp_path / "events")}
