@@ -111,6 +111,13 @@ def test_retry_with_context(backend, announced):
     assert sorted(name for name, *_ in announced) == ["task_enqueued", "task_finished", "task_started", "task_started"]
 
 
+def test_retry_policy_of_the_queue_applies(taskraft_master, announced):
+    taskraft_master.client.update_queue_sync("default", max_attempts=5, backoff=(0.01, 0.01))
+    result = finished(tasks.fail_by_policy.enqueue())
+    assert (result.status, result.attempts) == ("FAILED", 5)
+    assert [name for name, *_ in announced].count("task_finished") == 1
+
+
 def test_failure_signal_has_the_exception(backend, announced):
     ids = [finished(tasks.fail.enqueue("own")).id, finished(tasks.fail_async.enqueue()).id]
     assert [rest for name, *rest in announced if name == "task_finished"] == [[id, "FAILED", tasks.OutOfStock] for id in ids]

@@ -93,15 +93,22 @@ if importlib.util.find_spec("django.tasks"):
         taskraft.wait_signal_sync("close")
 
     @task
+    @taskraft.django.options(max_attempts=1)
     def fail(how):
         raise {"own": OutOfStock("no tea"), "builtin": KeyError("tea"), "permanent": taskraft.Permanent("never")}.get(how, ValueError(how))
 
     @task
+    @taskraft.django.options(max_attempts=1)
     def fail_nested():
         raise Item.SoldOut
 
     @task
+    @taskraft.django.options(max_attempts=1)
     async def fail_async():
+        raise OutOfStock("no tea")
+
+    @task
+    def fail_by_policy():
         raise OutOfStock("no tea")
 
     @task
@@ -120,7 +127,7 @@ if importlib.util.find_spec("django.tasks"):
         return [context.task_result.id, context.task_result.task.priority, context.task_result.status, len(context.task_result.errors)]
 
     @task
-    @taskraft.django.options(timeout=0.05)
+    @taskraft.django.options(timeout=0.05, max_attempts=1)
     async def too_slow():
         await asyncio.Event().wait()
 
@@ -130,7 +137,7 @@ if importlib.util.find_spec("django.tasks"):
         return [os.getpid(), apps.ready, rows()]
 
     @task
-    @taskraft.django.options(timeout=0.05)
+    @taskraft.django.options(timeout=0.05, max_attempts=1)
     def returns_late():
         while not taskraft.attempt().stopping:
             time.sleep(0.01)
