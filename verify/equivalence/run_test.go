@@ -145,7 +145,7 @@ func (r *scenarioRun) submit(s submission) (id uint64, accepted bool) {
 func (r *scenarioRun) repeatSubmits() {
 	for _, s := range r.scenario.submissions {
 		if p := s.tasks[0]; s.callback == nil {
-			cmd := &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: p.queue, RequestId: p.name}}}
+			cmd := &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: p.queue, Kind: p.name, RequestId: p.name}}}
 			r.observe(p.name+" repeated", r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: cmd}}).Outcomes[0].String())
 		}
 	}
