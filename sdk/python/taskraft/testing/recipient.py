@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..call import Call
 from ..errors import NoAnswer, Refused, RequestRejected
-from ..key_scope import KeyScope
+from ..key_scope import ANY_SCOPE, KeyScope
 from ..recipient import Json, Recipient
 from ..workflow.needs import Sealing
 from .checks import check_spec
@@ -23,7 +23,7 @@ class LocalRecipient(Recipient):
     TOO_LATE = ", and a test mode does not wait: the task is suspended, or needs drain_sync()"
 
     def __init__(
-        self, client: LocalClient, keys: Sealing | None, id: int, unique_key: str, start: Call[Any] | None, scope: KeyScope
+        self, client: LocalClient, keys: Sealing | None, id: int, unique_key: str, start: Call[Any] | None, scope: KeyScope = ANY_SCOPE
     ) -> None:
         self._client, self.keys, self._scope = client, keys, scope
         self.id, self.unique_key, self.start = id, unique_key, start
