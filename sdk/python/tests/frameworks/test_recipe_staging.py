@@ -60,7 +60,7 @@ def test_environments_in_a_shared_cluster(tmp_path):
 
         for option in ("unique_key", "request_id"):
             staging.submit_sync(taskraft.call("other", queue="staging.mail", **{option: "same"}))
-            assert reason_of(prod.submit_sync, taskraft.call("other", queue="prod.mail", **{option: "same"})) == "KEY_TAKEN"
+            assert not prod.submit_sync(taskraft.call("other", queue="prod.mail", **{option: "same"})).existing
         staging.schedule_sync("same", "@yearly", taskraft.call("other", queue="staging.mail"))
         assert reason_of(prod.schedule_sync, "same", "@yearly", taskraft.call("other", queue="prod.mail")) == "NO_RIGHT"
         taken = next(one.worker_id for one in master.client.workers_sync() if "prod.mail" in str(one))
