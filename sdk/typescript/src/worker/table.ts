@@ -193,14 +193,15 @@ export class Table {
     return over();
   }
 
-  /** Hands back what still runs, apart from what is kept, and returns it. */
+  /** Hands back what still runs, apart from what is kept, and returns the attempts that were not reported before. */
   releaseAll(keeps: (attempt: Attempt) => boolean = () => false): Attempt[] {
     const left = this.running().filter((attempt) => !keeps(attempt));
+    const unreported = left.filter((attempt) => !attempt.abandoned);
     for (const attempt of left) {
       this.finish(attempt, released(attempt));
       attempt.abandoned = true;
     }
-    return left;
+    return unreported;
   }
 
   async #until(over: () => boolean, seconds: number): Promise<void> {

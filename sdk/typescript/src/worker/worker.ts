@@ -353,9 +353,9 @@ export class Worker {
     this.#outlasting = this.#running();
     await Promise.all(this.#links.map((link) => link.close()));
     await this.#isolates.close();
-    const abandoned = this.abandoned();
-    if (abandoned.length > 0) {
-      this.#log(`the handlers of these tasks are still running, and keep them until they end or the process exits: ${abandoned.join(", ")}`);
+    const lingering = this.#outlasting.filter((attempt) => attempt.running && !attempt.abandoned).map((attempt) => attempt.task);
+    if (lingering.length > 0) {
+      this.#log(`the handlers of these tasks are still running, and keep them until they end or the process exits: ${lingering.join(", ")}`);
     }
     await this.#healthServer?.close();
     this.#hasEnded = true;
