@@ -65,9 +65,12 @@ func publishToModuleProxy(t *testing.T, dir string) string {
 			t.Fatal(err)
 		}
 	}
+	archive := []string{"archive", "--format=zip", "--prefix=" + path + "@" + publishedVersion + "/", "-o", filepath.Join(versionDir, publishedVersion+".zip"), "HEAD"}
 	// Nested modules are not part of the published module.
-	runInDir(t, repoRoot, os.Environ(), "git", "archive", "--format=zip", "--prefix="+path+"@"+publishedVersion+"/",
-		"-o", filepath.Join(versionDir, publishedVersion+".zip"), "HEAD", ":!bench", ":!tools", ":!outbox/taskraft-outbox")
+	for nested := range strings.FieldsSeq(runInDir(t, repoRoot, os.Environ(), "git", "ls-files", "*/go.mod")) {
+		archive = append(archive, ":!"+filepath.Dir(nested))
+	}
+	runInDir(t, repoRoot, os.Environ(), "git", archive...)
 	cache := strings.TrimSpace(runInDir(t, repoRoot, os.Environ(), "go", "env", "GOMODCACHE"))
 	upstream := strings.TrimSpace(runInDir(t, repoRoot, os.Environ(), "go", "env", "GOPROXY"))
 	return "file://" + filepath.Join(dir, "proxy") + ",file://" + filepath.Join(cache, "cache", "download") + "," + upstream

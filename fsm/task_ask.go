@@ -36,28 +36,42 @@ func signalIdempotencyKey(c *fsmpb.Signal) string {
 	return "\x01" + signalDigest(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// scopeSignalIdempotencyKey gives the idempotency key of a signal the scope that the signal names, even if
-// that is incomplete. A repeat names the same scope.
-func (m *Machine) scopeSignalIdempotencyKey(key string, c *fsmpb.Signal) scopedRequestID {
-	return m.scopeRequestID(key, KeyScope{Queue: c.GetQueue(), Kind: c.GetKind()})
-}
-
 // findSignalIdempotencyRecord returns the idempotency record of a signal that expects an answer (an
 // ask), or nil. There is a record if the signal was already delivered by unique key. Retention may
 // have removed the record's task since.
+//
+// The record has the scope of that task. A signal that leaves its scope open finds the oldest one that
+// its caller may read.
 func (m *Machine) findSignalIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
 	key := signalIdempotencyKey(c)
 	if key == "" {
 		return nil
 	}
-	return m.requests.get(m.scopeSignalIdempotencyKey(key, c))
+	query := KeyOfSignal(c)
+	_, hasScope := query.Scope()
+	var oldest *requestRecord
+	for r := range m.requests.withID(key) {
+		if r.scope == 0 {
+			return r
+		}
+		hasQueue := query.Queue == "" || query.Queue == r.queue
+		hasKind := !query.HasKind || r.scope == KeyScope{Queue: r.queue, Kind: query.Kind}.Hash()
+		if hasQueue && hasKind && (hasScope || m.callerMayReadAnswer(r)) && (oldest == nil || r.task < oldest.task) {
+			oldest = r
+		}
+	}
+	return oldest
+}
+
+func (m *Machine) callerMayReadAnswer(r *requestRecord) bool {
+	return r.creatorToken == m.callerToken() || m.callerMay(rights.Read, r.queue)
 }
 
 // duplicateSignalResult returns the result for a repeated signal that expects an answer (an ask),
 // after retention has removed the task that received it. The result has the task's id, because the
 // archive may have the answer.
 func (m *Machine) duplicateSignalResult(r *requestRecord) Result {
-	if r.creatorToken != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
+	if !m.callerMayReadAnswer(r) {
 		return Result{Outcome: NotPermitted}
 	}
 	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
@@ -78,11 +92,14 @@ func (m *Machine) TaskOfAsk(c *fsmpb.Signal) uint64 {
 // records the signal.
 func (m *Machine) storeSignalIdempotencyKey(t *Task, c *fsmpb.Signal) {
 	key := signalIdempotencyKey(c)
-	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.findSignalIdempotencyRecord(c) != nil {
+	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() {
 		return
 	}
-	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creatorToken: m.callerToken(), queue: t.Queue}
-	r.scope = m.scopeSignalIdempotencyKey(key, c).scope
+	id := m.scopeRequestID(key, t.KeyScope())
+	if m.requests.get(id) != nil {
+		return
+	}
+	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creatorToken: m.callerToken(), queue: t.KeyScope().Queue, scope: id.scope}
 	m.requests.add(r)
 	m.requests.scheduleKeyExpiry(r, m.requestWindow(r.queue))
 }

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -12,7 +13,7 @@ import (
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
 	keys := m.addressedKeys(c)
-	earlierAsk := m.findRequest(m.askKey(c))
+	earlierAsk := m.earlierAsk(c)
 	switch {
 	case earlierAsk != nil:
 		id = earlierAsk.task
@@ -62,8 +63,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		if r.Outcome == "ACCEPTED" {
 			m.deliver(t, s)
 			m.wakeIfNeeded(t, before)
-			if key := m.askKey(c); key.text != "" && m.findRequest(key) == nil {
-				m.requests[key] = &requestRecord{task: id, created: m.now, creator: m.caller.number(), detached: true, queue: t.Queue}
+			if key := m.scopeKey(askKey(c), t.KeyQueue, t.Kind); key.text != "" && m.findRequest(key) == nil {
+				m.requests[key] = &requestRecord{task: id, created: m.now, creator: m.caller.number(), detached: true, queue: cmp.Or(key.queue, t.Queue)}
 			}
 		}
 	}
@@ -154,7 +155,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal, key scopedKey) *Task {
 // signalOrStart sends a signal by unique key. If no task has the key, it first submits one.
 func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	keys := m.addressedKeys(c)
-	if len(keys) > 1 || (len(keys) == 1 && m.signalRecipient(c, keys[0]) != nil) || m.findRequest(m.askKey(c)) != nil {
+	if len(keys) > 1 || (len(keys) == 1 && m.signalRecipient(c, keys[0]) != nil) || m.earlierAsk(c) != nil {
 		return m.signal(c)
 	}
 	if q := m.queues[s.GetQueue()]; q != nil && q.settings.GetRequireSignalRole() && !m.caller.hasRole("signal", s.GetQueue()) {

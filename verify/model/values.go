@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -112,13 +113,30 @@ func withoutSupersededValues(steps []step) (kept []step) {
 	return kept
 }
 
-// askKey returns the idempotency key of a signal that is sent by unique key and expects an answer
-// (an ask). It returns an empty key for any other signal.
-func (m *Machine) askKey(c *fsmpb.Signal) scopedKey {
-	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
-		return scopedKey{}
+// askKey returns the text of the idempotency key of a signal that is sent by unique key and expects an
+// answer (an ask). It returns "" for any other signal.
+func askKey(c *fsmpb.Signal) string {
+	if c.GetAsk() && c.GetUniqueKey() != "" && c.GetRequestId() != "" {
+		return fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())
 	}
-	// Even a signal that names no queue and kind has a scope of its own.
-	text := fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())
-	return m.scopeKey(text, "queue "+c.GetQueue(), c.GetKind())
+	return ""
+}
+
+// earlierAsk returns the record of the ask that a signal repeats, or nil. Its key has the queue and kind of
+// the task that received it. If the signal leaves either open, only the asks that the caller may read
+// count, and the oldest task is taken.
+func (m *Machine) earlierAsk(c *fsmpb.Signal) (found *requestRecord) {
+	text := askKey(c)
+	if text == "" {
+		return nil
+	}
+	for key, r := range m.requests {
+		isNamed := (c.GetQueue() == "" || c.GetQueue() == key.queue) && (c.Kind == nil || c.GetKind() == key.kind)
+		isOpen := c.GetQueue() == "" || c.Kind == nil
+		mayRead := m.caller.number() == r.creator || m.caller.hasRole("read", r.queue)
+		if key.text == text && isNamed && (!isOpen || mayRead) && (found == nil || r.task < found.task) {
+			found = r
+		}
+	}
+	return cmp.Or(m.requests[scopedKey{text: text}], found)
 }

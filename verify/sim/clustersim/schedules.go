@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -24,6 +25,10 @@ func (c *submitter) createSchedules(ctx context.Context) {
 		set := &fsmpb.SetSchedule{
 			Schedule: s.Schedule, Cron: s.Cron, TimeZone: s.TimeZone, Misfire: s.Misfire, MaxMisfires: s.MaxMisfires, Overlap: s.Overlap,
 			Task: &fsmpb.TaskSpec{Queue: "a", Kind: "k", ExpiresIn: int64(time.Minute)},
+		}
+		// A cluster forms at level 1 if a member is unresponsive at the start.
+		if _, hasLatest := c.stateTime(feature.LatestRuns); !hasLatest && fsm.Overlap(set.Overlap) == fsm.OverlapLatest {
+			set.Overlap = uint32(fsm.OverlapSkip)
 		}
 		c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: set}})
 	}
