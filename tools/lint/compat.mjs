@@ -67,12 +67,25 @@ function shareConditionalTypes() {
       const [name, declaration] = [alias.name.text, alias.getText()];
       const wanted = WIDENED.includes(name) ? `export type ${name}<` : declaration;
       const twin = currentFiles.find((other) => basename(other) === basename(file) && ts.sys.readFile(other).includes(wanted));
-      if (!declaration.startsWith("export") || !twin) continue;
+      if (!twin) continue;
+      if (!declaration.startsWith("export")) writeFileSync(twin, ts.sys.readFile(twin).replace(declaration, `export ${declaration}`));
       const from = JSON.stringify(twin.replace(/\.d\.ts$/, ".js"));
-      text = text.replace(declaration, `import type { ${name} } from ${from};\nexport type { ${name} };`);
+      const again = declaration.startsWith("export") ? `\nexport type { ${name} };` : "";
+      text = text.replace(declaration, `import type { ${name} } from ${from};${again}`);
     }
     writeFileSync(file, text);
   }
+}
+
+/**
+ * Removes the new values of the API's enums from the current records. As in the .proto files, they are compatible. The
+ * compiler reports only the first difference, so they would also hide every real break.
+ */
+function dropNewEnumValues() {
+  const [before, after] = ["released", "current"].map((name) => ts.sys.readDirectory(join(scratch, name)).find((file) => basename(file) === "records.d.ts"));
+  if (!before) return;
+  const known = readFileSync(before, "utf8");
+  writeFileSync(after, readFileSync(after, "utf8").replace(/ \| ("[A-Z_]+")/g, (member, value) => (known.includes(value) ? member : "")));
 }
 
 /** Lists the released exports and members that are gone, and the members that became mandatory. */
@@ -123,6 +136,7 @@ try {
   declare(released, "released");
   declare(current, "current");
   shareConditionalTypes();
+  dropNewEnumValues();
   // With strict function types, a new method of a class would break every function that takes the class.
   const program = ts.createProgram(entryPoints().map(writeCheck), { ...options, noEmit: true, declaration: false, strictFunctionTypes: false });
   const problems = entryPoints().flatMap((entry) => compare(program, entry));
