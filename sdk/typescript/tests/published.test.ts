@@ -73,8 +73,7 @@ for (const [mode, start] of Object.entries({ kept: served({}), replayed: served(
       await assert.rejects(client().ask({ uniqueKey }, "add", 0), NoAnswer);
       assert.equal(await client().value({ uniqueKey }, "total"), 7);
       assert.deepEqual(await all(client().watchValue({ uniqueKey }, "total")), [7]);
-      const scope = { queue: adding.options.queue, kind: adding.kind };
-      assert.equal(await client().ask({ uniqueKey, ...scope }, "add", 3, { requestId: "first" }), 3);
+      assert.equal(await client().ask({ uniqueKey }, "add", 3, { requestId: "first" }), 3);
       assert.equal(await adding.askWithStart(undefined, "add", 3, { requestId: "first" }), 3);
       await assert.rejects(client().ask({ uniqueKey }, "add", 3), { reason: "TASK_NOT_FOUND" });
     });
