@@ -5,6 +5,7 @@ import contextlib
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from workers import Workers, until
@@ -12,6 +13,7 @@ from workers import Workers, until
 import taskraft
 from taskraft.client import use
 from taskraft.worker import activity
+from taskraft.worker.awaited_threads import AwaitedThreads
 
 define = taskraft.task(queue="stopping", timeout=0.2, backoff=(0.01, 0.01))
 effects = []
@@ -79,6 +81,104 @@ def test_hung_handler_is_retried_and_only_unwinds(caplog):
         until(lambda: len(effects) == 3, "the first attempt has unwound")
     assert effects == ["charged in 2", "cleaned up in 2", "cleaned up in 1"]
     assert caplog.text.count("attempt 1: timed_out") == 1
+    assert "in hangs_once" in caplog.text
+
+
+def slow_job() -> None:
+    effects.append("begun")
+    if len(effects) == 1:
+        for _ in range(20):
+            time.sleep(0.1)
+    effects.append("ended")
+
+
+async def in_executor() -> None:
+    await asyncio.get_running_loop().run_in_executor(None, slow_job)
+
+
+async def in_child_task() -> None:
+    child = asyncio.create_task(in_executor())
+    try:
+        await (asyncio.Event().wait() if taskraft.attempt().number == 1 else child)
+    finally:
+        child.cancel()
+
+
+THREAD_CALLS = {
+    "to_thread": lambda: asyncio.to_thread(slow_job),
+    "run_in_executor": in_executor,
+    "gather": lambda: asyncio.gather(in_executor(), asyncio.sleep(0)),
+    "child_task": in_child_task,
+    "step": lambda: taskraft.step("job", slow_job),
+}
+with contextlib.suppress(ImportError):  # the environment of the framework tests has them
+    import anyio.to_thread
+    from asgiref.sync import sync_to_async
+
+    THREAD_CALLS["anyio"] = lambda: anyio.to_thread.run_sync(slow_job)
+    THREAD_CALLS["asgiref"] = sync_to_async(slow_job, thread_sensitive=False)
+
+
+@define
+async def awaits_a_thread(call: str) -> None:
+    await THREAD_CALLS[call]()
+
+
+@pytest.mark.parametrize("call", THREAD_CALLS)
+def test_retry_waits_for_an_awaited_thread(call, caplog):
+    with working(awaits_a_thread):
+        awaits_a_thread.submit_sync(call).result_sync(30)
+    assert effects[:2] == ["begun", "ended"]
+    assert "the handler hangs" not in caplog.text
+
+
+def test_retry_waits_only_for_its_own_threads_on_the_applications_loop():
+    def application_job() -> None:
+        while not peer.wait(0.01):
+            pass
+
+    async def main() -> None:
+        other = asyncio.create_task(asyncio.to_thread(application_job))
+        try:
+            async with taskraft.Worker(awaits_a_thread, slots=4):
+                await (await awaits_a_thread.submit("run_in_executor")).result(30)
+        finally:
+            peer.set()
+        await other
+
+    asyncio.run(main())
+    assert effects[:3] == ["begun", "ended", "begun"]
+
+
+def test_job_that_starts_during_the_cancellation_is_awaited():
+    async def main() -> None:
+        loop, started = asyncio.get_running_loop(), threading.Event()
+        with ThreadPoolExecutor(1) as executor:
+            executor.submit(peer.wait)
+            job = loop.run_in_executor(executor, lambda: (started.set(), slow_job()))
+            task = asyncio.create_task(asyncio.wait_for(job, None))
+            await asyncio.sleep(0)
+            threads = AwaitedThreads(task, lambda _: False)
+            task.cancel()
+            peer.set()
+            started.wait()
+            await threads.join()
+            assert effects == ["begun", "ended"]
+
+    asyncio.run(main())
+
+
+@define
+async def awaits_a_hung_thread() -> None:
+    await asyncio.to_thread(hangs_once)
+
+
+def test_hung_awaited_thread_is_retried_and_keeps_its_slot(caplog):
+    with working(awaits_a_hung_thread) as worker:
+        awaits_a_hung_thread.submit_sync().result_sync(30)
+        assert [attempt.number for attempt in worker._running()] == [1]
+        peer.set()
+        until(lambda: not worker._running(), "the slot is free")
     assert "in hangs_once" in caplog.text
 
 

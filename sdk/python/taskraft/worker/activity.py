@@ -7,11 +7,14 @@ import contextlib
 import sys
 import threading
 import time
+from collections.abc import Callable
+from contextvars import Context
 from types import FrameType, TracebackType
 from typing import Any
 
 from ..errors import Stopped
 from ..numbers import retire_all
+from .awaited_threads import AwaitedThreads
 
 HUNG = 10.0  # seconds without running any code
 
@@ -21,7 +24,7 @@ _interrupting = threading.Lock()  # keeps an interrupt from reaching a thread wh
 class Activity:
     """Watches one call of a handler. The handler's thread creates it, with its asyncio task if it has one."""
 
-    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched")
+    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited")
 
     def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
         self._thread = threading.current_thread()
@@ -31,6 +34,12 @@ class Activity:
         self._interrupted = False
         self._idle = 0.0
         self._state: object = None
+        self.awaited: AwaitedThreads | None = None  # set when a coroutine is cancelled
+
+    def watch_threads(self, is_own: Callable[[Context], bool]) -> None:
+        """Counts the threads that a coroutine awaits as part of it. Call it on the event loop, before cancelling the coroutine."""
+        if self._task is not None:
+            self.awaited = AwaitedThreads(self._task, is_own)
 
     def end(self) -> None:
         """Notes that the handler has returned or raised. No interrupt arrives after this call."""
@@ -45,17 +54,17 @@ class Activity:
     def idle_time(self, elapsed: float) -> float:
         """Returns for how many seconds the handler has run no code. elapsed is the time since the previous call."""
         self._watched = True
-        if self._occupies_thread():
-            state = _state_of(self._thread)
-        else:
-            state = getattr(self._task, "_fut_waiter", None)  # each await of a coroutine has a new future
+        state = [_state_of(thread) for thread in self._threads()]
+        if not self._occupies_thread():
+            state.append(getattr(self._task, "_fut_waiter", None))  # each await of a coroutine has a new future
         self._idle = self._idle + elapsed if state == self._state else 0.0
         self._state = state
         return self._idle
 
     def traceback(self) -> TracebackType | None:
-        """Returns where the handler's thread is, or None for a coroutine that awaits."""
-        frame = sys._current_frames().get(self._thread.ident or 0) if self._occupies_thread() else None
+        """Returns where the handler's thread is, or None for a coroutine that awaits no thread."""
+        threads = self._threads()
+        frame = sys._current_frames().get(threads[0].ident or 0) if threads else None
         found = None
         while frame is not None:
             found = TracebackType(found, frame, frame.f_lasti, frame.f_lineno or 0)
@@ -67,6 +76,9 @@ class Activity:
 
         A thread that is running code may get the exception between any two instructions, and leak a
         lock. So the caller interrupts only a hung handler, or one whose worker is shutting down.
+
+        Awaited threads are not interrupted: the exception could arrive after the job, and end a thread
+        of the application's executor.
         """
 
         class Interrupted(Stopped):  # the interpreter takes a class, and instantiates it in the thread
@@ -79,6 +91,12 @@ class Activity:
             if self._occupies_thread() and not self._interrupted:
                 self._interrupted = True
                 _set_pending_exception(self._thread, Interrupted)
+
+    def _threads(self) -> list[threading.Thread]:
+        """Returns the threads that are in the handler's code."""
+        if self._occupies_thread():
+            return [self._thread]
+        return [] if self.awaited is None else self.awaited.running()
 
     def _occupies_thread(self) -> bool:
         """Reports whether the thread is inside the handler. A coroutine is only if it blocks its event loop."""

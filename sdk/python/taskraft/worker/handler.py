@@ -139,6 +139,8 @@ async def _call_async(task: Task[Any, Any], attempt: Attempt) -> Any:
         return await attempt.steps.run(task.function(*args, **kwargs))
     finally:
         activity.end()
+        if activity.awaited is not None:  # the retry must not run beside these threads
+            await activity.awaited.join()
 
 
 def read_arguments(

@@ -15,7 +15,7 @@ from typing import Any
 from ..background import Threads, serve_handlers
 from ..task import Task
 from . import handler
-from .attempt import Attempt
+from .attempt import Attempt, current
 from .report import Report, released
 
 BLOCKED = 2.0  # seconds for which an event loop may leave an attempt waiting
@@ -114,7 +114,11 @@ class Loop:
     def _canceller(self, task: asyncio.Task[None], attempt: Attempt) -> Callable[[], None]:
         def deliver() -> None:
             attempt._saw_stop = True  # a handler that blocks the loop to its end never gets here in time
-            task.cancel()
+            try:
+                if attempt._activity is not None:
+                    attempt._activity.watch_threads(lambda context: context.get(current) is attempt)
+            finally:
+                task.cancel()
 
         def cancel() -> None:
             try:

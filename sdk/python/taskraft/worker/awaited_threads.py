@@ -1,0 +1,80 @@
+"""Finding the threads that run jobs for an `async def` handler, which cancelling the handler does not stop.
+
+The event loop and its executors may be the application's, so nothing here hooks into them. Instead, this
+module reads the stacks of all threads, and only after a handler was told to stop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextvars import Context
+from types import FrameType
+from typing import Any
+
+from ..workflow.idle import _parts
+
+POLL_INTERVAL = 0.05  # seconds
+
+
+class AwaitedThreads:
+    """The threads of one handler. Create it before cancelling the handler's task.
+
+    A thread's job completes an asyncio future, and belongs to the handler in whose context that future's
+    callbacks run. A cancelled future has no callbacks, so the futures are remembered.
+    """
+
+    def __init__(self, task: asyncio.Task[Any], is_own: Callable[[Context], bool]) -> None:
+        self._is_own = is_own
+        self._futures: set[Any] = set()
+        self._add_awaited(task)  # a queued job may still start before the cancellation reaches its executor
+        self.running()
+
+    def _add_awaited(self, task: asyncio.Task[Any]) -> None:
+        tasks = [task]
+        while tasks:
+            futures = set(_parts(tasks.pop()) or ()) - self._futures
+            self._futures |= futures
+            tasks += [future for future in futures if isinstance(future, asyncio.Task)]
+
+    def running(self) -> list[threading.Thread]:
+        """Returns the threads that are in a job of the handler. Any thread may call it."""
+        found = set()
+        for ident, frame in sys._current_frames().items():
+            for future in _futures_of_stack(frame):
+                callbacks = getattr(future, "_callbacks", None) or ()
+                if future in self._futures or any(self._is_own(context) for _, context in callbacks):
+                    self._futures.add(future)
+                    found.add(ident)
+        return [thread for thread in threading.enumerate() if thread.ident in found]
+
+    async def join(self) -> None:
+        """Waits until the jobs have returned."""
+        while self.running():  # noqa: ASYNC110 - nothing signals the end of a job whose future is cancelled
+            await asyncio.sleep(POLL_INTERVAL)
+
+
+def _futures_of_stack(frame: FrameType | None) -> Iterator[Any]:
+    """Yields the asyncio futures that await the job in a thread's stack."""
+    callee = ""
+    while frame is not None:
+        module = frame.f_globals.get("__name__", "")
+        match module, frame.f_code.co_name:
+            case "concurrent.futures.thread", "run":  # to_thread, run_in_executor and asgiref's sync_to_async
+                yield from _wrappers_of(getattr(frame.f_locals.get("self"), "future", None))
+            case "taskraft.background", "job":  # a `def` step
+                yield from _wrappers_of(frame.f_locals.get("future"))
+            case "anyio._backends._asyncio", "run" if callee != "queue":  # an idle thread may still have its last future
+                yield frame.f_locals.get("future")
+        callee, frame = module, frame.f_back
+
+
+def _wrappers_of(future: object) -> Iterator[Any]:
+    """Yields the results of asyncio.wrap_future for a concurrent future."""
+    for callback in getattr(future, "_done_callbacks", ()):
+        if getattr(callback, "__module__", "") == "asyncio.futures":
+            for cell in getattr(callback, "__closure__", None) or ():
+                if asyncio.isfuture(cell.cell_contents):
+                    yield cell.cell_contents
