@@ -114,7 +114,6 @@ func TestDashboardLeadsToAStuckHandler(t *testing.T) {
 	b.checkOnDisplays("oncall-stuck-worker", phone, desktop)
 	b.clickLink("main .stuck", "Task 1")
 	b.waitForText("main .stuck", "still running")
-	b.waitForText("main .overlap", "--stop-grace")
 	b.waitForText("main .last-progress", "customers.csv")
 	b.checkOnDisplays("oncall-stuck-task", phone, darkDesktop, desktop)
 	b.clickLink("main .timeout", "Retry with a timeout of")

@@ -29,7 +29,7 @@ func TestLargeValuesInTheCLI(t *testing.T) {
 		taskraft batch results --results out $(taskraft submit -f tasks.jsonl --batch large); cmp out/1/stdout big
 		taskraft submit --kind echo --payload-file text --follow | cmp - text
 		id=$(taskraft submit --kind echo --delay 1h); taskraft task cancel $id >&2
-		taskraft task retry $id --payload-file text >&2; taskraft task result $id | cmp - text
+		taskraft task retry $id --now --payload-file text >&2; taskraft task result $id | cmp - text
 		taskraft queue set old --retain-count 0 --archive all >&2
 		id=$(taskraft submit --queue old --kind echo --payload-file big); taskraft task cancel $id >&2
 		taskraft task get $id -o json > archived; grep -q '"archived"' archived; test $(wc -c < archived) -gt 22000000
