@@ -16,6 +16,7 @@ Each thread has one thing to do, and all share one table of attempts:
     clock.py      stops what has run too long, and what fences itself
     health.py     answers liveness and readiness probes
     schedules.py  stores the schedules that the code declares
+    leftovers.py  ends the programs of the handlers that a shutdown stops
     link.py       all of these for one cluster
     run.py        the life of a worker from its start to its goodbye
 """

@@ -71,14 +71,14 @@ class Activity:
             frame = frame.f_back
         return found
 
-    def interrupt(self, why: str) -> None:
+    def interrupt(self, why: str, process_exits: bool = False) -> None:
         """Makes the handler's thread raise Stopped, once, when it next runs Python code.
 
         A thread that is running code may get the exception between any two instructions, and leak a
         lock. So the caller interrupts only a hung handler, or one whose worker is shutting down.
 
-        Awaited threads are not interrupted: the exception could arrive after the job, and end a thread
-        of the application's executor.
+        Awaited threads are interrupted only if the process exits: the exception could arrive after the
+        job, and end a thread of the application's executor.
         """
 
         class Interrupted(Stopped):  # the interpreter takes a class, and instantiates it in the thread
@@ -91,6 +91,10 @@ class Activity:
             if self._occupies_thread() and not self._interrupted:
                 self._interrupted = True
                 _set_pending_exception(self._thread, Interrupted)
+        if process_exits:
+            for thread in self._threads():
+                if thread is not self._thread:
+                    _set_pending_exception(thread, Interrupted)
 
     def _threads(self) -> list[threading.Thread]:
         """Returns the threads that are in the handler's code."""

@@ -30,6 +30,7 @@ from .health import Health, HealthServer, parse_address
 from .identity import Identity, queues_of
 from .kept import KeptLimits
 from .lanes import Loop, ThreadLane
+from .leftovers import Leftovers
 from .link import Link
 from .processes import Limits, Processes
 from .report import Report, failed, released
@@ -38,7 +39,7 @@ from .session import STUCK
 from .signals import handled
 from .sizes import parse_size
 from .snoozes import SnoozeCounter
-from .stuck import is_stuck, run_hooks_within
+from .stuck import is_stuck, run_hooks_within, skip_threads_at_exit
 from .supervision import supervised
 from .table import Slots
 from .waiting_slots import WaitingSlots
@@ -149,6 +150,8 @@ class Worker:
         self._signals: list[float] = []
         self._hurry = False  # handlers get no more time to finish
         self._waited_for = False  # run raises the error that ends the worker
+        self._owns_process = False  # the program does nothing else, and exits after the worker
+        self._leftovers: Leftovers | None = None  # only if it owns the process
         self._host: asyncio.AbstractEventLoop | None = None  # inside of `async with`
         self._claimed: list[str] | None = None  # the kinds that a test's stand-in has left to it
 
@@ -249,6 +252,7 @@ class Worker:
             self._loop.close()
             self._close_health_server()
             raise
+        self._leftovers = Leftovers(self._own_pids) if self._owns_process else None
         self._runs = True
         with self._starting:
             if self._declarer is not None:
@@ -258,6 +262,9 @@ class Worker:
         for link in self._links:
             where = f" in cluster {link.me.cluster}" if link.me.cluster else ""
             log.info("worker %s takes tasks of %s%s", self.id, ", ".join(link.me.queues), where)
+
+    def _own_pids(self) -> list[int | None]:
+        return [*self._processes.pids(), *(link.heart.standby.pid for link in self._links)]
 
     def _declare_schedules(self, queues: Mapping[str, int]) -> None:
         """Stores the declared schedules if a master responds, and gives the links what they announce."""
@@ -327,16 +334,19 @@ class Worker:
         _each(self._links, lambda link: link.poller.drain())
         for link in self._links:
             link.kept.close()
-        self._idle_within(self._drain_timeout)
+        self._idle_within(self._drain_timeout, can_hurry=True)
+        leftovers = self._leftovers if any(not attempt._in_pool for attempt in self._running()) else None
+        if leftovers is not None:
+            leftovers.begin()
         left = [attempt for attempt in self._running() if not self._is_given_up(attempt)]
         if left:
             log.info("%d handlers have to stop now", len(left))
         for attempt in left:
             attempt.stop("draining")
         in_pool = any(self._lane.get(attempt.kind) is self._processes for attempt in left)
-        self._wait_idle(max(STOP_GRACE, self._limits.grace + 1) if in_pool else STOP_GRACE)
+        self._idle_within(max(STOP_GRACE, self._limits.grace + 1) if in_pool else STOP_GRACE, can_hurry=False)
         self._check_stuck()  # the waits above may have ended before the clock's next tick
-        self._interrupt_handlers()
+        self._interrupt_handlers(leftovers)
         for link in self._links:
             link.release_all()
             link.kept.wait_unwound(STOP_GRACE)
@@ -350,15 +360,24 @@ class Worker:
         self._loop.close()
         self._close_health_server()
         self._ended_stuck = self._stuck_error is not None
+        if leftovers is not None:
+            skip_threads_at_exit()
         log.info("worker %s has ended", self.id)
 
-    def _interrupt_handlers(self) -> None:
+    def _interrupt_handlers(self, leftovers: Leftovers | None) -> None:
         """Ends the handlers that ignore the shutdown, because they must not run beside the next attempts of their tasks."""
-        for attempt in self._running():
+        running = self._running()
+        for attempt in running:
             attempt._saw_stop = True
             if (activity := attempt._activity) is not None:
-                activity.interrupt(attempt._stopping)
-        self._wait_idle(UNWIND_TIME)
+                activity.interrupt(attempt._stopping, self._owns_process)
+        end = time.monotonic() + UNWIND_TIME
+        if running and leftovers is not None:
+            leftovers.terminate(UNWIND_TIME)
+        self._idle_within(end - time.monotonic(), can_hurry=False)
+        if running and leftovers is not None:
+            for attempt, report in leftovers.kill().items():
+                self._finish(attempt, report)
 
     def _run_stop_hooks(self) -> None:
         for hook in hooks.worker_stop[::-1]:
@@ -415,25 +434,29 @@ class Worker:
         return all(link.table.wait_idle(end - time.monotonic(), self._is_given_up) for link in self._links)
 
     def _is_given_up(self, attempt: Attempt) -> bool:
-        return attempt._abandoned or self._is_stuck_too_long(attempt)
+        is_held = self._leftovers is not None and self._leftovers.holds(attempt)
+        return is_held or attempt._abandoned or self._is_stuck_too_long(attempt)
 
-    def _idle_within(self, timeout: float) -> None:
-        """Waits until no handler runs, or a second signal asks for haste."""
+    def _idle_within(self, timeout: float, can_hurry: bool) -> None:
+        """Waits until no handler runs, or with can_hurry until a second signal asks for haste."""
         end = time.monotonic() + timeout
-        while not self._hurry and time.monotonic() < end:
+        while not (can_hurry and self._hurry) and time.monotonic() < end:
             if self._wait_idle(min(0.25, max(end - time.monotonic(), 0))):
                 return
 
     def run(self) -> None:
         """Runs tasks until SIGTERM, SIGINT or SIGHUP; raises what else has ended it.
 
-        A second signal tells the handlers to stop now, and a third ends the process.
+        A second signal tells the handlers to stop now, and a third ends the process. If handlers outlast
+        the drain timeout, it ends the programs that were started since the worker's start, and the
+        interpreter's exit does not wait for threads.
         """
         signals = [signal.SIGTERM, signal.SIGINT]
         closed = getattr(signal, "SIGHUP", None)  # the terminal is
         if closed is not None and signal.getsignal(closed) != signal.SIG_IGN:  # as under nohup
             signals.append(closed)
         self._waited_for, self._signals = True, []
+        self._owns_process = True
         self._asked.clear()
         try:
             with handled(signals, self._signal):
@@ -443,7 +466,7 @@ class Worker:
                     pass
                 self.stop()
         finally:
-            self._waited_for = False
+            self._waited_for = self._owns_process = False
         if self._error is not None:
             raise self._error
 
@@ -480,6 +503,8 @@ class Worker:
         link = attempt.link
         assert isinstance(link, Link)  # since it has begun
         if link.kept.ended(attempt):
+            return
+        if self._leftovers is not None and self._leftovers.hold(attempt, report):
             return
         if "park" in report.body or "suspend" in report.body:
             parks = [report.body["park"]] if "park" in report.body else report.body["suspend"]["start"]

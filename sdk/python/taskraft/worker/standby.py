@@ -65,6 +65,12 @@ class Standby:
                 self._tell(until)
 
     @property
+    def pid(self) -> int | None:
+        """The pid of the process, if it runs."""
+        process = self._process
+        return None if process is None else process.pid
+
+    @property
     def epoch(self) -> int:
         """Changes when the standby reports that the worker is blocked. Read it before asking for tasks."""
         return 0 if self._shared is None else self._shared.epoch

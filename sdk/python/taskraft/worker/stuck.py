@@ -13,6 +13,7 @@ from .attempt import Attempt
 log = logging.getLogger("taskraft")
 
 _EXIT_TIME = 3.0  # seconds for the interpreter to exit normally, which runs the atexit functions
+_ATEXIT_TIMEOUT = 10.0  # seconds for the atexit functions, after a shutdown that has stopped handlers
 
 
 def is_stuck(attempt: Attempt, seconds: float) -> bool:
@@ -34,3 +35,16 @@ def force_exit_soon() -> None:
     timer = threading.Timer(_EXIT_TIME, os._exit, args=(1,))
     timer.daemon = True
     timer.start()
+
+
+def skip_threads_at_exit() -> None:
+    """Keeps the interpreter from waiting for threads when the program ends. Its status and atexit functions are unaffected."""
+    exiting = threading.Event()
+
+    def limit_exit() -> None:  # an atexit function may wait for a thread too
+        exiting.wait()
+        time.sleep(_ATEXIT_TIMEOUT)
+        os._exit(1)
+
+    threading.Thread(target=limit_exit, name="taskraft-exit", daemon=True).start()  # Python 3.12 starts none during the exit
+    threading._shutdown = exiting.set  # type: ignore[attr-defined]  # the interpreter calls it to join the threads

@@ -9,6 +9,7 @@ import functools
 import logging
 import math
 import multiprocessing
+import multiprocessing.resource_tracker
 import queue
 import sys
 import threading
@@ -94,6 +95,11 @@ class Processes:
             self._changed.wait_for(lambda: not self._all, EXIT_TIME + 1)
         self._kill_all()
         self._threads.close()
+
+    def pids(self) -> list[int | None]:
+        """Returns the pids of the pool's processes, including the resource tracker of multiprocessing."""
+        tracker = getattr(multiprocessing.resource_tracker._resource_tracker, "_pid", None)
+        return [tracker, *(process.pid for process in list(self._all))]
 
     def _kill_all(self) -> None:
         if self._owner == this_process():

@@ -1,4 +1,4 @@
-"""A pool process with everything that it has started."""
+"""A process with everything that it has started."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
 
@@ -56,6 +56,12 @@ class Tree:
         if sys.platform == "win32":
             subprocess.run(["taskkill", "/T", "/F", "/PID", str(self._root)], capture_output=True)
             return
+        self.kill_members()
+        with contextlib.suppress(OSError):
+            os.killpg(self._root, signal.SIGKILL)
+
+    def kill_members(self) -> None:
+        """Kills all but the root."""
         killed: set[int] = set()
         for _ in range(16):  # some may fork meanwhile
             if not (new := set(self.members()) - killed):
@@ -64,8 +70,24 @@ class Tree:
             for pid in new:
                 with contextlib.suppress(OSError):
                     os.kill(pid, signal.SIGKILL)
-        with contextlib.suppress(OSError):
-            os.killpg(self._root, signal.SIGKILL)
+
+
+class LaterDescendants(Tree):
+    """The processes that this process starts from now on, and their descendants.
+
+    spared returns the pids of children that are left out, with their descendants.
+    """
+
+    def __init__(self, spared: Callable[[], Collection[int | None]]) -> None:
+        super().__init__(os.getpid())
+        self._spared = spared
+        self._earlier = set() if sys.platform == "win32" else {(e.pid, e.started) for e in _processes()}
+
+    def _belongs(self, e: _Entry, found: set[int]) -> bool:
+        if e.parent == self._root:
+            return (e.pid, e.started) not in self._earlier and e.pid not in self._spared()
+        # The root may share its group and session with other programs, such as those of a shell's pipeline.
+        return super()._belongs(e, found - {self._root})
 
 
 def _processes() -> Iterator[_Entry]:
@@ -79,7 +101,8 @@ def _processes() -> Iterator[_Entry]:
         return
     with contextlib.suppress(OSError):
         command = ["ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "stat=", "-o", "lstart="]
-        for line in subprocess.run(command, capture_output=True, text=True).stdout.splitlines():
+        ps = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        for line in ps.communicate()[0].splitlines():
             pid, parent, group, state, started = line.split(None, 4)
-            if not state.startswith("Z"):
+            if not state.startswith("Z") and int(pid) != ps.pid:
                 yield _Entry(int(pid), int(parent), int(group), int(group), started)

@@ -54,6 +54,7 @@ class Command(BaseCommand):
 
         def start() -> None:
             workers.append(self._worker(args))
+            workers[0]._owns_process = True
             workers[0].start()
 
         try:
