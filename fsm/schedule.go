@@ -84,7 +84,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	if name != c.GetSchedule() {
 		s.DeclaredName = c.GetSchedule()
 	}
-	if c.GetApp() != "" {
+	if c.GetApp() != "" || m.atLevel(feature.CodeOwners) {
 		s.App, s.Revision = c.GetApp(), c.GetRevision()
 	}
 	var outcome Outcome
@@ -150,6 +150,7 @@ func (m *Machine) createSchedule(s *Schedule) Outcome {
 	if !m.hasRoomForSchedule(s) {
 		return SchedulesFull
 	}
+	s.Paused = s.Paused || m.isPausedInAnotherQueue(s)
 	m.putScheduleAndResetFireTimes(nil, s)
 	if s.RunAtCreate && !s.Paused && s.spans(m.now) {
 		next := *s
@@ -171,7 +172,7 @@ func (m *Machine) checkReplacement(old, s *Schedule, replace bool) Outcome {
 		return Accepted
 	// The caller knows nothing of applications, as after the rollback of a deployment. Its schedule
 	// must neither be dormant nor ever be deleted.
-	case old.App != "" && m.callerMayControl(old):
+	case (old.App != "" || old.Revision != s.Revision) && m.callerMayControl(old):
 		return Accepted
 	}
 	return Existing

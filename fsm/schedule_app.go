@@ -18,6 +18,8 @@ import (
 //     time, so after a rollback the misfire policy decides on the times that have passed.
 //   - Without sessions a schedule does not become dormant, so workers can scale to zero. It wakes if
 //     the newest code has it, because only its tasks can make an autoscaler start that code.
+//   - A deployment can apply a declaration without an application. The schedule then goes to the
+//     application of a session that declares it, whose token need not be allowed to store it.
 
 // KeepDormant is how long a schedule stays dormant before it is deleted.
 const KeepDormant = 7 * 24 * 3600 * Second
@@ -120,7 +122,7 @@ func (m *Machine) updateSchedulesOfSession(before, after *Session) {
 	var names []string
 	for _, q := range slices.Concat(before.Queues, after.Queues) {
 		for name := range m.schedules.ownedNamesByQueue[q.Queue] { // order-free: the names are sorted below
-			if s := m.Schedule(name); before.countsFor(s) || after.countsFor(s) {
+			if s := m.Schedule(name); before.countsFor(s) || after.countsFor(s) || s.awaitsOwner() {
 				names = append(names, name)
 			}
 		}
@@ -150,16 +152,39 @@ func (m *Machine) setInNewestCode(name string, isDeclared bool) {
 	}
 }
 
+// awaitsOwner reports whether a schedule was applied as a declaration, but has no application yet.
+func (s *Schedule) awaitsOwner() bool { return s.App == "" && s.Revision != "" }
+
+// adoptSchedule gives a schedule to the application of a session that declares it, if there is one, and
+// returns the stored schedule. Among several applications it takes the first by name.
+func (m *Machine) adoptSchedule(old *Schedule, sessions []*Session) *Schedule {
+	adopted := old
+	for _, session := range sessions {
+		s := *old
+		s.App, s.InNewestCode = session.App, true
+		if _, isDeclared := session.revisionOf(&s); isDeclared && session.countsFor(&s) && (adopted == old || s.App < adopted.App) {
+			adopted = &s
+		}
+	}
+	if adopted != old {
+		m.putSchedule(old, adopted)
+	}
+	return adopted
+}
+
 // updateDormancy makes a stored schedule dormant, or wakes it, as the sessions of its application
 // require. sessionsByQueue caches the results of sessionsWithApps, and may be nil.
 func (m *Machine) updateDormancy(name string, sessionsByQueue map[string][]*Session) {
 	s := m.Schedule(name)
 	sessions, isCached := sessionsByQueue[s.queue()]
-	if !isCached && s.App != "" {
+	if !isCached && (s.App != "" || s.awaitsOwner()) {
 		sessions = m.sessionsWithApps(s.queue())
 		if sessionsByQueue != nil {
 			sessionsByQueue[s.queue()] = sessions
 		}
+	}
+	if s.awaitsOwner() {
+		s = m.adoptSchedule(s, sessions)
 	}
 	isServed, isDeclared := false, false
 	for _, session := range sessions {

@@ -69,3 +69,17 @@ func DeclarationKey(app, name, queue, kind string) string {
 	}
 	return queueName(queue) + "/" + name + "/" + kind
 }
+
+// isPausedInAnotherQueue reports whether a new schedule s is declared, and its token has a paused
+// declaration of the same name and kind. The task has then probably moved, which must not end the pause.
+func (m *Machine) isPausedInAnotherQueue(s *Schedule) bool {
+	if s.Revision == "" || !m.atLevel(feature.CodeOwners) {
+		return false
+	}
+	for _, other := range m.schedules.records.Values() {
+		if other.Paused && other.Revision != "" && other.Maker == s.Maker && other.declaredName() == s.declaredName() && other.Task.GetKind() == s.Task.GetKind() {
+			return true
+		}
+	}
+	return false
+}

@@ -17,7 +17,7 @@ type scheduleTable struct {
 	// byLeaderDueTime lists the schedules that are neither paused nor dormant, ordered by the time at
 	// which the leader must fire them or compute their next fire time.
 	byLeaderDueTime ordered.Set[namedDeadline]
-	// ownedNamesByQueue holds the names of each queue's schedules that belong to an application.
+	// ownedNamesByQueue holds the names of each queue's schedules that belong to an application, or await one.
 	ownedNamesByQueue map[string]map[string]bool
 	// unfinishedIDsBySchedule holds the IDs of each schedule's unfinished tasks.
 	unfinishedIDsBySchedule map[string]*index.IDSet
@@ -69,10 +69,10 @@ func (x *scheduleTable) updateOwnedIndex(old, s *Schedule) {
 	}
 }
 
-// queueIfOwned returns the schedule's queue if it belongs to an application, and otherwise "". s may
+// queueIfOwned returns the schedule's queue if it belongs to an application or awaits one, and otherwise "". s may
 // be nil.
 func (s *Schedule) queueIfOwned() string {
-	if s == nil || s.App == "" {
+	if s == nil || (s.App == "" && !s.awaitsOwner()) {
 		return ""
 	}
 	return s.queue()

@@ -10,11 +10,27 @@ import (
 // are read from its queue again whenever an attempt starts. An operator can therefore save a backlog
 // during an outage, and a worker still knows whether its attempt is the last one.
 
+func (m *Machine) backoffMax(spec *fsmpb.TaskSpec, settings *fsmpb.QueueSettings) int64 {
+	if spec.BackoffMax == nil && m.atLevel(feature.QueueRetries) {
+		return defaultBackoffMax(spec.BackoffBase, settings)
+	}
+	return firstSet(spec.BackoffMax, settings.BackoffMax, DefaultBackoffMax)
+}
+
 func (m *Machine) defaultTimeout(spec *fsmpb.TaskSpec) int64 {
 	if spec.GetBroadcast() != nil || !m.atLevel(feature.LongTimeouts) {
 		return shortDefaultTimeout
 	}
 	return DefaultTimeout
+}
+
+// defaultBackoffMax returns the longest retry delay of a task that has not set one. ownBase is the task's
+// own first delay, or nil. A first delay is not cut short by a longest delay that was chosen without it.
+func defaultBackoffMax(ownBase *int64, settings *fsmpb.QueueSettings) int64 {
+	if settings.BackoffMax != nil {
+		return max(*settings.BackoffMax, firstSet(ownBase, nil, 0))
+	}
+	return max(DefaultBackoffMax, firstSet(ownBase, settings.BackoffBase, 0))
 }
 
 // unsetOptions returns the Options.Defaults of a new task. A broadcast has none, because its targets
@@ -55,11 +71,12 @@ func (q *queueState) changedRetryPolicy(t *Task) *Options {
 	if t.Defaults&UnsetMaxAttempts != 0 {
 		current.maxAttempts = max(firstSet(nil, settings.MaxAttempts, DefaultMaxAttempts), t.Failures+1)
 	}
+	ownBase := &stored.backoffBase
 	if t.Defaults&UnsetBackoffBase != 0 {
-		current.backoffBase = firstSet(nil, settings.BackoffBase, DefaultBackoffBase)
+		ownBase, current.backoffBase = nil, firstSet(nil, settings.BackoffBase, DefaultBackoffBase)
 	}
 	if t.Defaults&UnsetBackoffMax != 0 {
-		current.backoffMax = firstSet(nil, settings.BackoffMax, DefaultBackoffMax)
+		current.backoffMax = defaultBackoffMax(ownBase, settings)
 	}
 	if current == stored {
 		return nil

@@ -312,7 +312,7 @@ func (m *Machine) resolveOptions(spec *fsmpb.TaskSpec, q *queueRecord, creator u
 		Timeout:     max(firstSet(spec.Timeout, d.Timeout, m.defaultTimeout(spec)), 1),
 		MaxAttempts: max(firstSet(spec.MaxAttempts, d.MaxAttempts, DefaultMaxAttempts), 1),
 		BackoffBase: firstSet(spec.BackoffBase, d.BackoffBase, DefaultBackoffBase),
-		BackoffMax:  firstSet(spec.BackoffMax, d.BackoffMax, DefaultBackoffMax),
+		BackoffMax:  m.backoffMax(spec, d),
 		Retain:      max(firstSet(spec.Retain, d.Retain, DefaultRetain), 0),
 		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
 		Defaults:    m.unsetOptions(spec, d),

@@ -255,6 +255,16 @@ func (m *Machine) followQueuePolicy(t *Task) {
 		t.BackoffBase = pickOption(nil, settings.BackoffBase, second)
 	}
 	if t.FollowsBackoffMax {
-		t.BackoffMax = pickOption(nil, settings.BackoffMax, 10*minute)
+		t.BackoffMax = inheritedBackoffMax(t.BackoffBase, !t.FollowsBackoffBase, settings)
 	}
+}
+
+// inheritedBackoffMax returns the longest retry delay of a task that has not set one, from feature level 8
+// on. It is at least the first delay, unless the task takes that from a queue which sets a longest delay.
+func inheritedBackoffMax(base int64, isOwnBase bool, settings *fsmpb.QueueSettings) int64 {
+	longest := pickOption(nil, settings.BackoffMax, 10*minute)
+	if isOwnBase || settings.BackoffMax == nil {
+		return max(longest, base)
+	}
+	return longest
 }

@@ -69,7 +69,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	spec := proto.CloneOf(c)
 	spec.Schedule = m.storedName(c)
 	spec.Replace, spec.KeepOwner, spec.DefaultOverlap = false, false, false
-	if spec.App == "" {
+	if spec.App == "" && m.level < 8 {
 		spec.Revision = ""
 	}
 	if spec.Task == nil {
@@ -98,6 +98,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	maker, outcome := m.caller.number(), ""
 	switch {
 	case isNew:
+		spec.Paused = spec.Paused || m.continuesPausedDeclaration(c)
 		s = &Schedule{DeclaredName: c.GetSchedule()}
 		m.schedules[spec.GetSchedule()] = s
 	case c.GetApp() != "":
@@ -150,10 +151,10 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 // or "" if the request replaces the schedule. spec is the request in its stored form.
 func (m *Machine) redefinitionOutcome(s *Schedule, spec *fsmpb.SetSchedule, replace bool) string {
 	definition := proto.CloneOf(s.spec)
-	definition.App, definition.Revision = "", ""
+	definition.App, definition.Revision = "", spec.GetRevision()
 	same, mayReplace := proto.Equal(definition, spec), !m.isProtectedFromCaller(s)
 	switch {
-	case same && mayReplace && s.App != "": // the schedule leaves its application
+	case same && mayReplace && (s.App != "" || s.Revision != spec.GetRevision()): // the schedule leaves its application or revision
 		return ""
 	case m.level >= 5 && replace && mayReplace && m.isOrphaned(s): // the schedule gets a new owner
 		return ""

@@ -143,9 +143,37 @@ func (m *Machine) noteCode(before, o *session) {
 	m.updateDormancy()
 }
 
+// continuesPausedDeclaration reports whether a request for a new schedule declares one whose name and kind
+// belong to a paused declaration of the same token.
+func (m *Machine) continuesPausedDeclaration(c *fsmpb.SetSchedule) bool {
+	isPausedTwin := func(s *Schedule) bool {
+		return s.Paused && s.Revision != "" && s.Maker == m.caller.number() && s.DeclaredName == c.GetSchedule() && s.spec.GetTask().GetKind() == c.GetTask().GetKind()
+	}
+	return m.level >= 8 && c.GetRevision() != "" && slices.ContainsFunc(slices.Collect(maps.Values(m.schedules)), isPausedTwin)
+}
+
+// adopt gives an applied declaration to the first application, by name, of the sessions that declare it.
+func (m *Machine) adopt(s *Schedule) {
+	var apps []string
+	for _, o := range m.sessions {
+		claimed := *s
+		claimed.App = o.app
+		if _, ok := o.revisionOf(s); ok && o.speaksFor(&claimed) {
+			apps = append(apps, o.app)
+		}
+	}
+	if len(apps) > 0 {
+		s.App, s.isInNewestCode = slices.Min(apps), true
+		s.spec.App = s.App
+	}
+}
+
 // updateDormancy decides which schedules are dormant, after a change of a session or a schedule.
 func (m *Machine) updateDormancy() {
 	for _, s := range m.schedules {
+		if s.App == "" && s.Revision != "" {
+			m.adopt(s)
+		}
 		sessions, declared := 0, false
 		for _, o := range m.sessions {
 			if _, ok := o.revisionOf(s); o.speaksFor(s) {

@@ -323,6 +323,9 @@ func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	if t.Unique != "" {
 		t.KeyQueue = t.Queue
 	}
+	if m.level >= 8 && s.BackoffMax == nil {
+		t.BackoffMax = inheritedBackoffMax(t.BackoffBase, s.BackoffBase != nil, q.settings)
+	}
 	if m.level >= 8 && s.GetBroadcast() == nil {
 		t.FollowsAttempts, t.FollowsBackoffBase, t.FollowsBackoffMax = s.MaxAttempts == nil, s.BackoffBase == nil, s.BackoffMax == nil
 		t.HasDefaultTimeout = s.Timeout == nil && q.settings.Timeout == nil

@@ -55,8 +55,11 @@ func (a *App) PrintHint(hint, arg string) {
 	}
 }
 
-// suggestRerun suggests running the same command again with an additional flag.
+// suggestRerun suggests running the same command again with an additional flag, unless it has that flag.
 func (a *App) suggestRerun(flag []string) {
+	if _, hasFlag := a.CommandLine().get(flag[0]); hasFlag && len(flag) == 1 {
+		return
+	}
 	words := a.CommandLine().with(flag[0], flag[1:]...).words()
 	// Name only the flag if the whole command is too long to print, or if it reads standard input
 	// ("-"). A pasted copy would not get the piped data.

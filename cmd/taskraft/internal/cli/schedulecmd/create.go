@@ -41,8 +41,8 @@ func (f *scheduleFlags) rows() settings.Table {
 			Value: zoneValue{&f.zone},
 		},
 		{
-			Flag: "misfire", Arg: "POLICY", Default: "last", Value: settings.Text(&f.misfire, settings.OneOf("last", "skip", "all")),
-			Doc: "how to handle fire times missed by more than 30s while there was no leader: last, skip or all",
+			Flag: "misfire", Arg: "POLICY", Value: settings.Text(&f.misfire, settings.OneOf("last", "skip", "all")),
+			Doc: "how to handle fire times missed by more than 30s while there was no leader: last, skip or all (default last)",
 		},
 		{Flag: "max-misfires", Arg: "N", Value: settings.Int(&f.maxMisfires, 1, 1000, nil), Doc: "with --misfire all: run at most the N most recent missed times (default 10)"},
 		{
@@ -92,7 +92,8 @@ one, even if masters fail. Creating an identical schedule again is not an error.
 schedule stays paused, even with --replace, until you run taskraft schedule resume.
 
 By default, one run executes at a time, and at most one waits, with the latest fire time. If
-workers declare the schedule, --replace lasts until their declaration changes.
+workers declare the schedule, --replace changes only the settings that you give, and lasts
+until their declaration changes.
 
 Daylight saving time: a time that the clocks skip fires once, right after the gap, and a
 time that occurs twice fires once. Expressions that match every hour follow elapsed time
@@ -149,12 +150,18 @@ func createSchedule(ctx context.Context, a *app.App, c *client.Client, f *schedu
 	}
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
-	r, err := c.CreateSchedule(ctx, client.Schedule{
+	s := client.Schedule{
 		Name: f.name, Cron: f.cron, TimeZone: f.zone, Task: t, MaxMisfires: f.maxMisfires, Replace: f.replace, KeepOwner: f.replace, Paused: f.paused, Jitter: f.jitter,
 		Start: f.start, End: f.end, RunAtCreate: f.runAtCreate,
 		Misfire: taskraftv1.MisfirePolicy(taskraftv1.MisfirePolicy_value["MISFIRE_"+strings.ToUpper(f.misfire)]),
 		Overlap: taskraftv1.OverlapPolicy(taskraftv1.OverlapPolicy_value["OVERLAP_"+strings.ToUpper(f.overlap)]),
-	})
+	}
+	if f.replace {
+		if err := completeEdit(ctx, c, &s); err != nil {
+			return err
+		}
+	}
+	r, err := c.CreateSchedule(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -58,8 +58,8 @@ Like the crontab command, an import replaces the previous one with the same file
 prefix: an edited line updates its schedule, and the schedule of a removed line is deleted.
 An edited line is matched to the schedule with the most similar command, and a paused schedule
 stays paused. Without --prefix, an import is rejected if it would delete or change the jobs
-of what may be another crontab: one from another user or machine, or one without a command
-in common that was not read from the same path.
+of what may be another crontab: one from another user or machine, or one that was not read from
+the same path, unless the file still has most of its commands or has no others.
 
 Each command runs once, without retries and for at most 30 days, through sh -c or the shell
 named in SHELL. A worker must allow that shell: taskraft worker run --allow-command sh.

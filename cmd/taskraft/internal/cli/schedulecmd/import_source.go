@@ -62,10 +62,15 @@ func (t *importedCrontab) checkSource(existing []*taskraftv1.Schedule, change sc
 		return nil
 	}
 	earlier := slices.DeleteFunc(slices.Clone(existing), func(s *taskraftv1.Schedule) bool { return scheduleImportID(s) != t.importID() })
-	sharesCommand := slices.ContainsFunc(earlier, func(s *taskraftv1.Schedule) bool {
+	shared := 0
+	for _, s := range earlier {
 		old := importedJob(s)
-		return slices.ContainsFunc(t.jobs, func(j crontab.Job) bool { return sameCommand(old, j) })
-	})
+		if slices.ContainsFunc(t.jobs, func(j crontab.Job) bool { return sameCommand(old, j) }) {
+			shared++
+		}
+	}
+	// Unrelated crontabs often share a line. An edit keeps most commands, or adds none.
+	isEdit := 2*shared > len(earlier) || shared >= len(t.jobs)
 	for _, s := range earlier {
 		if !t.replacesJob(s, change) {
 			continue
@@ -76,8 +81,8 @@ func (t *importedCrontab) checkSource(existing []*taskraftv1.Schedule, change sc
 		switch {
 		case source.account != "" && source.account != t.source.account:
 			origin = "the crontab of " + source.account
-		case !samePath && !sharesCommand:
-			origin = "a crontab that has no command in common with it"
+		case !samePath && !isEdit:
+			origin = "a crontab whose commands mostly differ"
 		default:
 			continue
 		}

@@ -73,7 +73,7 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.prioritySet), Doc: "priority from -100 to 100; higher runs first", Example: "10"},
 		{Flag: "delay", Arg: "DURATION", Value: app.DelayValue{P: &f.delay}, Doc: "wait this long before starting; 0s or less means now", Example: "10m"},
 		{Flag: "at", Arg: "TIME", Value: settings.Time(&f.at), Doc: "do not start before this time", Example: "2026-01-31T09:00:00Z"},
-		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "timeout for each attempt (default the queue's, or 5m)", Example: "5m"},
+		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "timeout for each attempt (default the queue's, or 1h)", Example: "5m"},
 		{Flag: "max-attempts", Arg: "N", Value: settings.Int(&f.maxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts, nil), Doc: "number of attempts, including the first, before the task is DEAD (default the queue's, or 3)"},
 		{Flag: "backoff", Arg: "BASE,MAX", List: true, Value: app.BackoffValue(&f.backoff), Doc: "retry delay: exponential backoff from BASE up to MAX, with jitter (default the queue's, or 1s,10m)", Example: "1s,10m"},
 		{Flag: "request-id", Arg: "ID", Value: settings.Text(&f.requestID, nil), Doc: "idempotency key: repeating a submit with the same key and content returns the same task"},

@@ -210,7 +210,7 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 		matched += g.GetCount()
 	}
 	if matched > n {
-		a.Info("%s cannot be retried now: for the reason, retry one by its id", phrase.Plural(int(matched-n), "matching task"))
+		a.Info("skipped %s: a retry by id runs an outdated or expired task, and otherwise gives the reason", phrase.Plural(int(matched-n), "matching task"))
 	}
 	if matched+n == 0 {
 		a.Info("no dead task matches")
