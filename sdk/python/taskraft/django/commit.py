@@ -24,6 +24,7 @@ from ..client import Client
 from ..errors import TaskraftError
 from ..middleware import may_change_calls
 from ..submitted import Submitted
+from ..testing.checks import check_spec
 
 log = logging.getLogger("taskraft")
 
@@ -89,10 +90,12 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
     """Returns a callback that calls send after a commit. It raises now what is known to be wrong with the call."""
     options = call.options.copy()
     options.pop("after", None)  # a dependency from the same transaction has no id yet
-    dataclasses.replace(call, options=options).encoded()
+    checked = dataclasses.replace(call, options=options)
+    checked.encoded()
     size = len(call.payload)
     if not may_change_calls():
         limits.check_size(size, call.content_type)
+        check_spec(checked.spec(), limits.MAX_SIZE)
         if size > limits.DEFAULT_SIZE and not to.local:
             masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
             limits.check_payload(masters, size)

@@ -13,6 +13,7 @@ from ..chain import around_submit
 from ..client import Client, client, in_test_mode
 from ..errors import TaskraftError
 from ..submitted import Submitted
+from ..testing.checks import check_spec
 from ..twins import block
 from . import commit, outbox
 
@@ -50,7 +51,9 @@ def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:
 
     async def insert(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:
         limits.check_size(len(calls[0].payload), calls[0].content_type)
-        outbox.insert(calls[0].spec(), using)
+        spec = calls[0].spec()
+        check_spec(spec, limits.MAX_SIZE)
+        outbox.insert(spec, using)
         return [_InOutbox()]
 
     block(around_submit([call], insert))

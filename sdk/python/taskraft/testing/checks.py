@@ -1,4 +1,4 @@
-"""What a master checks in a submitted task, so that a test mode fails where production would."""
+"""What a master checks in a submitted task, for test modes and for submits that wait for a commit."""
 
 from __future__ import annotations
 

@@ -12,6 +12,7 @@ import pytest
 from django.db import connection
 from places import ROOT
 
+import taskraft
 from taskraft.django import outbox
 
 HERE = Path(__file__).parent
@@ -36,3 +37,17 @@ def sql():
         execute(f"DROP TABLE IF EXISTS {table}")
         execute(create)
     return execute
+
+
+@pytest.fixture
+def checked_at_commit():
+    """Installs middleware that could correct a call, so that an invalid submit fails only after its commit."""
+
+    class Unchanged(taskraft.Middleware):
+        def submit(self, call):
+            yield call
+
+    middleware = Unchanged()
+    taskraft.add_middleware(middleware)
+    yield
+    taskraft.remove_middleware(middleware)

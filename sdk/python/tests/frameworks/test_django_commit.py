@@ -10,6 +10,7 @@ from django.test import override_settings
 from transactions import like_a_test_case
 
 import taskraft
+from taskraft.django import submit_on_commit, submit_to_outbox
 
 tenant = contextvars.ContextVar("tenant", default="")
 
@@ -71,14 +72,25 @@ def test_every_database_must_commit(recipients, rolled_back):
     assert recipients() == ([] if rolled_back else ["both"])
 
 
-def test_failed_submit_raises_after_the_others(recipients):
+@pytest.mark.parametrize("options", [{"unique_key": "x" * 140}, {"priority": 500}, {"delay": 60, "expires_in": 30}])
+def test_invalid_option_raises_at_the_call(options, sql, taskraft_master):
+    task, field = mail_receipt.using(**options), list(options)[-1]
+    with transaction.atomic():
+        with pytest.raises(taskraft.Refused, match=field):
+            task.submit_sync("ada")
+        for submit in (submit_on_commit, submit_to_outbox):
+            with pytest.raises(taskraft.Refused, match=field):
+                submit(task.call("ada"))
+
+
+def test_failed_submit_raises_after_the_others(recipients, checked_at_commit):
     with pytest.raises(taskraft.Refused, match="priority"), transaction.atomic():
         mail_receipt.using(priority=1000).submit_sync("invalid")
         mail_receipt.submit_sync("valid")
     assert recipients() == ["valid"]
 
 
-def test_failed_submit_skips_no_callback_of_the_application(taskraft_recorder):
+def test_failed_submit_skips_no_callback_of_the_application(taskraft_recorder, checked_at_commit):
     called = []
     with pytest.raises(taskraft.Refused), transaction.atomic():
         mail_receipt.using(priority=1000).submit_sync("invalid")

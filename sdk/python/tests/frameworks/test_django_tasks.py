@@ -232,12 +232,10 @@ def test_outbox_row_that_mentions_a_result_is_not_that_result(sql, master):
         outbox.get_result(result.id)
 
 
-def test_rejected_task_does_not_lose_the_others(master, caplog):
+def test_rejected_task_does_not_lose_the_others(master, caplog, checked_at_commit):
     task = tasks.echo.using(backend="on_commit")
     too_late = task.using(run_after=timezone.now() + timedelta(days=40_000))
     with pytest.raises(taskraft.Refused, match="run_at"), transaction.atomic():
-        with pytest.raises(taskraft.Refused, match="at most 16777216"):
-            task.enqueue("x" * (16 << 20))
         too_late.enqueue()
         kept = task.enqueue()
     kept.refresh()
@@ -270,7 +268,8 @@ def test_test_modes_limit_payloads(taskraft_recorder):
     assert tasks.echo.enqueue("x" * 100_000).status == "READY"
 
 
-def test_outbox(sql, taskraft_master, tmp_path):
+def test_outbox(sql, taskraft_master, tmp_path, monkeypatch):
+    monkeypatch.setattr("taskraft.django.submit.check_spec", lambda *_: None)  # so that the masters reject a task
     with transaction.atomic():
         result = tasks.second_attempt.using(backend="outbox").enqueue()
     too_late = tasks.echo.using(backend="outbox", run_after=timezone.now() + timedelta(days=40_000)).enqueue()
