@@ -117,8 +117,11 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
     return lambda: context.run(send_in_time)
 
 
-def after_commits(transactions: Sequence[Transaction], send: Callable[[], None]) -> None:
-    """Calls send after the last of the commits. A rollback of any of the transactions drops the call."""
+def after_commits(transactions: Sequence[Transaction], send: Callable[[], None], robust: bool = False) -> None:
+    """Calls send after the last of the commits. A rollback of any of the transactions drops the call.
+
+    With robust, Django logs an error of send instead of raising it.
+    """
     uncommitted = set(transactions)
 
     def committed(transaction: Transaction) -> None:
@@ -129,7 +132,7 @@ def after_commits(transactions: Sequence[Transaction], send: Callable[[], None])
     for transaction in transactions:
         connection = transaction.connection
         hooks = vars(connection).get("_taskraft_hooks") or _ConnectionHooks(connection)
-        connection.on_commit(_Callback(hooks, transaction.savepoint, functools.partial(committed, transaction)))
+        connection.on_commit(_Callback(hooks, transaction.savepoint, functools.partial(committed, transaction), robust), robust)
 
 
 class _ConnectionHooks:
@@ -139,8 +142,9 @@ class _ConnectionHooks:
         self.errors: list[Exception] | None = None  # a list while the connection runs its callbacks
         self._connection = connection
         self._release_savepoint = connection.savepoint_commit
+        self._run_commit_hooks = connection.run_and_clear_commit_hooks
         connection.savepoint_commit = self._savepoint_commit
-        connection.run_and_clear_commit_hooks = functools.partial(self._run_all, [connection.run_and_clear_commit_hooks])
+        connection.run_and_clear_commit_hooks = functools.partial(self._run_all, [self._after_commit])
         connection._taskraft_hooks = self
 
     def _run_all(self, callbacks: Sequence[Callable[[], None]]) -> None:
@@ -156,6 +160,18 @@ class _ConnectionHooks:
         if errors:
             raise errors[0]
 
+    def _after_commit(self) -> None:
+        """Runs Django's callbacks. If one of the application's raises, the submits behind it still happen."""
+        entries = self._connection.run_on_commit  # Django removes each entry before it calls it
+        try:
+            self._run_commit_hooks()
+        except Exception:
+            for _, callback, _ in entries:
+                if isinstance(callback, _Callback):
+                    with contextlib.suppress(TaskraftError):  # postponed has logged it
+                        callback()
+            raise
+
     def _savepoint_commit(self, savepoint: str) -> None:
         self._release_savepoint(savepoint)
         entries = self._connection.run_on_commit
@@ -168,8 +184,9 @@ class _ConnectionHooks:
 class _Callback:
     """One submit's entry in a connection's on_commit list."""
 
-    def __init__(self, hooks: _ConnectionHooks, savepoint: str | None, committed: Callable[[], None]) -> None:
+    def __init__(self, hooks: _ConnectionHooks, savepoint: str | None, committed: Callable[[], None], robust: bool) -> None:
         self.savepoint = savepoint
+        self._robust = robust
         self._hooks = hooks
         self._committed = committed
 
@@ -177,7 +194,7 @@ class _Callback:
         try:
             self._committed()
         except Exception as e:
-            if self._hooks.errors is None:  # captureOnCommitCallbacks calls it directly
+            if self._robust or self._hooks.errors is None:  # captureOnCommitCallbacks calls it directly
                 raise
             self._hooks.errors.append(e)
 

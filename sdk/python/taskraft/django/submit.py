@@ -23,7 +23,7 @@ def submit_on_commit(call: Call[Any], using: str | None = None, robust: bool = T
 
     The task is lost if the process crashes between the commit and the submit: submit_to_outbox
     closes that gap. using is the alias of the database. A submit that fails after the commit is
-    logged. Without robust it raises instead, and Django skips the transaction's later callbacks.
+    logged. Without robust it raises instead, after the transaction's other callbacks.
     """
     _check(call)
     after_commit(client(), call, lambda: client().submit_sync(call), using, robust)
@@ -33,11 +33,12 @@ def after_commit(
     to: Client, call: Call[Any], submit: Callable[[], object], using: str | None, robust: bool = True
 ) -> None:
     """Has submit called after the commit, and raises now what is known to be wrong with the call."""
-    if not transaction.get_connection(using).in_atomic_block:
+    connection = transaction.get_connection(using)
+    if not connection.in_atomic_block:
         transaction.on_commit(submit, using)  # runs now, and raises to the caller
         return
     # A test wants to see the failure of an inline task.
-    transaction.on_commit(commit.postponed(to, call, submit), using, robust and not to.local)
+    commit.after_commits([commit.Transaction(connection, None)], commit.postponed(to, call, submit), robust and not to.local)
 
 
 def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:

@@ -98,6 +98,16 @@ def test_failed_submit_skips_no_callback_of_the_application(taskraft_recorder, c
     assert called == [True]
 
 
+def test_failed_callback_of_the_application_drops_no_submit(taskraft_master):
+    with pytest.raises(ZeroDivisionError), transaction.atomic():
+        mail_receipt.submit_sync("before")
+        transaction.on_commit(lambda: 1 / 0)
+        mail_receipt.submit_sync("after")
+        submit_on_commit(mail_receipt.using(at_latest=60).call("rejected by the masters"))
+        submit_on_commit(mail_receipt.call("explicit"))
+    assert len(list(taskraft_master.client.tasks_sync())) == 3
+
+
 def test_submits_that_do_not_wait(recipients):
     with transaction.atomic():
         taskraft.client().submit_sync(mail_receipt.call("client"))
