@@ -118,7 +118,7 @@ class TaskraftBackend(BaseTaskBackend):
         """Returns the open transactions whose commits an enqueue waits for."""
         if self.mode != "on_commit":
             return []
-        return [one for one in commit.open_transactions() if self.database in (None, one.connection.alias)]
+        return commit.open_transactions(self.database)
 
     def _submit(self, call: Call[Any], result: TaskResult) -> None:
         if self.mode == "outbox" and not self._local:

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from django.conf import settings
 from django.db import connections
+from django.db.transaction import TransactionManagementError
 
 from .. import limits, timeouts
 from ..call import Call
@@ -30,7 +31,7 @@ log = logging.getLogger("taskraft")
 
 R = TypeVar("R")
 
-# For each connection, how many of its atomic blocks were entered before the current step or inline handler.
+# For each connection in a transaction, how many of its atomic blocks were entered before the current step or inline handler.
 _outer_depths: contextvars.ContextVar[dict[Any, int] | None] = contextvars.ContextVar("taskraft_outer_depths", default=None)
 
 
@@ -46,15 +47,26 @@ def default_mode() -> str:
     return str((getattr(settings, "TASKRAFT", None) or {}).get("SUBMIT", "on_commit"))
 
 
-def open_transactions() -> list[Transaction]:
-    """Returns the transactions that a submit on this thread waits for."""
+def open_transactions(alias: str | None = None) -> list[Transaction]:
+    """Returns the transactions that a submit on this thread waits for, in one database or in all.
+
+    Like Django's on_commit, it raises if autocommit is off. Such a connection may never commit, so a waiting submit could be lost.
+    """
     found = []
+    outer_depths = _outer_depths.get() or {}
     for connection in connections.all(initialized_only=True):
+        if alias not in (None, connection.alias):
+            continue
+        if _is_manual(connection) and connection not in outer_depths:
+            raise TransactionManagementError(
+                f"a submit cannot wait for the commit, because autocommit is off in database {connection.alias!r}: use "
+                "taskraft.django.submit_to_outbox(task.call(…)), or taskraft.client().submit_sync(task.call(…)) after the commit"
+            )
         if not connection.in_atomic_block:
             continue
         blocks = connection.atomic_blocks
         test_depth = sum(block._from_testcase for block in blocks)
-        outer_depth = max(test_depth, (_outer_depths.get() or {}).get(connection, 0))
+        outer_depth = max(test_depth, outer_depths.get(connection, 0))
         own_depth = len(blocks) - outer_depth
         if own_depth <= 0:
             continue
@@ -65,10 +77,18 @@ def open_transactions() -> list[Transaction]:
     return found
 
 
+def _is_manual(connection: Any) -> bool:
+    """Reports whether the application has turned autocommit off, and so commits by itself."""
+    if connection.in_atomic_block:
+        return not connection.commit_on_exit
+    return connection.connection is not None and not connection.autocommit
+
+
 @contextlib.contextmanager
 def ignoring_open_transactions() -> Iterator[None]:
     """Keeps the submits inside the block from waiting for the transactions that are open now."""
-    depths = {connection: len(connection.atomic_blocks) for connection in connections.all(initialized_only=True)}
+    in_transaction = [one for one in connections.all(initialized_only=True) if one.in_atomic_block or _is_manual(one)]
+    depths = {connection: len(connection.atomic_blocks) for connection in in_transaction}
     before = _outer_depths.set(depths)
     try:
         yield
@@ -78,8 +98,8 @@ def ignoring_open_transactions() -> Iterator[None]:
 
 def submit(to: Client, call: Call[R]) -> Submitted[R]:
     """Submits a task when all open transactions have committed, or immediately if there is none."""
-    transactions = open_transactions()
-    if not transactions or default_mode() == "immediately":
+    transactions = [] if default_mode() == "immediately" else open_transactions()
+    if not transactions:
         return to.submit_sync(call)
     handle: _Uncommitted[R] = _Uncommitted(call.kind)
     after_commits(transactions, postponed(to, call, lambda: handle._become(to.submit_sync(call))))

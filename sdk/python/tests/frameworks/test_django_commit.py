@@ -108,6 +108,22 @@ def test_failed_callback_of_the_application_drops_no_submit(taskraft_master):
     assert len(list(taskraft_master.client.tasks_sync())) == 3
 
 
+@pytest.mark.parametrize("block", [contextlib.nullcontext, transaction.atomic])
+def test_submit_raises_while_autocommit_is_off(block, taskraft_inline):
+    transaction.set_autocommit(False)
+    try:
+        with block():
+            with pytest.raises(transaction.TransactionManagementError, match="autocommit is off"):
+                mail_receipt.submit_sync("manual")
+            with override_settings(TASKRAFT={"SUBMIT": "immediately"}):
+                mail_receipt.submit_sync("setting")
+            mail_from_a_handler.run_sync()
+    finally:
+        transaction.rollback()
+        transaction.set_autocommit(True)
+    assert [task.arguments["to"] for task in taskraft_inline.of(mail_receipt)] == ["setting", "handler"]
+
+
 def test_submits_that_do_not_wait(recipients):
     with transaction.atomic():
         taskraft.client().submit_sync(mail_receipt.call("client"))
