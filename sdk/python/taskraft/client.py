@@ -41,7 +41,7 @@ from .stand_in import StandIn
 from .submitted import Submitted, signal_body
 from .twins import block, blocking, blocking_iterator
 from .unawaited import sent_if_unawaited
-from .workflow.context import of_attempt
+from .workflow.context import find_handler, of_attempt
 from .workflow.needs import Sealing
 
 if TYPE_CHECKING:
@@ -168,7 +168,19 @@ class Client(Management):
             return await payloads.supply(masters, calls, request)
 
         id, there, new = await send_in_either_form([_with_submitter(masters, call)], send)
+        return await self._to_handle(masters, call, (id, there, new))
+
+    async def _to_handle(self, masters: Masters, call: Call[R], receipt: submits.Receipt) -> Submitted[R]:
+        """Returns the handle for a receipt. A handler's helper thread that got the handler's own task submits again.
+
+        Such a thread lacks the handler's context, so only the receipt shows whose successor the call is.
+        """
+        id, there, new = receipt
         if there and not new:
+            if call.options.get("unique_key") and not call.submitted_by and of_attempt.get(None) is None:
+                steps = find_handler(masters.cluster, id)
+                if steps is not None and steps.attempt._feature_level >= SUCCESSORS:
+                    return await self._submit(dataclasses.replace(call, submitted_by=id))
             _warn_if_own_task(masters, call, id)
         return Submitted(masters, id, call.read, there, new)
 
@@ -198,11 +210,9 @@ class Client(Management):
 
             try:
                 for part in bulk.divide(calls):
-                    for id, there, new in await send_in_either_form(part.calls, functools.partial(send_part, part)):
-                        if there and not new:
-                            _warn_if_own_task(masters, calls[len(ids)], id)
-                        tasks.append(Submitted(masters, id, calls[len(ids)].read, there, new))
-                        ids.append(id)
+                    for receipt in await send_in_either_form(part.calls, functools.partial(send_part, part)):
+                        tasks.append(await self._to_handle(masters, calls[len(ids)], receipt))
+                        ids.append(tasks[-1].id)
             except TaskraftError as e:
                 bulk.note_partial(e, tasks)
                 raise

@@ -6,6 +6,7 @@ import itertools
 
 import pytest
 from mocks import Mock
+from workers import Workers
 
 import taskraft
 import taskraft.testing
@@ -94,6 +95,29 @@ def test_handler_submits_its_successor_with_its_own_key(taskraft_master, warned,
     (successor,) = set(first.result_sync(30))
     assert first.id != successor == taskraft_master.client.find_sync("sync-17").id
     assert warned("") == []
+
+
+CRAWLER = """
+import concurrent.futures, taskraft
+
+def crawl(many: bool) -> int:
+    call = taskraft.call(taskraft.attempt().kind, delay=3600, unique_key="crawl")
+    client = taskraft.client()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        return pool.submit(lambda: client.submit_many_sync([call])[0] if many else client.submit_sync(call)).result().id
+
+taskraft.task(kind="in_thread")(crawl)
+taskraft.task(kind="in_pool", process=True)(crawl)
+"""
+
+
+@pytest.mark.parametrize(("kind", "many"), [("in_thread", False), ("in_thread", True), ("in_pool", False)])
+def test_helper_thread_submits_its_handlers_successor(taskraft_master, tmp_path, kind, many):
+    (tmp_path / "jobs.py").write_text(CRAWLER)
+    with Workers([taskraft_master.http], tmp_path) as workers:
+        workers.start()
+        first = taskraft_master.client.submit_sync(taskraft.call(kind, {"many": many}, unique_key="crawl"))
+        assert first.id != first.result_sync(30) == taskraft_master.client.find_sync("crawl").id
 
 
 def test_memory_for_warnings_is_bounded(warned):

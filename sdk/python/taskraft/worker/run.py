@@ -23,6 +23,7 @@ from ..durations import Duration, to_seconds
 from ..errors import HandlerStuck, TaskraftError
 from ..process import this_process
 from ..task import Task, registry
+from ..workflow.context import process_handlers
 from . import logs
 from .attempt import Attempt
 from .handler import log_failure
@@ -252,7 +253,10 @@ class Worker:
             self._loop.close()
             self._close_health_server()
             raise
-        self._leftovers = Leftovers(self._own_pids) if self._owns_process else None
+        self._leftovers = None
+        if self._owns_process:
+            self._leftovers = Leftovers(self._own_pids)
+            process_handlers.get()[:] = [lambda: [attempt.steps for attempt in self._running()]]
         self._runs = True
         with self._starting:
             if self._declarer is not None:
@@ -360,6 +364,8 @@ class Worker:
         self._loop.close()
         self._close_health_server()
         self._ended_stuck = self._stuck_error is not None
+        if self._leftovers is not None:
+            process_handlers.get().clear()
         if leftovers is not None:
             skip_threads_at_exit()
         log.info("worker %s has ended", self.id)

@@ -21,6 +21,7 @@ from ... import frameworks
 from ...errors import Stopped
 from ...task import Task, registry
 from ...tracebacks import describe
+from ...workflow.context import process_handlers
 from .. import handler, logs
 from ..attempt import Attempt
 from ..buffer import WINDOW
@@ -79,6 +80,7 @@ class _Child:
             handler.log_failure(attempt, report, e)
             return report, False
         self.tell("begun")
+        process_handlers.get()[:] = [lambda: [attempt.steps]]
         try:
             self._running = attempt
             self._interrupt()
@@ -86,6 +88,7 @@ class _Child:
             self._running = None
         except Stopped as e:  # it came just outside of the handler
             report = raised(attempt, e)
+        process_handlers.get().clear()
         return report, True
 
     def _prepare(self, module: str, kind: str) -> Task[Any, Any]:
