@@ -2,10 +2,11 @@
 
 import asyncio
 import contextlib
+import functools
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from workers import Workers, until
@@ -61,6 +62,45 @@ def test_slow_handler_runs_once_and_succeeds(task, platform, monkeypatch):
         submitted = task.submit_sync()
         assert submitted.result_sync(30) == "billed"
     assert (effects, submitted.record_sync().failures) == ([1], 0)
+
+
+def sleep_in_steps(report=lambda: None) -> None:
+    for _ in range(20):
+        time.sleep(0.1)
+        report()
+
+
+def in_executor_until(done) -> None:
+    executor = ThreadPoolExecutor(1)
+    done(executor, executor.submit(sleep_in_steps))
+    executor.shutdown()
+
+
+def in_unknown_thread(report) -> None:
+    threading.Thread(target=lambda: (sleep_in_steps(report), peer.set())).start()
+    peer.wait()
+
+
+BLOCKING_CALLS = {
+    "result": lambda: in_executor_until(lambda _, future: future.result()),
+    "wait": lambda: in_executor_until(lambda _, future: wait([future])),
+    "join": lambda: in_executor_until(lambda executor, _: executor.shutdown()),
+    "asyncio.run": lambda: asyncio.run(asyncio.to_thread(sleep_in_steps)),
+    "progress": lambda: in_unknown_thread(functools.partial(taskraft.attempt().progress, 0.5)),
+    "output": lambda: in_unknown_thread(functools.partial(taskraft.attempt().write, "row")),
+}
+
+
+@define
+def waits_for_a_helper(call: str) -> int:
+    BLOCKING_CALLS[call]()
+    return taskraft.attempt().number
+
+
+@pytest.mark.parametrize("call", BLOCKING_CALLS)
+def test_handler_whose_helper_works_does_not_hang(call):
+    with working(waits_for_a_helper):
+        assert waits_for_a_helper.submit_sync(call).result_sync(30) == 1
 
 
 @define

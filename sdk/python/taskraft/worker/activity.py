@@ -14,7 +14,7 @@ from typing import Any
 
 from ..errors import Stopped
 from ..numbers import retire_all
-from .awaited_threads import AwaitedThreads
+from .awaited_threads import AwaitedThreads, with_helpers
 
 HUNG = 10.0  # seconds without running any code
 
@@ -24,7 +24,7 @@ _interrupting = threading.Lock()  # keeps an interrupt from reaching a thread wh
 class Activity:
     """Watches one call of a handler. The handler's thread creates it, with its asyncio task if it has one."""
 
-    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited")
+    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited", "reports")
 
     def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
         self._thread = threading.current_thread()
@@ -35,6 +35,7 @@ class Activity:
         self._idle = 0.0
         self._state: object = None
         self.awaited: AwaitedThreads | None = None  # set when a coroutine is cancelled
+        self.reports = 0  # of progress and output, which count as running code whichever thread makes them
 
     def watch_threads(self, is_own: Callable[[Context], bool]) -> None:
         """Counts the threads that a coroutine awaits as part of it. Call it on the event loop, before cancelling the coroutine."""
@@ -54,7 +55,7 @@ class Activity:
     def idle_time(self, elapsed: float) -> float:
         """Returns for how many seconds the handler has run no code. elapsed is the time since the previous call."""
         self._watched = True
-        state = [_state_of(thread) for thread in self._threads()]
+        state = [self.reports, *map(_state_of, self._threads())]
         if not self._occupies_thread():
             state.append(getattr(self._task, "_fut_waiter", None))  # each await of a coroutine has a new future
         self._idle = self._idle + elapsed if state == self._state else 0.0
@@ -97,10 +98,10 @@ class Activity:
                     _set_pending_exception(thread, Interrupted)
 
     def _threads(self) -> list[threading.Thread]:
-        """Returns the threads that are in the handler's code."""
+        """Returns the threads that are in the handler's code, followed by those that they wait for."""
         if self._occupies_thread():
-            return [self._thread]
-        return [] if self.awaited is None else self.awaited.running()
+            return with_helpers([self._thread])
+        return [] if self.awaited is None else with_helpers(self.awaited.running())
 
     def _occupies_thread(self) -> bool:
         """Reports whether the thread is inside the handler. A coroutine is only if it blocks its event loop."""

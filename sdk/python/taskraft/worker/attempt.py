@@ -274,10 +274,12 @@ class Attempt:
 
     def progress(self, fraction: float, message: str = "") -> None:
         """Reports how far the handler is, from 0 to 1, and in words. It corrects or ignores invalid values, and never raises."""
+        self._note_report()
         self._progress(fraction_state(fraction), message_text(message))
 
     def progress_of(self, done: float, total: float, message: str = "") -> None:
         """Reports how far the handler is: done of total. Like progress, it never raises."""
+        self._note_report()
         self._progress(count_state(done, total), message_text(message))
 
     def write(self, text: str | bytes, *, stderr: bool = False) -> None:
@@ -286,7 +288,12 @@ class Attempt:
         It blocks only in a task with complete_output, while the masters are too far behind.
         """
         if data := output_bytes(text):
+            self._note_report()
             self._write(data, bool(stderr))
+
+    def _note_report(self) -> None:
+        if self._activity is not None:
+            self._activity.reports += 1
 
     def flush(self) -> None:
         """Does nothing, because output is sent by itself. print, logging and redirect_stdout call it on a file."""

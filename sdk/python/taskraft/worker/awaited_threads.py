@@ -1,4 +1,4 @@
-"""Finding the threads that run jobs for an `async def` handler, which cancelling the handler does not stop.
+"""Finding the threads that run jobs for a handler, which stopping the handler does not stop.
 
 The event loop and its executors may be the application's, so nothing here hooks into them. Instead, this
 module reads the stacks of all threads, and only after a handler was told to stop.
@@ -54,6 +54,46 @@ class AwaitedThreads:
         """Waits until the jobs have returned."""
         while self.running():  # noqa: ASYNC110 - nothing signals the end of a job whose future is cancelled
             await asyncio.sleep(POLL_INTERVAL)
+
+
+def with_helpers(threads: list[threading.Thread]) -> list[threading.Thread]:
+    """Returns these threads, followed by the threads that they are blocked on, directly or not."""
+    frames = sys._current_frames()
+    found = list(threads)
+    for thread in found:  # which grows
+        awaited = {id(target) for target in _blocking_objects(frames.get(thread.ident or 0)) if target is not None}
+        if not awaited:
+            continue
+        for other in threading.enumerate():
+            if other not in found and awaited & {id(other), *map(id, _served_objects(frames.get(other.ident or 0)))}:
+                found.append(other)
+    return found
+
+
+def _blocking_objects(frame: FrameType | None) -> Iterator[object]:
+    """Yields the threads, concurrent futures and event loops for which a thread's stack waits, inside its handler."""
+    while frame is not None:
+        match frame.f_globals.get("__name__", ""), frame.f_code.co_name:
+            case "taskraft.worker.handler", _:  # the worker's event loop also serves other handlers
+                return
+            case ("threading", "join") | ("concurrent.futures._base", "result") | ("asyncio.base_events", "run_until_complete"):
+                yield frame.f_locals.get("self")
+            case "concurrent.futures._base", "wait" | "as_completed":
+                futures = frame.f_locals.get("fs")
+                if isinstance(futures, (set, list)):  # not the caller's iterator
+                    yield from futures.copy()
+            case "asgiref.current_thread_executor", "run_until_future":  # async_to_sync
+                yield frame.f_locals.get("future")
+        frame = frame.f_back
+
+
+def _served_objects(frame: FrameType | None) -> Iterator[object]:
+    """Yields the concurrent future and the event loop that await the job in a thread's stack."""
+    yield from (future.get_loop() for future in _futures_of_stack(frame) if future is not None)
+    while frame is not None:
+        if (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("concurrent.futures.thread", "run"):
+            yield getattr(frame.f_locals.get("self"), "future", None)
+        frame = frame.f_back
 
 
 def _futures_of_stack(frame: FrameType | None) -> Iterator[Any]:
