@@ -16,7 +16,7 @@ from taskraft.worker import run
 PROGRAM = """
 import asyncio, atexit, os, pathlib, subprocess, sys, threading, time, taskraft
 from taskraft.worker import link, run
-from taskraft.worker.processes.tree import _processes
+from taskraft.worker.tree import _processes
 
 run.STOP_GRACE = 0.1
 STUBBORN = "trap '' TERM; sleep 600 & echo $! > pid; mv pid begun; wait"

@@ -15,6 +15,7 @@ import taskraft
 from taskraft.client import use
 from taskraft.worker import activity
 from taskraft.worker.awaited_threads import AwaitedThreads
+from taskraft.worker.tree import _processes
 
 define = taskraft.task(queue="stopping", timeout=0.2, backoff=(0.01, 0.01))
 effects = []
@@ -220,6 +221,23 @@ def test_hung_awaited_thread_is_retried_and_keeps_its_slot(caplog):
         peer.set()
         until(lambda: not worker._running(), "the slot is free")
     assert "in hangs_once" in caplog.text
+
+
+@define
+async def awaits_a_program(call: str, script: str) -> bool:
+    if effects:
+        return effects[0] in {entry.pid for entry in _processes()}
+    process = await asyncio.create_subprocess_shell(script, stdout=asyncio.subprocess.PIPE)
+    effects.append(int(await process.stdout.readline()))
+    await asyncio.wait_for(getattr(process, call)(), 600)
+    return True
+
+
+@pytest.mark.parametrize(("call", "trap"), [("wait", ""), ("communicate", "trap '' TERM;")])
+def test_awaited_program_is_ended_before_the_retry(call, trap, monkeypatch):
+    monkeypatch.setattr("taskraft.worker.awaited_programs.KILL_GRACE", 0.1)
+    with working(awaits_a_program):
+        assert awaits_a_program.using(timeout=1).submit_sync(call, f"{trap} sleep 60 & echo $!; wait").result_sync(30) is False
 
 
 @define

@@ -14,6 +14,7 @@ from typing import Any
 
 from ..errors import Stopped
 from ..numbers import retire_all
+from .awaited_programs import AwaitedPrograms
 from .awaited_threads import AwaitedThreads, with_helpers
 
 HUNG = 10.0  # seconds without running any code
@@ -24,7 +25,7 @@ _interrupting = threading.Lock()  # keeps an interrupt from reaching a thread wh
 class Activity:
     """Watches one call of a handler. The handler's thread creates it, with its asyncio task if it has one."""
 
-    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited", "reports")
+    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited", "programs", "reports")
 
     def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
         self._thread = threading.current_thread()
@@ -35,12 +36,14 @@ class Activity:
         self._idle = 0.0
         self._state: object = None
         self.awaited: AwaitedThreads | None = None  # set when a coroutine is cancelled
+        self.programs: AwaitedPrograms | None = None  # likewise
         self.reports = 0  # of progress and output, which count as running code whichever thread makes them
 
-    def watch_threads(self, is_own: Callable[[Context], bool]) -> None:
-        """Counts the threads that a coroutine awaits as part of it. Call it on the event loop, before cancelling the coroutine."""
+    def watch_awaited(self, is_own: Callable[[Context], bool]) -> None:
+        """Counts the threads and programs that a coroutine awaits as part of it. Call it on the event loop, before cancelling the coroutine."""
         if self._task is not None:
             self.awaited = AwaitedThreads(self._task, is_own)
+            self.programs = AwaitedPrograms(self._task)
 
     def end(self) -> None:
         """Notes that the handler has returned or raised. No interrupt arrives after this call."""

@@ -139,7 +139,9 @@ async def _call_async(task: Task[Any, Any], attempt: Attempt) -> Any:
         return await attempt.steps.run(task.function(*args, **kwargs))
     finally:
         activity.end()
-        if activity.awaited is not None:  # the retry must not run beside these threads
+        if activity.programs is not None:  # the retry must not run beside these programs and threads
+            await activity.programs.end()
+        if activity.awaited is not None:
             await activity.awaited.join()
 
 

@@ -116,7 +116,7 @@ class Loop:
             attempt._saw_stop = True  # a handler that blocks the loop to its end never gets here in time
             try:
                 if attempt._activity is not None:
-                    attempt._activity.watch_threads(lambda context: context.get(current) is attempt)
+                    attempt._activity.watch_awaited(lambda context: context.get(current) is attempt)
             finally:
                 task.cancel()
 

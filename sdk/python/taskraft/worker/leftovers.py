@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable, Collection
 
 from .attempt import Attempt
-from .processes.tree import LaterDescendants
 from .report import Report
+from .tree import LaterDescendants
 
 _POLL_INTERVAL = 0.05  # seconds
 

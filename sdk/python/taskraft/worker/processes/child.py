@@ -27,9 +27,9 @@ from ..attempt import Attempt
 from ..buffer import WINDOW
 from ..report import Report, failed, raised
 from ..signals import install
+from ..tree import Tree
 from . import forward
 from .setup import Setup
-from .tree import Tree
 
 # A service manager signals all processes of a service at once. The worker decides about these.
 _SIGNALS = [getattr(signal, n) for n in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, n)]

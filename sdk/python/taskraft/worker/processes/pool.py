@@ -29,9 +29,9 @@ from ..handler import log_failure, observe_failure
 from ..lanes import Finish
 from ..report import Report, failed, raised, step_fields, released
 from ..sizes import parse_size
+from ..tree import Tree
 from . import child, forward
 from .setup import Setup
-from .tree import Tree
 
 log = logging.getLogger("taskraft")
 
