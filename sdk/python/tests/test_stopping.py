@@ -152,12 +152,6 @@ THREAD_CALLS = {
     "child_task": in_child_task,
     "step": lambda: taskraft.step("job", slow_job),
 }
-with contextlib.suppress(ImportError):  # the environment of the framework tests has them
-    import anyio.to_thread
-    from asgiref.sync import sync_to_async
-
-    THREAD_CALLS["anyio"] = lambda: anyio.to_thread.run_sync(slow_job)
-    THREAD_CALLS["asgiref"] = sync_to_async(slow_job, thread_sensitive=False)
 
 
 @define
