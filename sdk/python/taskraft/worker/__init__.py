@@ -17,6 +17,7 @@ Each thread has one thing to do, and all share one table of attempts:
     health.py     answers liveness and readiness probes
     schedules.py  stores the schedules that the code declares
     leftovers.py  ends the programs of the handlers that a shutdown stops
+    tree.py       a process with its descendants
     link.py       all of these for one cluster
     run.py        the life of a worker from its start to its goodbye
 """

@@ -4,7 +4,6 @@
     child.py    the pool process: runs one handler at a time
     setup.py    what a pool process takes over from the worker
     forward.py  log records on their way from a pool process to the worker
-    tree.py     a process with its descendants
 """
 
 from .pool import Limits, Processes
