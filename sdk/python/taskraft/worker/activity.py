@@ -40,7 +40,7 @@ class Activity:
         self.reports = 0  # of progress and output, which count as running code whichever thread makes them
 
     def watch_awaited(self, is_own: Callable[[Context], bool]) -> None:
-        """Counts the threads and programs that a coroutine awaits as part of it. Call it on the event loop, before cancelling the coroutine."""
+        """Counts the threads and programs that a coroutine awaits as part of it. Call it on the event loop, before cancelling it."""
         if self._task is not None:
             self.awaited = AwaitedThreads(self._task, is_own)
             self.programs = AwaitedPrograms(self._task)
