@@ -57,7 +57,7 @@ def main() -> int:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Adds the worker's flags to a command."""
-    parser.add_argument("--slots", type=int, default=0, help="tasks at once (default: one per CPU)")
+    parser.add_argument("--slots", type=int, default=0, help="tasks at once (default 0: one per CPU)")
     parser.add_argument(
         "--queue",
         type=_queue,

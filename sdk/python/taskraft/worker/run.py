@@ -57,12 +57,13 @@ _threads = Threads("taskraft-worker", 4096)  # start and stop workers for an eve
 class Worker:
     """Runs tasks: all that this process knows, or those that are given.
 
-    slots is how many run at once. queues are names with weights; without any it takes those that
-    its tasks are submitted to. has is what its tasks share, as {"gpu": 2, "mem": "64GiB"}. start
-    and stop are for programs that do something else, too; run is all of it, until SIGTERM. With
-    `async with` its `async def` handlers run on the caller's event loop. max_kept is how many
-    handlers of suspended workflows stay alive, so that they need no replay; 0 keeps none.
-    max_kept_bytes limits the total size of their payloads, histories and buffered output.
+    slots is how many run at once; 0 means one per CPU. queues are names with weights; without any
+    it takes those that its tasks are submitted to. has is what its tasks share, as
+    {"gpu": 2, "mem": "64GiB"}. start and stop are for programs that do something else, too; run is
+    all of it, until SIGTERM. With `async with` its `async def` handlers run on the caller's event
+    loop. max_kept is how many handlers of suspended workflows stay alive, so that they need no
+    replay; 0 keeps none. max_kept_bytes limits the total size of their payloads, histories and
+    buffered output.
 
     health_addr, such as ":8080", serves /livez and /readyz. With exit_when_stuck, the worker shuts
     down and raises HandlerStuck once a handler has not returned that long after it was told to stop.
