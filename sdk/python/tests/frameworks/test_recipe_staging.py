@@ -49,7 +49,7 @@ def test_environments_in_a_shared_cluster(tmp_path):
             stack.enter_context(project.serve(command, f"{number}.log"))
         assert prod.task(ids["prod"]).result_sync(timeout=60) == "prod: a digest for user 7"
         assert staging.task(ids["staging"]).result_sync(timeout=60) == "staging: a digest for user 7"
-        until(lambda: {one.spec.task.queue for one in master.client.schedules_sync()} == {"prod.mail", "staging.mail"}, "both schedules exist")
+        until(lambda: {one.spec.task.queue for one in master.client.schedules_sync()} == {"prod.mail", "staging.mail"}, "both exist")
 
         assert reason_of(staging.task(ids["prod"]).record_sync) == "NO_RIGHT"
         assert reason_of(staging.task(ids["prod"]).cancel_sync) == "NO_RIGHT"
