@@ -4,11 +4,16 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
+import { createServer as createHttpServer } from "node:http";
+import { type AddressInfo, connect as connectSocket, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
+import { Readable, Writable } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { after, before, test, type TestContext } from "node:test";
+import * as timers from "node:timers";
 import { setTimeout } from "node:timers/promises";
 
-import { call, type Client, connect, type Task, task, Worker } from "taskraft";
+import { type Attempt, call, type Client, connect, type Task, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
 import { HUNG } from "../dist/worker/watchdog.js";
 import { until } from "./mocks.js";
@@ -44,6 +49,72 @@ function startProcess(t: TestContext, queue: string, handler: string): { begun: 
   t.after(() => worker.kill("SIGKILL"));
   return { begun: () => existsSync(join(directory, "begun")), worker };
 }
+
+/** Returns the port on which the server listens until the test ends. */
+async function listen(t: TestContext, server: Server): Promise<number> {
+  server.on("connection", (socket: Socket) => t.after(() => socket.destroy()));
+  t.after(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return (server.address() as AddressInfo).port;
+}
+
+/** Calls `step` 20 times from a repeating timer. */
+function repeat(step: () => void): Promise<void> {
+  return new Promise((resolve) => {
+    let count = 0;
+    const timer = setInterval(() => {
+      step();
+      if (++count === 20) {
+        clearInterval(timer);
+        resolve();
+      }
+    }, 100);
+  });
+}
+
+/** Handlers that work for longer than a hung one is given, and create no promise meanwhile. */
+const BUSY: Record<string, (attempt: Attempt) => Promise<unknown>> = {
+  progress: ({ progress }) => repeat(() => progress(0.5)),
+  output: ({ write }) => repeat(() => write("row")),
+  stream: () => {
+    const rows = new Readable({ objectMode: true, read: () => undefined });
+    [...Array(20).keys(), null].forEach((row) => rows.push(row));
+    return pipeline(rows, new Writable({ objectMode: true, write: (_row, _encoding, done) => void timers.setTimeout(done, 100) }));
+  },
+  pipe: () => once(spawn("sh", ["-c", "for i in $(seq 20); do echo row; sleep 0.1; done"]).stdout.resume(), "end"),
+};
+
+test("activity", { concurrency: true }, async (all) => {
+  await Promise.all([
+    ...Object.entries(BUSY).map(([name, handler]) =>
+      all.test(`a handler is running while it is busy with: ${name}`, async (t) => {
+        const busy = task("busy", { queue: name, ...hasty, maxAttempts: 1 }, (_: undefined, attempt) => handler(attempt).then(() => "done"));
+        startWorker(t, busy);
+        assert.equal(await busy.run(), "done");
+      }),
+    ),
+
+    all.test("a handler hangs in spite of its repeating timer and its pooled connection", async (t) => {
+      const echoPort = await listen(t, createServer((socket) => socket.on("error", () => undefined).pipe(socket)));
+      const silentPort = await listen(t, createHttpServer());
+      let pooled: Socket | undefined;
+      const query = async (): Promise<unknown> => pooled?.write("query") && once(pooled, "data").catch(() => undefined);
+      const otherUser = setInterval(() => void query(), 50);
+      t.after(() => clearInterval(otherUser));
+      const hang = task("hang", { queue: "leftovers", ...hasty }, async (_: undefined, { number }) => {
+        if (number === 1) {
+          pooled = connectSocket(echoPort, "127.0.0.1").on("error", () => undefined);
+          const timer = setInterval(() => void setTimeout(1).then(query), 50);
+          t.after(() => clearInterval(timer));
+          await fetch(`http://127.0.0.1:${silentPort}`); // it has a timer that it keeps refreshing
+        }
+        return number;
+      });
+      startWorker(t, hang);
+      assert.equal(await hang.run(undefined, { timeout: 30 }), 2);
+    }),
+  ]);
+});
 
 test("stopped handlers", { concurrency: true }, async (all) => {
   await Promise.all([

@@ -19,6 +19,7 @@ export interface RunningTask {
 interface TrackedAttempt {
   readonly task: number;
   readonly cluster: string;
+  idleSeconds: number;
   countTaskWaits(change: number): void;
 }
 

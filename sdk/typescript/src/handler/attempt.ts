@@ -93,6 +93,8 @@ export class Attempt {
   overdue = Infinity;
   /** @internal When the handler was told to end. */
   stoppedAt = Infinity;
+  /** @internal For how long the stopped handler has run no code and reported nothing. The watchdog counts it up. */
+  idleSeconds = 0;
   /** @internal Set when the handler first reports progress. */
   live: Live | undefined;
   /** @internal Set when the handler first writes. */
@@ -243,6 +245,7 @@ export class Attempt {
   }
 
   #reportProgress(state: Json | undefined, message: unknown): void {
+    this.idleSeconds = 0;
     if (state) {
       this.teller.progress(state, toMessage(message));
     }
@@ -250,12 +253,17 @@ export class Attempt {
 
   /** Adds to the attempt's standard output, which `taskraft task logs` shows. It never waits. */
   get write(): (text: string | Uint8Array) => void {
-    return (text) => this.teller.write(toBytes(text), false);
+    return (text) => this.#write(text, false);
   }
 
   /** Adds to the attempt's standard error. It never waits. */
   get writeError(): (text: string | Uint8Array) => void {
-    return (text) => this.teller.write(toBytes(text), true);
+    return (text) => this.#write(text, true);
+  }
+
+  #write(text: string | Uint8Array, stderr: boolean): void {
+    this.idleSeconds = 0;
+    this.teller.write(toBytes(text), stderr);
   }
 
   /**

@@ -1,23 +1,20 @@
 /** Telling a stopped handler that still runs code from a hung one. */
 
-import * as v8 from "node:v8";
-
 import { now } from "../core/pause.js";
-import { runningTask } from "../core/tracking.js";
 import type { Attempt } from "../handler/attempt.js";
 import { seconds } from "../tasks/options.js";
 import { hasHooks } from "../workflow/promises.js";
+import { watchActivity } from "./activity.js";
 
-/** After so many seconds without a new promise, a handler counts as hung. Tests shorten it. */
+/** After so many seconds without activity, a handler counts as hung. Tests shorten it. */
 export const HUNG = { seconds: 10 };
 
 const LONGEST_TICK = 0.5; // seconds. While the event loop is blocked, no handler has had a chance to run
 
 /** Watches the handlers of one link that were told to stop. */
 export class Watchdog {
-  #idle = new Map<object, number>(); // seconds, by attempt
   #lastCheck = now();
-  #unhook: Function | undefined;
+  #unhook: (() => void) | undefined;
 
   /** Returns those of the running attempts whose handlers hang after a stop. Call it at each tick. */
   check(running: readonly Attempt[]): Attempt[] {
@@ -29,25 +26,18 @@ export class Watchdog {
       return [];
     }
     if (hasHooks()) {
-      this.#unhook ??= v8.promiseHooks.onInit(() => this.#notePromise()); // it slows down every promise, so it is on only now
+      this.#unhook ??= watchActivity(); // it slows down every promise, so it is on only now
     }
-    this.#idle = new Map(stopped.map((attempt) => [attempt, (this.#idle.get(attempt) ?? -elapsed) + elapsed]));
-    return stopped.filter((attempt) => this.#idle.get(attempt)! >= HUNG.seconds && now() >= attempt.stoppedAt + leastWait(attempt));
+    for (const attempt of stopped) {
+      attempt.idleSeconds += Math.min(elapsed, now() - attempt.stoppedAt);
+    }
+    return stopped.filter((attempt) => attempt.idleSeconds >= HUNG.seconds && now() >= attempt.stoppedAt + leastWait(attempt));
   }
 
-  /** Forgets all handlers. */
+  /** Stops watching until the next check. */
   close(): void {
     this.#unhook?.();
     this.#unhook = undefined;
-    this.#idle.clear();
-  }
-
-  /** Only promises count, because a timer or a socket that the handler has created may outlive its interest in them. */
-  #notePromise(): void {
-    const attempt = runningTask()?.attempt.deref();
-    if (attempt && this.#idle.has(attempt)) {
-      this.#idle.set(attempt, 0);
-    }
   }
 }
 
