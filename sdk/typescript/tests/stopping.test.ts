@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { type AddressInfo, connect as connectSocket, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ import { setTimeout } from "node:timers/promises";
 import { type Attempt, call, type Client, connect, type Task, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
 import { HUNG } from "../dist/worker/watchdog.js";
-import { until } from "./mocks.js";
+import { alive, until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 import { project } from "./projects.js";
 
@@ -44,10 +44,15 @@ function startProcess(t: TestContext, queue: string, handler: string): { begun: 
     import { task, work } from "taskraft";
     await work([task("job", { queue: "${queue}" }, async () => { writeFileSync("begun", ""); ${handler} })], { drainTimeout: 0 });
     process.exit();`;
+  const { directory, worker } = startProgram(t, program);
+  return { begun: () => existsSync(join(directory, "begun")), worker };
+}
+
+function startProgram(t: TestContext, program: string): { directory: string; worker: ReturnType<typeof spawn> } {
   const directory = project(t, { "worker.mjs": program });
   const worker = spawn(process.execPath, ["worker.mjs"], { cwd: directory, env: { ...process.env, TASKRAFT_HTTP: master.http }, stdio: "ignore" });
   t.after(() => worker.kill("SIGKILL"));
-  return { begun: () => existsSync(join(directory, "begun")), worker };
+  return { directory, worker };
 }
 
 /** Returns the port on which the server listens until the test ends. */
@@ -176,6 +181,29 @@ test("stopped handlers", { concurrency: true }, async (all) => {
       const { state, failures } = await submitted.get();
       assert.deepEqual([state, failures], ["READY", 0]);
     }),
+
+    ...["exits", "stays"].map((how) =>
+      all.test(`its subprocesses are killed, and no others, if the process ${how}`, async (t) => {
+        const program = `
+          import { execFile, spawn } from "node:child_process";
+          import { promisify } from "node:util";
+          import { task, work } from "taskraft";
+          import { HUNG } from "./node_modules/taskraft/dist/worker/watchdog.js";
+          HUNG.seconds = ${how === "exits" ? 1000 : 0.7};
+          const other = spawn("sleep", ["100"]);
+          const script = "sleep 100 & echo $$ $! " + other.pid + " >new; mv new pids; wait";
+          await work([task("job", { queue: "${how}" }, () => promisify(execFile)("sh", ["-c", script]))], { drainTimeout: 0 });
+          ${how === "exits" ? "process.exit();" : ""}`;
+        const { directory, worker } = startProgram(t, program);
+        const submitted = await client.submit(call("job", 1, { queue: how }));
+        await until(() => existsSync(join(directory, "pids")), "the subprocess runs");
+        const pids = readFileSync(join(directory, "pids"), "utf8").split(" ").map(Number);
+        t.after(() => pids.filter(alive).forEach((pid) => process.kill(pid, "SIGKILL")));
+        worker.kill("SIGTERM");
+        await until(async () => (await submitted.get()).state === "READY", "the task is handed back");
+        assert.deepEqual([pids.map(alive), (await submitted.get()).failures], [[false, false, true], 0]);
+      }),
+    ),
 
     all.test("a blocked event loop strands no task", async (t) => {
       const { begun } = startProcess(t, "blocked", "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);");

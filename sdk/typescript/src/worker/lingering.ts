@@ -13,6 +13,7 @@ import type { Json } from "../core/values.js";
 import type { Identity } from "./identity.js";
 import type { Keeper } from "./keeper.js";
 import { released, threw } from "./report.js";
+import { killSubprocesses } from "./subprocesses.js";
 import { type Ended, type Table, toBody } from "./table.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -37,6 +38,7 @@ export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Wat
   const tick = async (): Promise<void> => {
     keeper.vitals.tick = now();
     for (const attempt of watchdog.check(table.running())) {
+      killSubprocesses((owner) => owner === attempt);
       table.finish(attempt, attempt.stopReason === "draining" ? released(attempt) : threw(attempt, new Error("the handler hangs")));
     }
     if (sending) {

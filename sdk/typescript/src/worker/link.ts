@@ -17,6 +17,7 @@ import { Recorder } from "./recorder.js";
 import { Reporter } from "./reporter.js";
 import type { Slots } from "./slots.js";
 import { Stream } from "./stream.js";
+import { killSubprocesses } from "./subprocesses.js";
 import type { Suspensions } from "./suspensions.js";
 import { Table } from "./table.js";
 import { Transfers } from "./transfers.js";
@@ -177,6 +178,7 @@ export class Link implements Host {
     const { keeper } = this.heart;
     const lingers = (attempt: Attempt): boolean => keeper.runs && attempt.running !== undefined && !attempt.abandoned;
     this.#uploaders.forEach((uploader) => uploader.close());
+    killSubprocesses((attempt) => attempt.host === this && !lingers(attempt));
     for (const { task, kind } of this.table.releaseAll(lingers)) {
       this.me.log(`the handler of task ${task}, kind ${kind}, did not end: the task is handed back`);
     }

@@ -1,4 +1,4 @@
-/** An isolated handler's process with everything that it has started. Not for Windows. */
+/** A process with everything that it has started. Not for Windows. */
 
 import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
@@ -18,7 +18,11 @@ interface Entry {
 export class Tree {
   readonly #seen = new Map<number, string>();
 
-  constructor(readonly root: number) {}
+  /** `leadsGroup` is false for a root that may share the process group of its parent. */
+  constructor(
+    readonly root: number,
+    readonly leadsGroup = true,
+  ) {}
 
   /** Returns the pids of those that are alive, without the root. */
   members(): number[] {
@@ -38,8 +42,9 @@ export class Tree {
 
   /** Kills all, the root last. They are frozen first, so that none can fork and leave an orphan behind. */
   kill(): void {
+    const target = this.leadsGroup ? -this.root : this.root;
     if (this.root !== process.pid) {
-      send(-this.root, "SIGSTOP");
+      send(target, "SIGSTOP");
     }
     const frozen = new Set<number>();
     for (let round = 0, before = -1; round < 16 && before < frozen.size; round++) {
@@ -49,7 +54,7 @@ export class Tree {
         send(pid, "SIGSTOP");
       }
     }
-    [...frozen, -this.root].forEach((pid) => send(pid, "SIGKILL"));
+    [...frozen, target].forEach((pid) => send(pid, "SIGKILL"));
   }
 }
 

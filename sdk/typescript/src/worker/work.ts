@@ -6,6 +6,7 @@ import { now } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Task } from "../handler/task.js";
 import { afterContinuation } from "./continuation.js";
+import { trackSubprocesses } from "./subprocesses.js";
 import { Worker, type WorkerOptions } from "./worker.js";
 
 const SIGNALS = { SIGTERM: 15, SIGINT: 2 } as const;
@@ -16,7 +17,8 @@ const SIGNALS = { SIGTERM: 15, SIGINT: 2 } as const;
  *
  * A handler that ignores its signal does not keep the process alive: the process exits once the code after `work` has
  * finished, unless the program has its own listener of the signal. After `exitWhenStuck`, it rejects with
- * `HandlerStuck`, and the process exits in the same way, with status 1.
+ * `HandlerStuck`, and the process exits in the same way, with status 1. Under Node, the subprocesses of such a handler
+ * are killed before its task is handed back.
  */
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions<Duration>): Promise<void>;
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions): Promise<void>;
@@ -26,6 +28,7 @@ export async function work(tasks: readonly Task<any, unknown>[], options: Worker
     return new Promise(() => undefined);
   }
   const worker = new Worker(tasks, options);
+  trackSubprocesses();
   const haste = new AbortController();
   let count = 0;
   let last = -Infinity;
