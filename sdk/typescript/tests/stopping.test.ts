@@ -167,6 +167,7 @@ test("stopped handlers", { concurrency: true }, async (all) => {
       await until(() => runs > 0, "the handler runs");
       await startWorker(t, migrate).known;
       await first.stop();
+      await setTimeout(2000); // longer than the masters keep the session of a draining worker without a stream
       assert.equal((await submitted.get()).state, "RUNNING");
       mayEnd = true;
       assert.deepEqual([await submitted.result(), runs], ["migrated", 1]);

@@ -13,6 +13,7 @@ import type { Json } from "../core/values.js";
 import type { Identity } from "./identity.js";
 import type { Keeper } from "./keeper.js";
 import { released, threw } from "./report.js";
+import type { Stream } from "./stream.js";
 import { killSubprocesses } from "./subprocesses.js";
 import { type Ended, type Table, toBody } from "./table.js";
 import type { Watchdog } from "./watchdog.js";
@@ -20,8 +21,11 @@ import type { Watchdog } from "./watchdog.js";
 const TICK_MILLISECONDS = 250;
 const PATIENCE = 2; // seconds
 
-/** Has the keeper's thread keep the session for the attempts that the table still runs, and then says goodbye. */
-export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Watchdog): void {
+/**
+ * Has the keeper's thread keep the session for the attempts that the table still runs, and then says goodbye. The stream
+ * stays open until then, because the masters expire the session of a draining worker a second after its stream has closed.
+ */
+export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Watchdog, stream: Stream | undefined): void {
   let unconfirmed: Ended[] = [];
   let sending = false;
 
@@ -48,6 +52,9 @@ export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Wat
     if (unconfirmed.length === 0 && !body.goodbye) {
       return;
     }
+    if (body.goodbye) {
+      stream?.stopAttaching();
+    }
     sending = true;
     const error = await me.ask("report", body, { patience: PATIENCE, answerTime: PATIENCE }).then(() => undefined, (e: Error) => e);
     sending = false;
@@ -63,9 +70,11 @@ export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Wat
       process.off("exit", onExit);
       watchdog.close();
       keeper.close();
+      await stream?.close(false);
     }
   };
 
   const timer = setInterval(() => void tick(), TICK_MILLISECONDS).unref();
   process.on("exit", onExit);
+  stream?.unref();
 }

@@ -193,8 +193,8 @@ export class Link implements Host {
     this.heart.close();
     const goodbye = this.table.held().length === 0 || (!confirmed && this.table.running().length === 0);
     if (!goodbye) {
-      linger(this.me, this.table, keeper, this.clock.watchdog);
-      return this.#stream?.close(false);
+      linger(this.me, this.table, keeper, this.clock.watchdog, this.#stream);
+      return;
     }
     this.clock.watchdog.close();
     keeper.close();

@@ -28,6 +28,7 @@ export class Stream {
   #attached = false;
   #once = false; // it has been attached
   #draining = false;
+  #keepsProcessAlive = true;
   #told = { stuck: "", withheld: 0 }; // what the leader knows
 
   constructor(
@@ -83,6 +84,19 @@ export class Stream {
       this.#closed.abort();
     }
     this.#finish(true);
+  }
+
+  /** Lets the process exit while the stream is open. */
+  unref(): void {
+    this.#keepsProcessAlive = false;
+    if (this.#socket) {
+      this.#socket.busy = false;
+    }
+  }
+
+  /** Leaves the socket open, but opens no other. An attach after a goodbye would start a new session. */
+  stopAttaching(): void {
+    this.#closed.abort();
   }
 
   /** Closes the stream. A goodbye is said on it, where that cannot overtake the attach. */
@@ -172,7 +186,7 @@ export class Stream {
     this.#socket = socket;
     this.intake.epoch = this.heart.keeper.vitals.epoch;
     this.#told = { stuck: String(stuck), withheld };
-    socket.busy = true;
+    socket.busy = this.#keepsProcessAlive;
     socket.send({ attach });
     socket.send({}); // promises the acknowledgements of #receive
     if (this.#draining) {
