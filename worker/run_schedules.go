@@ -188,7 +188,7 @@ func (d *scheduleDeclarer) storeUnowned(ctx context.Context, c *client.Client, s
 	if _, err := c.CreateSchedule(ctx, s); err != nil {
 		return err
 	}
-	d.cfg.Logger.Info("schedule stored, without an owner until the cluster is upgraded", "worker", d.cfg.ID, "schedule", s.Name, "cron", s.Cron)
+	d.cfg.Logger.Info("schedule stored without an application until the cluster is upgraded", "worker", d.cfg.ID, "schedule", s.Name, "cron", s.Cron)
 	return nil
 }
 

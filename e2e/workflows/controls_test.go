@@ -233,7 +233,7 @@ func TestSchedulesFollowDeployments(t *testing.T) {
 	s.deploy(t, newVersion)
 	s.killLeader(t)
 	s.forEach(t, "rolling", func(r *caseRun) {
-		r.awaitLog("staging", "belongs to another application or queue")
+		r.awaitSchedule("staging."+r.queue+"-report", "staging's own version", func(s *taskraftv1.Schedule) bool { return s.GetSpec().GetCron() == "@weekly" })
 		r.getSchedule("audit")
 		if report := r.getSchedule("report"); report.GetVersion() != versions[r.queue] {
 			r.Errorf("the schedule has changed while an old worker declares it: %v", report)
