@@ -398,7 +398,11 @@ func dumpDueNames(m *Machine) []namedDeadline {
 	for _, g := range m.requests.groups {
 		for number := range g.expirableKeyNumbers.All {
 			r := m.requests.Head(number)
-			if _, twice := all.Set(namedDeadline{r.expiry(g.idempotencyWindow), dueIdempotencyKeyExpiry, fmt.Sprint(r.id, "/", r.scope)}); twice {
+			name := r.id
+			if r.scope != 0 {
+				name = fmt.Sprint(r.id, "/", r.scope)
+			}
+			if _, twice := all.Set(namedDeadline{r.expiry(g.idempotencyWindow), dueIdempotencyKeyExpiry, name}); twice {
 				panic("a request id is due twice")
 			}
 		}

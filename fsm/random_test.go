@@ -9,7 +9,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // logChecker checks the invariants that span an entire log.
@@ -163,9 +162,13 @@ func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	}
 	w.now = max(w.now, due)
 	before := records(w.m)
+	spared := map[uint64]bool{}
+	for task := range w.m.TasksBefore(0) {
+		spared[task.ID] = task.State == Running && task.Deadline <= spare
+	}
 	a := w.apply(sparingTickCmd(spare))
 	for _, e := range a.Events {
-		if e.Kind == TaskStopping && e.Cause != CauseCancelled && base.AddTime(e.Task.StartedAt, e.Task.Timeout) <= spare {
+		if e.Kind == TaskStopping && e.Cause != CauseCancelled && spared[e.Task.ID] {
 			t.Fatalf("task %d timed out, though what fell due until %d is spared", e.Task.ID, spare)
 		}
 	}

@@ -17,7 +17,7 @@ func (w workflowTest) sendSteps(id uint64, steps ...*fsmpb.StepDone) Outcome {
 }
 
 func askCmd(key, requestID string) *fsmpb.Command {
-	signal := &fsmpb.Signal{UniqueKey: key, Name: "add", RequestId: requestID, Ask: true}
+	signal := &fsmpb.Signal{UniqueKey: key, Queue: "default", Kind: new(""), Name: "add", RequestId: requestID, Ask: true}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{UniqueKey: key}}, Signal: signal}}}
 }
 

@@ -160,8 +160,8 @@ def test_answers_that_need_a_history(api, populated):
     assert task["state"] == "READY"
     assert api.want(201, "POST /v1/tasks", {"queue": "idle", "expires_in": "0.001s"}, {"Prefer": "wait=60"})["state"] == "CANCELLED"
     assert api.want(200, "GET /v1/tasks/{id}", headers=wait, id=populated["task"])["state"] == "SUCCEEDED"
-    for status, queue in (201, "idle"), (200, "idle"), (422, "other"):
-        api.want(status, "POST /tasks", {"queue": queue}, {"Idempotency-Key": "k"})
+    for status, queue, payload in (201, "idle", 1), (200, "idle", 1), (422, "idle", 2), (201, "other", 2):
+        api.want(status, "POST /tasks", {"queue": queue, "payload": payload}, {"Idempotency-Key": "k"})
     for verb in "cancel", "kill":
         assert api.want(409, f"POST /v1/tasks/{{id}}:{verb}", {}, id=populated["task"])["outcome"] == "ALREADY_TERMINAL"
     assert worker(api, 409, "complete", {"boot_id": "a", "completion": populated})["outcome"] == "CONFLICT"
