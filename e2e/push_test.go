@@ -116,11 +116,11 @@ func TestPushWorkersShareTasks(t *testing.T) {
 		}
 		return countByWorker
 	}
-	// A worker can be online before the leader has its first request for tasks.
-	must(t, localcluster.Poll(withTimeout(t, time.Minute), 20*time.Millisecond, "w2 gets tasks", func() bool { return gather()["w2"] > 0 }))
-	if countByWorker := gather(); countByWorker["w1"] < 2 || countByWorker["w2"] < 2 {
-		t.Errorf("the tasks went to %v, want them spread over both", countByWorker)
-	}
+	// A worker can be online, or have reported its tasks, before the leader has its next request for tasks.
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 20*time.Millisecond, "each worker gets two of five tasks", func() bool {
+		countByWorker := gather()
+		return countByWorker["w1"] >= 2 && countByWorker["w2"] >= 2
+	}))
 	out, _ := runCLI(t, c, "worker", "get", "w1")
 	for _, want := range []string{"push", "online", "called at", "0 of 4 in use", "completed"} {
 		if !strings.Contains(out, want) {
