@@ -352,7 +352,7 @@ async def long(n: int, size: int) -> int:
 
 def sell(item: str) -> str:
     if item == "declined":
-        raise ConnectionError("declined")
+        raise taskraft.Permanent("declined")
     return effect(item)
 
 
@@ -371,7 +371,7 @@ async def till() -> list[str]:
             continue
         try:
             sold.append(await taskraft.step(item, sell, item))
-        except ConnectionError:
+        except taskraft.Permanent:
             await request.reject("declined")
         else:
             await request.answer()

@@ -7,7 +7,7 @@ import collections
 import concurrent.futures
 import contextlib
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
 
 from .process import PerProcess
@@ -15,6 +15,7 @@ from .twins import is_blocking
 from .wire import Interrupt
 
 R = TypeVar("R")
+OnCancel = Callable[[], Awaitable[None]]
 
 
 class Threads:
@@ -140,11 +141,11 @@ def current_interrupt() -> Interrupt | None:
 
 
 async def in_background(
-    threads: Threads, blocking: Callable[[], R], to_its_end: bool = False
+    threads: Threads, blocking: Callable[[], R], to_its_end: bool = False, on_cancel: OnCancel | None = None
 ) -> R:
     """Runs a function on a thread. If the caller is cancelled, its call to a master ends.
 
-    to_its_end has a cancelled caller wait for a function that has begun.
+    to_its_end has a cancelled caller wait for a function that has begun, after it has awaited on_cancel.
     """
     interrupt = Interrupt()
     future: concurrent.futures.Future[R] = concurrent.futures.Future()
@@ -169,6 +170,8 @@ async def in_background(
     except asyncio.CancelledError:
         interrupt.set()
         if to_its_end and not future.cancel():
+            if on_cancel is not None:
+                await on_cancel()
             await asyncio.wait([ended])
             ended.exception()  # asyncio would log that nobody has asked for it
         raise

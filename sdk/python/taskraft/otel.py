@@ -131,5 +131,5 @@ def _extract(carrier: Call[Any] | Attempt) -> context.Context:
 
 def _is_failure(attempt: Attempt, error: BaseException) -> bool:
     """A handler also raises to wait, and when its worker requeues the task."""
-    waits = bool(attempt.steps.park) or isinstance(error, Snooze)
+    waits = (bool(attempt.steps.park) and attempt.steps.error is None) or isinstance(error, Snooze)
     return not waits and attempt._stopping not in ("draining", "lost")

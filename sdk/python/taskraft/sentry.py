@@ -50,7 +50,7 @@ class Reporting(middleware.Middleware):
                     raise
                 if isinstance(e, Unwell) and not attempt._unwell_may_be_fatal:
                     raise
-                waits = attempt.steps.park and not is_permanent(e)
+                waits = attempt.steps.park and attempt.steps.error is None and not is_permanent(e)
                 is_new_failure = attempt._stopping in ("", "timed_out") and not attempt._abandoned
                 if is_new_failure and not waits and not attempt.inline:
                     sentry_sdk.capture_exception(e)

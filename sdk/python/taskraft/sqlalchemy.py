@@ -15,7 +15,7 @@ from sqlalchemy.pool import Pool
 
 from . import hooks
 from .workflow.context import inside, of_attempt
-from .workflow.resources import Library, Write, is_write, libraries
+from .workflow.resources import FindOpenWrite, Library, is_write, libraries
 from .workflow.state import Steps
 
 
@@ -24,9 +24,8 @@ class _Transaction:
     """The open transaction of a Connection or a Session."""
 
     step: str  # in which it began
-    open: bool = True
     writers: set[str] = field(default_factory=set)  # the steps that have executed a change in it
-    writes: list[Write] = field(default_factory=list)  # of the steps that it has outlasted
+    savepoints: list[set[str]] = field(default_factory=list)  # writers, when each open savepoint began
 
 
 class _Handler:
@@ -53,11 +52,13 @@ def install() -> None:
     event.listen(Pool, "checkout", _checkout)
     event.listen(Pool, "checkin", _checkin)
     event.listen(Engine, "begin", _begin)
-    event.listen(Engine, "before_cursor_execute", _execute)
-    event.listen(Engine, "commit", lambda connection: _end(connection, committed=True))
+    event.listen(Engine, "after_cursor_execute", _execute)
+    event.listen(Engine, "commit", _end)
     event.listen(Engine, "rollback", _end)
+    event.listen(Engine, "savepoint", _begin_savepoint)
+    event.listen(Engine, "release_savepoint", lambda connection, *_: _end_savepoint(connection, is_rollback=False))
+    event.listen(Engine, "rollback_savepoint", lambda connection, *_: _end_savepoint(connection, is_rollback=True))
     event.listen(Session, "after_transaction_create", lambda session, one: _begin(session) if one.parent is None else None)
-    event.listen(Session, "after_commit", lambda session: None if session.in_nested_transaction() else _end(session, committed=True))
     event.listen(Session, "after_transaction_end", lambda session, one: _end(session) if one.parent is None else None)
 
 
@@ -82,18 +83,32 @@ def _begin(owner: Any) -> None:
         handler.owners[weakref.ref(owner)] = _Transaction(inside.get())
 
 
+def _transaction_of(owner: Any) -> _Transaction | None:
+    handler = _running()
+    return None if handler is None else handler.owners.get(weakref.ref(owner))
+
+
 def _execute(connection: Any, cursor: Any, statement: str, parameters: Any, context: Any, many: bool) -> None:
-    if inside.get() and is_write(statement) and (handler := _running()):
-        transaction = handler.owners.get(weakref.ref(connection))
-        if transaction and getattr(connection.connection, "autocommit", False) is not True:
+    if inside.get() and is_write(statement) and (transaction := _transaction_of(connection)):
+        if getattr(connection.connection, "autocommit", False) is not True:
             transaction.writers.add(inside.get())
 
 
-def _end(owner: Any, committed: bool = False) -> None:
-    if (handler := _running()) and (transaction := handler.owners.pop(weakref.ref(owner), None)):
-        transaction.open = False
-        for write in transaction.writes:
-            write.committed = committed
+def _begin_savepoint(connection: Any, name: str | None) -> None:
+    if transaction := _transaction_of(connection):
+        transaction.savepoints.append(set(transaction.writers))
+
+
+def _end_savepoint(connection: Any, is_rollback: bool) -> None:
+    if (transaction := _transaction_of(connection)) and transaction.savepoints:
+        writers = transaction.savepoints.pop()
+        if is_rollback:
+            transaction.writers = writers
+
+
+def _end(owner: Any) -> None:
+    if handler := _running():
+        handler.owners.pop(weakref.ref(owner), None)
 
 
 def _unflushed(owner: Any) -> set[int]:
@@ -102,28 +117,18 @@ def _unflushed(owner: Any) -> set[int]:
     return set(map(id, (*owner.new, *filter(owner.is_modified, owner.dirty), *owner.deleted)))
 
 
-def _note_write(steps: Steps, name: str, transaction: _Transaction) -> None:
-    transaction.writes.append(Write(name, lambda: transaction.open))
-    steps.transactions.add(transaction.writes[-1])
-
-
 class _SQLAlchemy(Library):
     @contextlib.contextmanager
-    def step(self, steps: Steps, name: str) -> Iterator[None]:
+    def step(self, steps: Steps, name: str) -> Iterator[FindOpenWrite]:
         def reachable() -> list[tuple[Any, _Transaction]]:  # not those of steps that run beside it
             found = _handlers[steps].transactions() if steps in _handlers else []
             return [(owner, transaction) for owner, transaction in found if transaction.step in ("", name) or steps.running == 1]
 
-        before = {}
-        for owner, transaction in reachable():
-            before[transaction] = _unflushed(owner)
-            # A transaction that has begun implicitly is fine if the step commits it.
-            if getattr(owner, "_trans_context_manager", None) is not None:
-                steps.transactions.warn(name)
-        yield
-        for owner, transaction in reachable():
-            if name in transaction.writers or _unflushed(owner) - before.get(transaction, set()):
-                _note_write(steps, name, transaction)
+        def has_open_write() -> bool:
+            return any(name in one.writers or _unflushed(owner) - before.get(one, set()) for owner, one in reachable())
+
+        before = {transaction: _unflushed(owner) for owner, transaction in reachable()}
+        yield has_open_write
 
     async def release(self, steps: Steps, blocking: bool) -> bool:
         return steps not in _handlers or not _handlers[steps].borrowed

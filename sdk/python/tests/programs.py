@@ -38,7 +38,8 @@ async def abandon_losers(parts: list[Part]) -> Any:
 
 async def background(parts: list[Part]) -> Any:
     tasks = [asyncio.ensure_future(part()) for part in parts[1:]]
-    return [await parts[0](), [task.done() for task in tasks]]
+    await asyncio.wait([first := asyncio.ensure_future(parts[0]()), *tasks], return_when=asyncio.FIRST_COMPLETED)
+    return [await first, [task.done() for task in tasks]]
 
 
 async def generator(parts: list[Part]) -> Any:
@@ -88,7 +89,6 @@ class Program:
     def __init__(self, seed: int, timed: bool, forms: list[Any]) -> None:
         self.effects: list[str] = []
         self.rejected: set[str] = set()  # the requests whose rejections the masters have
-        self.has_fallbacks = True  # a step may come between the error of a step and a rejection
         self.in_helpers = False  # each wait is inside helper functions
         self.io = 0  # branches that do I/O outside steps
         self._random, self._timed, self._forms = random.Random(seed), timed, forms
@@ -129,11 +129,11 @@ class Program:
         return step
 
     async def _serve(self, name: str, fails: bool, cleans_up: bool, has_policy: bool) -> Any:
-        """Rejects a request, perhaps after a step has failed. With a policy, it would succeed after the rejection."""
+        """Rejects a request, perhaps after a step has failed that would succeed after the rejection."""
 
         async def charge() -> None:
-            if name not in self.rejected or not has_policy:
-                raise Declined(name)
+            if name not in self.rejected:
+                raise Declined(name) if has_policy else taskraft.Permanent(f"{name} is declined")
             self.effects.append(f"charged for the rejected {name}")
 
         async def clean_up() -> None:
@@ -145,8 +145,8 @@ class Program:
             if fails:
                 await (taskraft.StepPolicy(max_attempts=1) if has_policy else taskraft).step(f"charge {name}", charge)
                 return await request.answer()
-        except (Declined, taskraft.StepFailed) as e:
-            reason = f"{e} {getattr(e, 'order', '')}"
+        except taskraft.Permanent as e:
+            reason = f"{type(e).__name__}: {e}"
             if cleans_up:
                 await taskraft.step(f"after {name}", clean_up)
         await request.reject(reason)
@@ -164,8 +164,7 @@ class Program:
                 finally:
                     self.io -= 1
             if kind >= 4:
-                cleans_up = kind == 6 and self.has_fallbacks
-                return await self._serve(name, fails=kind > 4 and self._timed, cleans_up=cleans_up, has_policy=has_policy)
+                return await self._serve(name, fails=kind > 4 and self._timed, cleans_up=kind == 6, has_policy=has_policy)
             if kind == 0:
                 return await taskraft.sleep(name, 1)
             if kind == 1:

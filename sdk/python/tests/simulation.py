@@ -208,7 +208,6 @@ async def check_four_ways(seed: int, forms: list[Any] = FORMS) -> None:
 async def check_kills(seed: int, forms: list[Any] = FORMS) -> None:
     """Results, effects and cancelled children are those of an undisturbed run, wherever the worker dies."""
     program = Program(seed, True, forms)
-    program.has_fallbacks = False  # after a kill before the rejection, the replay would wait a minute for the fallback
     want = await outcome(Run(program, Masters(seed, 1), kept=True))
     assert set(want[1].values()) == {1}, f"seed {seed}"
     for kept in (False, True):

@@ -117,21 +117,38 @@ def test_a_changed_input_warns_once_per_run(taskraft_inline, caplog) -> None:
 @define
 async def leaves_children(form: str) -> None:
     children = [asyncio.create_task(taskraft.call("absent", queue="nobody").step(name)) for name in "abcde"]
+    limit = taskraft.sleep("limit", 0.01)
     if form == "race":
-        await taskraft.wait_any(*children, taskraft.sleep("limit", 0))
-    elif form != "unstarted":
+        await taskraft.wait_any(*children, limit)
+    elif form == "race by hand":
+        await asyncio.wait([*children, asyncio.create_task(limit)], return_when=asyncio.FIRST_COMPLETED)
+    elif form == "race through a queue":
+        await next(asyncio.as_completed([*children, asyncio.create_task(limit)]))
+    elif form == "forgotten gather":
+        asyncio.gather(*children, return_exceptions=True)
+        await limit
+    elif form == "unstarted":
+        limit.close()
+    else:
         await taskraft.step("work", int)
+        await limit
     if form == "cancelled":
         for child in children:
             child.cancel()
 
 
-def test_abandoned_children_are_named(taskraft_master) -> None:
-    for form, lines in {"unstarted": 1, "started": 1, "cancelled": 0, "race": 0}.items():
+def test_a_child_that_nothing_has_awaited_stops_the_task(taskraft_master) -> None:
+    for form in ("unstarted", "started", "forgotten gather"):
+        record = leaves_children.submit_sync(form).wait_sync(30)
+        assert record.state == "DEAD", form
+        assert "without awaiting the child tasks 'a', 'b', 'c' and 2 more" in record.error, form
+
+
+def test_a_loser_or_a_cancelled_child_may_be_left(taskraft_master) -> None:
+    for form in ("cancelled", "race", "race by hand", "race through a queue"):
         task = leaves_children.submit_sync(form)
         task.result_sync(30)
-        output = b"".join(chunk.data for chunk in task.output_sync())
-        assert output.count(b"\n") == output.count(b"'a', 'b', 'c' and 2 more, which are cancelled or never start") == lines, form
+        assert list(task.output_sync()) == [], form
 
 
 @define

@@ -29,7 +29,7 @@ def _order(case: str) -> None:
         if case == "wrapped":
             raise taskraft.Permanent("no booking") from e
         if case == "fallback":
-            taskraft.step_sync("second", fail)
+            taskraft.step_sync("second", int)
     raise ValueError("something else")
 
 
@@ -55,7 +55,7 @@ def test_the_event_names_the_step(_taskraft_process) -> None:
     cases = [
         (on_thread.call("wrapped"), "book"),
         (on_thread.call("nested"), "inner"),
-        (on_thread.call("fallback"), "second"),
+        (on_thread.call("fallback"), "book"),
         (on_thread.call("handled"), ""),
         (time_out_on_loop.call(), "hang"),
         (in_pool.call("wrapped"), "book"),

@@ -234,7 +234,7 @@ async def limited(permits: int, items: int, caught: bool) -> list[Any]:
 def test_a_failure_under_a_semaphore_delays_no_replay(permits: int, items: int, caught: bool, caplog) -> None:
     with working(max_kept=0):
         assert limited.submit_sync(permits, items, caught).result_sync(30) == list(range(items))
-    assert ("give it a retry policy" in caplog.text) == caught
+    assert ("failed without a retry policy" in caplog.text) == caught
 
 
 @define

@@ -6,10 +6,8 @@ import os
 import random
 from collections import Counter
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 
 import pytest
-from test_sealed import keys
 from workers import until
 
 import taskraft
@@ -272,6 +270,8 @@ class Deployment:
     per_round: int = 6  # requests before a restart
     declined: set[int] = field(default_factory=set)  # the requests whose steps fail
     has_policy: bool = False
+    has_audit: bool = False
+    pauses_at: int = 0  # the invoice after which the handler waits for a deployment
 
 
 code = Deployment({})
@@ -305,8 +305,7 @@ async def ledger(balance: int) -> None:
             await (taskraft.StepPolicy(max_attempts=1) if code.has_policy else taskraft).step(f"book {number}", book, number)
         except (Declined, taskraft.StepFailed):
             return await request.reject("declined")
-        finally:
-            await taskraft.step(f"tidy {number}", str)
+        await taskraft.step(f"tidy {number}", str)
         balance += amount
         await request.answer(balance)
 
@@ -330,7 +329,6 @@ def check_deployments(seed):
     code.styles = {name: rng.choice(styles) for name in "abc"[: rng.randint(1, 3)]}
     code.largest, code.per_round = 5, 6
     code.declined, code.has_policy = set(), seed % 3 == 0
-    recovered = set()  # the rejected requests whose steps have no policy, and would succeed now
     effects.clear()
     task, answered, balance, lowered, changed = ledger.submit_sync(0), [], 0, False, False
     for number in range(20):
@@ -342,7 +340,6 @@ def check_deployments(seed):
             code.per_round = per_round
         name, amount = rng.choice(list(code.styles)), rng.randint(-6, 9)
         if seed % 3 < 2:  # otherwise a step keeps failing
-            recovered |= set() if code.has_policy else code.declined
             code.declined = set()
         if rng.random() < 0.3 and code.styles[name] != "answers first":
             code.declined.add(number)
@@ -353,12 +350,11 @@ def check_deployments(seed):
             continue
         except NoAnswer:
             error = task.record_sync().error
-            assert "but this replay" in error, f"seed {seed}"
-            reruns = effects[len(answered) :]
-            assert (effects[: len(answered)], set(reruns) - recovered) == (answered, set()), f"seed {seed}"
-            if reruns:
-                assert f'"book {reruns[-1]}" had failed and has now succeeded' in error, f"seed {seed}: {error}"
+            assert effects == answered, f"seed {seed}"
+            if number in code.declined and "failed without a retry policy" in error:
+                assert not code.has_policy, f"seed {seed}: {error}"
             else:
+                assert "but this replay" in error, f"seed {seed}: {error}"
                 assert (changed and seed % 2 == 0) or (lowered and "restarts before it" in error), f"seed {seed}: {error}"
             return True
         answered.append(number)
@@ -503,241 +499,6 @@ def test_a_new_step_waits_for_a_slow_rejection(anywhere):
     assert task.ask_sync("pay") == "paid"
 
 
-def flaky(name):
-    effects.append(name)
-    if effects.count(name) == 1:
-        raise ConnectionError(104, "reset")
-
-
-@taskraft.task(queue="outcomes", backoff=(0.01, 0.01))
-async def bystander() -> None:
-    """Its step fails just before another branch rejects the request for reasons of its own."""
-    request = await taskraft.next_request("loan")
-
-    async def refuse():
-        await taskraft.step("think", asyncio.sleep, 0.1)
-        await request.reject("no")
-
-    refusing = asyncio.ensure_future(refuse())
-    try:
-        await taskraft.step("sync", flaky, "sync")
-    finally:
-        await refusing
-
-
-def test_a_retry_runs_a_step_again_whose_error_did_not_cause_the_rejection(master):
-    effects.clear()
-    task = bystander.submit_sync()
-    task.signal_sync("loan", request_id="first")
-    with working(bystander):
-        task.result_sync(30)
-    assert "loan first (rejected after errors)" in [step.name for step in task.record_sync().steps]
-    assert effects == ["sync", "sync"]
-
-
-@define
-async def locked() -> None:
-    """The rejection needs a lock, which the other branch has released by failing."""
-    lock = asyncio.Lock()
-
-    async def sync():
-        async with lock:
-            with contextlib.suppress(ConnectionError):
-                await taskraft.step("sync", flaky, "sync")
-
-    async def refuse():
-        request = await taskraft.next_request("loan")
-        await taskraft.step("think", asyncio.sleep, 0.1)
-        await request.reject("no")
-        request = await taskraft.next_request("loan")
-        async with lock:
-            await request.reject("no")
-
-    await asyncio.gather(sync(), refuse(), taskraft.wait_signal("end"))
-
-
-def test_a_step_runs_again_to_release_a_lock(master):
-    effects.clear()
-    task = locked.submit_sync()
-    for request_id in ("first", "second"):
-        task.signal_sync("loan", request_id=request_id)
-    with working(locked):
-        await_suspension(task)
-        task.signal_sync("end")
-        task.result_sync(30)
-    assert effects == ["sync", "sync"]
-
-
-class Refused(Exception):
-    """Has a response, like the errors of httpx."""
-
-    def __init__(self, *, response):
-        super().__init__("refused")
-        self.response = response
-
-
-def pay(card):
-    if card == "bad" and "repaired" not in effects:
-        raise Refused(response=SimpleNamespace(status_code=402))
-    effects.append(card)
-
-
-async def pay_slowly(card):
-    await asyncio.sleep(0.02)
-    pay(card)
-
-
-async def _checkout(form: str) -> None:
-    lock = asyncio.Lock()
-
-    async def charge(name, card):
-        if form == "nested":
-            return await taskraft.step(name, taskraft.step, f"{name} inner", pay_slowly, card)
-        if form == "many":
-            await asyncio.gather(*(taskraft.step(f"{name} {i}", pay, "bad") for i in range(150)), return_exceptions=True)
-        for i in range(2 if form in ("loop", "fallback") and card == "bad" else 0):
-            with contextlib.suppress(Refused):
-                return await taskraft.step(name if form == "loop" else f"{name} {i}", pay, card)
-            await taskraft.sleep(f"{name} pause {i}", 0.001)
-        async with lock:
-            await taskraft.step(name, pay_slowly, card)
-
-    async def serve(request, number):
-        try:
-            await charge(f"charge {number}", request.value)
-        except Refused as e:
-            async with lock:
-                await taskraft.step(f"release {number}", str)
-            await request.reject(f"bank said {e.response.status_code}")
-        else:
-            await request.answer()
-
-    branches = []
-    for number in range(9):
-        branches.append(asyncio.ensure_future(serve(await taskraft.next_request("pay", str), number)))
-        if form != "branches":
-            await branches[-1]
-
-
-checkout = taskraft.task(kind="checkout", queue="outcomes", max_attempts=1)(_checkout)
-secret_checkout = taskraft.task(kind="secret_checkout", queue="outcomes", max_attempts=1, keys=keys)(_checkout)
-
-
-@define
-def checkout_on_thread(form: str) -> None:
-    for number in range(9):
-        request = taskraft.next_request_sync("pay", str)
-        try:
-            taskraft.step_sync(f"charge {number}", pay, request.value)
-        except Refused as e:
-            request.reject_sync(f"bank said {e.response.status_code}")
-        else:
-            request.answer_sync()
-
-
-def decline(task):
-    with pytest.raises(RequestRejected, match="bank said 402"):
-        task.ask_sync("pay", "bad")
-    await_suspension(task)
-
-
-@pytest.mark.parametrize(
-    ("definition", "form"),
-    [*((checkout, form) for form in ("plain", "nested", "loop", "fallback", "branches")), (secret_checkout, ""), (checkout_on_thread, "")],
-)
-def test_a_step_that_keeps_failing_leads_to_its_rejection_again(anywhere, caplog, definition, form):
-    task = definition.submit_sync(form)
-    for _ in range(2):
-        decline(task)
-        task.ask_sync("pay", "good")
-        await_suspension(task)
-    assert effects == ["good", "good"]
-    (warning,) = (line for line in caplog.messages if "although the request was rejected" in line)
-    assert "step 'charge 0' has failed without a retry policy" in warning
-    report = testing.replay_sync(definition, task.record_sync())
-    assert (report.outcome, report.would_run[0][:8]) == ("pending", "charge 0")
-
-
-def test_a_rejection_names_any_number_of_steps(inline):
-    task = checkout.submit_sync("many")
-    decline(task)
-    decline(task)
-
-
-@pytest.mark.parametrize("definition", [checkout, checkout_on_thread], ids=lambda task: task.kind)
-def test_a_step_that_succeeds_after_its_rejection_stops_the_task(anywhere, definition):
-    task = definition.submit_sync("plain")
-    decline(task)
-    effects.append("repaired")
-    with pytest.raises(NoAnswer):
-        task.ask_sync("pay", "good")
-    assert 'step "charge 0" had failed and has now succeeded, so give that step a retry policy' in task.record_sync().error
-    assert effects == ["repaired", "bad"]
-    assert testing.replay_sync(definition, task.record_sync()).outcome == "failed"  # and so would another worker
-
-
-async def _pay_until_paid() -> str:
-    while True:
-        request = await taskraft.next_request("pay", str)
-        try:
-            await taskraft.step("charge", pay, request.value)
-            break
-        except Refused:
-            await request.reject("bank said 402")
-    await request.answer()
-    await taskraft.wait_signal("shipped")
-    return "done"
-
-
-pay_until_paid = taskraft.task(kind="pay_until_paid", queue="outcomes", max_attempts=1)(_pay_until_paid)
-secret_pay_until_paid = taskraft.task(kind="secret_pay_until_paid", queue="outcomes", max_attempts=1, keys=keys)(_pay_until_paid)
-
-
-@define
-def pay_until_paid_on_thread() -> str:
-    while True:
-        request = taskraft.next_request_sync("pay", str)
-        try:
-            taskraft.step_sync("charge", pay, request.value)
-            break
-        except Refused:
-            request.reject_sync("bank said 402")
-    request.answer_sync()
-    taskraft.wait_signal_sync("shipped")
-    return "done"
-
-
-@pytest.mark.parametrize("definition", [pay_until_paid, secret_pay_until_paid, pay_until_paid_on_thread], ids=lambda task: task.kind)
-def test_a_step_may_succeed_for_a_later_request(anywhere, definition):
-    task = definition.submit_sync()
-    decline(task)
-    decline(task)
-    task.ask_sync("pay", "good")
-    await_suspension(task)
-    task.signal_sync("shipped")
-    assert task.result_sync(30) == "done"
-    assert effects == ["good"]
-
-
-@define
-async def best_effort() -> None:
-    try:
-        await taskraft.step("sync", pay, "bad")
-    except Refused as e:
-        effects.append(e.response.status_code)
-    while True:
-        request = await taskraft.next_request("pay")
-        await request.reject("bank said 402")
-
-
-def test_a_step_before_the_request_causes_no_warning(anywhere, caplog):
-    task = best_effort.submit_sync()
-    decline(task)
-    decline(task)
-    assert set(effects) == {402}
-    assert "although the request was rejected" not in caplog.text
-
-
 @define
 async def warehouse(form: str, shipped: int = 0, is_told: bool = False) -> int:
     """One branch ships in two parts, and another restarts."""
@@ -792,9 +553,9 @@ async def tally(total: int, asks: bool, works: bool) -> int:
 
 @pytest.mark.parametrize(
     ("asks", "works", "state", "want"),
-    [(True, True, "DEAD", [1, 2, 3]), (False, True, "SUCCEEDED", [1, 2, 3, 3]), (True, False, "SUCCEEDED", [])],
+    [(True, True, "DEAD", [1, 2, 3]), (False, True, "DEAD", [1, 2, 3]), (True, False, "SUCCEEDED", [])],
 )
-def test_an_earlier_restart_before_handled_signals(anywhere, caplog, asks, works, state, want):
+def test_an_earlier_restart_before_handled_signals(anywhere, asks, works, state, want):
     code.per_round = 5
     task = tally.submit_sync(0, asks, works)
     for n in (1, 2, 3):
@@ -804,8 +565,52 @@ def test_an_earlier_restart_before_handled_signals(anywhere, caplog, asks, works
     task.signal_sync("add", 0)
     record = task.wait_sync(30)
     assert (record.state, effects) == (state, want)
-    told = record.error if state == "DEAD" else caplog.text
-    assert ('signal "add" number 3 was handled, but this replay restarts before it' in told) == works
+    assert ('signal "add" number 3 was handled, but this replay restarts before it' in record.error) == works
+
+
+@define
+async def invoices(paid: int) -> int:
+    for _ in range(code.per_round):
+        if not (invoice := await taskraft.wait_signal("pay", int)):
+            return paid
+        if code.has_audit:
+            await taskraft.step(f"audit {invoice}", str)
+        await taskraft.step(f"pay {invoice}", effects.append, invoice)
+        paid += 1
+        if invoice == code.pauses_at:
+            await taskraft.wait_signal("deployed")
+    await taskraft.restart(paid)
+
+
+def submit_invoices(client, pauses_at):
+    """Returns a task that has got six invoices before it ran, so that nothing shows which of them it has received."""
+    effects.clear()
+    code.pauses_at = pauses_at
+    task = invoices.submit_sync(0)
+    for invoice in (1, 2, 3, 4, 5, 6, 0):
+        task.signal_sync("pay", invoice)
+    client.drain_sync()
+    task.signal_sync("deployed")
+    return task
+
+
+def test_an_earlier_restart_before_early_signals_stops_the_task():
+    code.per_round, code.has_audit = 9, False
+    with testing.record(raise_errors=False) as client:
+        task = submit_invoices(client, pauses_at=6)
+        code.per_round = 3
+        client.drain_sync()
+    assert 'signal "pay" number 4 may have been handled' in task.record_sync().error
+    assert effects == [1, 2, 3, 4, 5, 6]
+
+
+def test_a_removed_step_does_not_stop_a_restart():
+    code.per_round, code.has_audit = 3, True
+    with testing.record() as client:
+        task = submit_invoices(client, pauses_at=2)
+        code.has_audit = False
+        client.drain_sync()
+    assert (task.result_sync(), effects) == (6, [1, 2, 3, 4, 5, 6])
 
 
 @define

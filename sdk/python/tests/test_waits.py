@@ -175,40 +175,6 @@ def test_a_compensation_may_return_anything(taskraft_master):
     assert "cannot be recorded" not in caught.value.error
 
 
-async def fallback() -> None:
-    try:
-        await taskraft.step("card", echo_nothing)
-    except taskraft.Permanent:
-        await taskraft.step("invoice", lambda: None)
-
-
-async def cancelled_saga() -> None:
-    async def order() -> None:
-        async with taskraft.Saga() as saga:
-            saga.on_failure("refund", print)
-            await taskraft.wait_signal("never")
-
-    await taskraft.wait_any(order(), taskraft.sleep("limit", 0.01))
-
-
-async def step_in_a_timeout() -> None:
-    with pytest.raises(asyncio.TimeoutError):
-        await asyncio.wait_for(taskraft.step("card", asyncio.sleep, 3600), 0.2)
-
-
-WARNINGS = {
-    "fallback": "'card' failed and runs again",
-    "cancelled_saga": "saga was cancelled",
-    "step_in_a_timeout": "'card' was cancelled and runs again",
-}
-
-
-@pytest.mark.parametrize(("name", "warning"), WARNINGS.items())
-def test_unsafe_forms_cause_a_warning(taskraft_master, caplog, name, warning):
-    form.run_sync(name)
-    assert caplog.text.count(warning) == 1
-
-
 async def cancelled_between_steps() -> int:
     async def charge() -> None:
         await taskraft.signal(taskraft.attempt().task, "cancel")

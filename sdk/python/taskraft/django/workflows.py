@@ -15,7 +15,7 @@ from django.db import connections, reset_queries
 from django.db.backends.utils import CursorWrapper
 
 from ..workflow.context import of_attempt
-from ..workflow.resources import Library, Write, is_write, libraries
+from ..workflow.resources import FindOpenWrite, Library, is_write, libraries
 from ..workflow.state import Steps
 from . import commit
 
@@ -83,27 +83,13 @@ class _Django(Library):
             close_all()
 
     @contextlib.contextmanager
-    def step(self, steps: Steps, name: str) -> Iterator[None]:
-        written = set()
-
-        def watch(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
-            if is_write(sql):
-                written.add(context["connection"])
-            return execute(sql, params, many, context)
-
+    def step(self, steps: Steps, name: str) -> Iterator[FindOpenWrite]:
         with contextlib.ExitStack() as stack:
             # A step is recorded when it returns, so no later rollback may drop its submits.
             stack.enter_context(commit.ignoring_open_transactions())
-            for connection in connections.all(initialized_only=True):
-                if _in_transaction(connection):
-                    steps.transactions.warn(name)
-                    stack.enter_context(connection.execute_wrapper(watch))
-            yield
-        for connection in written:
-            if connection.in_atomic_block:
-                write = Write(name, functools.partial(_is_entered, connection, connection.atomic_blocks[0]))
-                connection.on_commit(write.commit)
-                steps.transactions.add(write)
+            outer = filter(_in_transaction, connections.all(initialized_only=True))
+            watches = [stack.enter_context(_watching_writes(connection)) for connection in outer]
+            yield lambda: any(has_open_write() for has_open_write in watches)
 
     def inline_step(self) -> contextlib.AbstractContextManager[None]:
         return commit.ignoring_open_transactions()
@@ -122,6 +108,35 @@ class _Django(Library):
         return bool(released)
 
 
+@contextlib.contextmanager
+def _watching_writes(connection: Any) -> Iterator[FindOpenWrite]:
+    """Watches a step's changes in a transaction that has begun before the step."""
+    is_atomic = connection.in_atomic_block
+    uncommitted: list[object] = []  # without an atomic block
+
+    def marker() -> None:
+        """Stands for a change among the commit hooks, from which Django removes it if its savepoint is rolled back."""
+
+    def watch(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
+        result = execute(sql, params, many, context)
+        if is_write(sql):
+            if is_atomic:
+                connection.on_commit(marker)
+            else:
+                uncommitted.append(sql)
+        return result
+
+    def ending(end: Callable[[], None]) -> None:
+        end()
+        uncommitted.clear()
+
+    with connection.execute_wrapper(watch), contextlib.ExitStack() as stack:
+        for method in () if is_atomic else ("commit", "rollback"):
+            setattr(connection, method, functools.partial(ending, getattr(connection, method)))
+            stack.callback(vars(connection).pop, method, None)
+        yield lambda: bool(uncommitted) or any(hook[1] is marker for hook in connection.run_on_commit)
+
+
 def _release(own: Collection[Any] = ()) -> bool:
     own = own or connections.all(initialized_only=True)
     if any(_in_transaction(connection) or _has_open_cursor(connection) for connection in own):
@@ -134,10 +149,6 @@ def _release(own: Collection[Any] = ()) -> bool:
 
 def _in_transaction(connection: Any) -> bool:
     return connection.connection is not None and (connection.in_atomic_block or not connection.autocommit)
-
-
-def _is_entered(connection: Any, block: Any) -> bool:
-    return block in connection.atomic_blocks
 
 
 def _has_open_cursor(connection: Any) -> bool:

@@ -11,15 +11,18 @@
     suspension.py suspends a task, and keeps its handler alive or has it unwind
     resources.py  database connections and transactions
     execute.py    runs a step, with its retry policy
+    going_on.py   the check before a new step, wait or reply
+    unrecorded.py the errors of steps that a replay would not get
     failed_steps.py which step has failed an attempt
     published.py  published values, and answers to requests
     in_hand.py    the requests without a reply, and the work that is done for them
     outcomes.py   the errors for a replay that contradicts a reply
-    reruns.py     the failed steps that a replay runs again before a rejection
+    reruns.py     the failed steps before a rejection, in the histories of earlier SDKs
     restarts.py   checks that a restart loses no work, and repeats none
     consumed.py   when a handler should restart
     warned.py     warnings that are given once for a task
     children.py   child tasks and their results
+    awaited.py    which calls the handler has never awaited
     digests.py    digests of inputs
     matching.py   finds the recorded calls whose inputs have changed places
     combine.py    several waits at once

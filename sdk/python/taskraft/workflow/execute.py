@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Any, NoReturn, ParamSpec, TypeVar, overload
 
 from .. import values
-from ..background import Threads, in_background, may_block
+from ..background import OnCancel, Threads, in_background, may_block
 from ..convert import to_function, to_number, to_step_name
 from ..durations import Duration, backoff_seconds, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
@@ -27,11 +27,11 @@ from ..feature import WORKFLOWS
 from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
 from ..twins import finish
-from . import idle, resources, waits
+from . import going_on, idle, resources, waits
 from .block import Compensating, block_of
 from .context import inside
 from .failed_steps import Try
-from .history import BACKOFF, FAILURE, NESTED, RUN, Json, park_of
+from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
 from .reruns import RERUN
 from .state import Steps, current
 
@@ -136,15 +136,19 @@ async def run(
         steps.history.used.discard((RUN, name, 0))  # the handler may try it again
         if isinstance(e, Exception) and step.lacks_record and not inside.get():
             with steps.lock:
-                steps.reruns.note_failure(name, steps.requests.serving, has_policy=policy is not None)
+                steps.reruns.note_failure(name)
             if steps.requests.owed and not blocking:  # the time for the rejection begins now
                 steps.replay().note_progress()
         raise
     finally:
         steps.history.without_policy.discard(name)
     with steps.lock:
-        steps.reruns.note_result(name, steps.requests.serving)
+        steps.reruns.note_result(name)
     return step.read(done)
+
+
+class _OpenWrite(BaseException):
+    """Keeps a step from being recorded, because a rollback could still undo its effect."""
 
 
 class _Step:
@@ -154,6 +158,7 @@ class _Step:
     lacks_record = True  # the history does not have the error that this call raises
     _rerun = ""  # RERUN, if it runs while a rejection is owed
     _running = False  # its function
+    _find_open_write: Callable[[], bool] | None = None  # of the running try
     _began = _ended = 0.0  # when that was last called, and has ended
 
     def __init__(
@@ -252,8 +257,11 @@ class _Step:
         while True:
             if not self._blocking:
                 await steps.awake(blocking=False)
-                if history.steps or history.recorded or history.unrecorded:  # an error may be about to end the handler
+                if history.steps or history.recorded:
                     await steps.replay().caught_up()
+            if not self._discard:
+                check_branch(self._steps, self._blocking)
+                await going_on.check(steps, f"step {self._name!r}", self._blocking, self._name)
             check_branch(self._steps, self._blocking)
             if steps.requests.owed and not self._outer:
                 if self._marker is not None:
@@ -299,8 +307,11 @@ class _Step:
     def _give_up(self, failure: Json, cause: Exception | None = None) -> NoReturn:
         self.lacks_record = False
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
-        if self._policy is not None:  # otherwise only a replay gets here, for an error that a saga has recorded
+        is_plain = failure.get("content_type") == PLAIN_PERMANENT
+        if self._policy is not None or is_plain:  # otherwise only a replay gets here, for an error that a saga has recorded
             self._consume(failure["error"], 0)
+        if self._policy is None and is_plain:
+            raise cause or Permanent(failure["error"])
         raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
 
     def _consume(self, error: str, result_bytes: int) -> None:
@@ -324,15 +335,15 @@ class _Step:
         self._returned = False
         steps.history.permanent.pop(self._name, None)
         steps.history.failed_before[self._name] = steps.history.failed
-        self._warn_of_unrecorded()
+        steps.unrecorded.by_step.pop(self._name, None)
         before = inside.set(self._name)
         try:
             self._note_running(True)
-            with resources.around_step(steps, self._name):
+            with resources.around_step(steps, self._name) as self._find_open_write:
                 return await (self._call_here() if self._blocking else self._call()), None
-        except asyncio.CancelledError:
-            self._warn_of_timeout()
-            raise
+        except _OpenWrite:
+            inside.set(self._outer)
+            await steps.fail(resources.describe_open_write(self._name), self._blocking)
         except Exception as e:
             self._note_running(False)
             last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
@@ -342,10 +353,14 @@ class _Step:
             interrupted = steps.attempt.stopping or isinstance(e, (Snooze, CannotRun, Unwell))
             if policy is None or interrupted or self._returned:
                 with steps.lock:
-                    steps.history.count -= 1
                     steps.note_error(Try(self._name, self._began), self._outer, e)
-                    if policy is None:
-                        steps.history.unrecorded.add(self._name)
+                if not interrupted and await self._is_replayable(e):
+                    failure |= {"content_type": PLAIN_PERMANENT, "elapsed": self._elapsed}
+                    return await record(steps, failure, self._blocking), e
+                with steps.lock:
+                    steps.history.count -= 1
+                    if self._binds_handler:
+                        steps.unrecorded.add(self._name, e, block_of.get(), failure | {"result": FINAL})
                 if is_permanent(e):
                     steps.history.permanent[self._name] = failure
                 raise
@@ -354,6 +369,21 @@ class _Step:
         finally:
             inside.reset(before)
             self._note_running(False)
+
+    @property
+    def _binds_handler(self) -> bool:
+        """Whether the handler must not go on from an unrecorded error of this step.
+
+        An earlier SDK may have replied to a request after the error, and a replay has to get there.
+        """
+        steps = self._steps
+        return not (self._outer or self._discard or steps.is_interrupted or steps.requests.replays_reply)
+
+    async def _is_replayable(self, error: Exception) -> bool:
+        """Reports whether a step without a policy records its error. A replay can only make an equal Permanent."""
+        if type(error) is not Permanent or self._returned or not self._binds_handler:
+            return False
+        return await self._steps.has_level(WORKFLOWS, self._blocking)
 
     def _note_running(self, running: bool) -> None:
         if running != self._running:
@@ -384,24 +414,14 @@ class _Step:
             return text + details
         return text + TRACE + cut(describe(error, size=room), room) + details
 
-    def _warn_of_timeout(self) -> None:
-        """Warns if an asyncio timeout has cancelled the step, which a replay will not see."""
+    async def _note_cancellation(self) -> None:
+        """Keeps the handler from going on if a timeout of asyncio or anyio has cancelled the step."""
         steps = self._steps
-        if self._blocking or self._returned or steps.park or steps.attempt.stopping:
+        if steps.park or not self._binds_handler:
             return
-        root = steps.replay().root
-        if root is not None and (root is asyncio.current_task() or idle.has_timeout(root)):
-            steps.warn(f"step {self._name!r} was cancelled and runs again in a replay: use StepPolicy(timeout=…), not asyncio's")
-
-    def _warn_of_unrecorded(self) -> None:
-        """Warns of a fallback after a failure that a replay will not see: both steps may then have their effect."""
-        steps = self._steps
-        if not steps.history.unrecorded:
-            return
-        with steps.lock:
-            failed, steps.history.unrecorded = steps.history.unrecorded, set()
-        for name in sorted(failed - {self._name}):
-            steps.warn(f"step {name!r} failed and runs again in a replay, even after step {self._name!r}: give it a retry policy")
+        if await idle.has_timed_out(steps, steps.replay().root):
+            with steps.lock:
+                steps.unrecorded.add(self._name, None, block_of.get())
 
     @property
     def _timeout(self) -> float | None:
@@ -432,20 +452,26 @@ class _Step:
             return None, finish(record(self._steps, self._encode(value), blocking=True))
 
         if self._timeout is not None:
-            value = await _within(do, self._timeout)
+            pending = _within(do, self._timeout)
         elif inspect.iscoroutinefunction(do):
-            value = await do()
+            pending = do()
         else:
             job = functools.partial(contextvars.copy_context().run, on_thread)
-            value, done = await in_background(_threads, job, to_its_end=True)
+            pending, done = await in_background(_threads, job, to_its_end=True, on_cancel=self._note_cancellation)
             if done is not None:
                 return done
-            value = await value
-        return await record(self._steps, self._encode(value), blocking=False)
+        try:
+            value = await pending
+        except asyncio.CancelledError:
+            await self._note_cancellation()
+            raise
+        return await record(self._steps, self._encode(value), blocking=False, on_cancel=self._note_cancellation)
 
     def _encode(self, value: Any) -> Json:
         self._returned = True
         self._note_running(False)
+        if self._find_open_write is not None and self._find_open_write():
+            raise _OpenWrite
         if self._discard:
             value = None
         name, attempt, keys = self._name, self._steps.attempt, self._steps.keys
@@ -499,10 +525,10 @@ def details_of(failure: Json) -> str:
     return details if found else ""
 
 
-async def record(steps: Steps, step: Json, blocking: bool) -> Json:
+async def record(steps: Steps, step: Json, blocking: bool, on_cancel: OnCancel | None = None) -> Json:
     """Returns a step once it is recorded. A cancelled handler waits for that too."""
     done, answer = steps.record(step)
-    await _confirm(steps, step["name"], answer, blocking)
+    steps.confirm(step["name"], await outcome_of(steps, answer, blocking, on_cancel))
     return done
 
 
@@ -520,7 +546,7 @@ async def _confirm(steps: Steps, name: str, answer: Future[str], blocking: bool)
     steps.confirm(name, await outcome_of(steps, answer, blocking))
 
 
-async def outcome_of(steps: Steps, answer: Future[str], blocking: bool) -> str:
+async def outcome_of(steps: Steps, answer: Future[str], blocking: bool, on_cancel: OnCancel | None = None) -> str:
     """Returns the masters' answer to a step. A cancelled handler waits for it too."""
     if blocking:
         return steps.result(answer)
@@ -528,6 +554,8 @@ async def outcome_of(steps: Steps, answer: Future[str], blocking: bool) -> str:
     try:
         return await asyncio.shield(ended)
     except asyncio.CancelledError:
+        if on_cancel is not None:
+            await on_cancel()
         await asyncio.wait([ended])
         raise
 

@@ -28,6 +28,7 @@ MAX_NAME = 128  # bytes
 
 # Ends the content type of a step inside another step, which a replay of the outer one does not ask for.
 NESTED = "; nested=1"
+PLAIN_PERMANENT = "application/json; permanent=1"  # the content type of the failure of a step without a policy
 AFTER_ERRORS = "rejected after errors"  # the note of the markers of reruns.py
 _NOTES = f"started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|{AFTER_ERRORS}"
 _MARKER = re.compile(rf" \(({_NOTES})( \d+)?\)$")
@@ -128,7 +129,6 @@ class History:
         self.tries: dict[str, int] = {}  # by step: the index of its next failure
         self.permanent: dict[str, Json] = {}  # by step: a permanent error that is not recorded
         self.without_policy: set[str] = set()  # steps that the handler awaits, and whose failures leave no record
-        self.unrecorded: set[str] = set()  # steps without a policy whose last try has failed
         self.rerun_markers: list[int] = []  # the positions of the markers of reruns.py
         self.compensations: Counter[str] = Counter()  # how often each name was added
         self.starts: dict[Key, Json] = {}  # not sent yet
@@ -275,6 +275,16 @@ class History:
             if key[0] != SIGNAL and key not in self.asked and is_replayed({**step, "kind": key[0]}):
                 names.append(key[1])
         return list(dict.fromkeys(names))
+
+    def ahead(self) -> set[Key]:
+        """Returns the steps, waits and received signals of earlier runs that the handler has not asked for yet."""
+        keys = set()
+        for step in (*self.steps, *self.open.values()):
+            key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
+            was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
+            if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}):
+                keys.add(key)
+        return keys
 
     def _time_of(self, moment: Moment) -> str:
         known, key = moment

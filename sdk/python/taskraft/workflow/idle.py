@@ -7,6 +7,7 @@ changes nothing. Whatever it does not recognise counts as work in progress.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import enum
 import gc
@@ -108,8 +109,23 @@ def probe(view: View, handler: object, root: Task | None, waiting: Collection[Ta
 
 
 def times_a_wait(task: Task, waiting: Container[Task]) -> bool:
-    """Reports whether a task has an asyncio timeout around a durable wait."""
-    return has_timeout(task) and _reaches(task, waiting)
+    """Reports whether a task has a timeout of asyncio or anyio around a durable wait."""
+    return (has_timeout(task) or _anyio_deadline(task) < math.inf) and _reaches(task, waiting)
+
+
+def awaited_by(roots: Collection[Task], waiting: Container[Task]) -> tuple[set[Task], bool]:
+    """Returns tasks and those that they await at any depth, and whether one of them awaits something else than a task, step or wait."""
+    tasks, left, awaits_unknown = set(roots), list(roots), False
+    while left:
+        task = left.pop()
+        for part in () if task in waiting else _parts(task) or ():
+            if not isinstance(part, asyncio.Task):
+                context = _context_of(task)
+                awaits_unknown = awaits_unknown or context is None or not context.get(inside)
+            elif part not in tasks:
+                tasks.add(part)
+                left.append(part)
+    return tasks, awaits_unknown
 
 
 def _reaches(task: Task, waiting: Container[Task]) -> bool:
@@ -133,13 +149,48 @@ def has_timeout(task: Task) -> bool:
     return False
 
 
-def has_anyio_timeout(task: Task | None) -> bool:
-    """Reports whether a task is inside an anyio cancel scope with a deadline."""
+def _anyio_deadline(task: Task) -> float:
+    """Returns the earliest deadline of the anyio cancel scopes around a task, on the loop's clock."""
     states = getattr(sys.modules.get("anyio._backends._asyncio"), "_task_states", {})
-    scope = getattr(task and states.get(task), "cancel_scope", None)
-    while scope is not None and scope.deadline == math.inf:
+    scope, deadline = getattr(states.get(task), "cancel_scope", None), math.inf
+    while scope is not None:
+        deadline = min(deadline, scope.deadline)
         scope = None if scope.shield else getattr(scope, "_parent_scope", None)
-    return scope is not None
+    return deadline
+
+
+async def has_timed_out(handler: object, root: Task | None) -> bool:
+    """Reports whether a timeout of asyncio or anyio is the reason why the current task has just been cancelled.
+
+    Only a suspended coroutine shows the blocks that it is in, so it looks from a callback.
+    """
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    assert task is not None
+    found = [_anyio_deadline(task) <= loop.time() or _has_expired_timeout(handler, root, task)]
+    if not found[0]:
+        loop.call_soon(lambda: found.append(_is_expiring(task)))
+        with contextlib.suppress(asyncio.CancelledError):  # the caller passes its own cancellation on
+            await asyncio.sleep(0)
+    return any(found)
+
+
+def _has_expired_timeout(handler: object, root: Task | None, cancelled: Task) -> bool:
+    """Reports whether a task that awaits the cancelled one is in a timeout that has expired."""
+    others = {*View().tasks_of(handler), *filter(None, [root])} - {cancelled}
+    return any(_is_expiring(task) and cancelled in awaited_by([task], ())[0] for task in others)
+
+
+def _is_expiring(task: Task) -> bool:
+    """Reports whether a task is inside asyncio.timeout or asyncio.wait_for, whose time is up."""
+    for module, coroutine in _chain(task):
+        if (module, coroutine.__name__) == ("asyncio.tasks", "wait_for") and "waiter" in coroutine.cr_frame.f_locals:  # before Python 3.12
+            waiter = coroutine.cr_frame.f_locals["waiter"]
+            if waiter.done() and not waiter.cancelled():
+                return True
+        for manager in _entered(coroutine):
+            if type(manager).__module__ == "asyncio.timeouts" and manager.expired():  # type: ignore[attr-defined]
+                return True
+    return False
 
 
 def awaits_foreign_lock(tasks: Collection[Task]) -> bool:
@@ -203,7 +254,7 @@ def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
     parts = [future]
     if function == "tasks._wait":
         parts = list(variables.get("fs", parts))
-    elif function == "tasks.wait_for":
+    elif function in ("tasks.wait_for", "tasks._cancel_and_wait"):
         parts = [variables["fut"]] if asyncio.isfuture(variables.get("fut")) else parts
     elif function.startswith("taskgroups."):
         parts = list(getattr(variables.get("self"), "_tasks", parts))

@@ -40,6 +40,11 @@ class RequestsInHand:
         self._acted.discard(key)
         self._unfinished.pop(key, None)
 
+    @property
+    def replays_reply(self) -> bool:
+        """Whether an earlier run has replied to a request that this run has in hand."""
+        return any(request.get("answered") for request in list(self.unreplied.values()))
+
     def release(self) -> None:
         """Makes the rejection of the running branch's request no longer binding."""
         if self.serving is not None and self.serving in self.owed:

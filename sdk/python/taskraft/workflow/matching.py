@@ -89,9 +89,9 @@ class CallMatcher:
         if recorded in (0, digest):
             return None
         if recorded is not None:
-            self._displaced[_stem(name), recorded] = name, _unordered_digest(payload)
+            self._displaced[stem(name), recorded] = name, _unordered_digest(payload)
             return None
-        first = self._displaced.get((_stem(name), digest))
+        first = self._displaced.get((stem(name), digest))
         if first is None or first[1] == _unordered_digest(payload):
             return None
         return first[0]
@@ -112,7 +112,7 @@ class CallMatcher:
 
     def _sibling_key(self, name: str, digest: int) -> _SiblingKey:
         call = self._history.find((CALL, name, 0)) or self._history.open[CALL, name, 0]
-        return _stem(name), call.get("since", ""), digest
+        return stem(name), call.get("since", ""), digest
 
     def _digest_of(self, name: str) -> int | None:
         return self._history.digest_of((CALL, name, 0))
@@ -121,7 +121,7 @@ class CallMatcher:
         return (CALL, name, 0) in self._history.used
 
 
-def _stem(name: str) -> str:
+def stem(name: str) -> str:
     """Returns a name without its numbers."""
     return _NUMBER.sub("", name)
 

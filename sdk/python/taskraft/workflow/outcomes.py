@@ -56,12 +56,6 @@ def describe_abandoned(requests: list[Json]) -> str | None:
     return f"the handler restarts without answering the requests {names} that it has received: wait for all branches before a restart"
 
 
-def describe_rerun(step: str) -> str:
-    """Returns the warning for a rejection that follows the unrecorded failure of a step."""
-    problem = f"step {step!r} has failed without a retry policy, so a replay runs it again although the request was rejected"
-    return f"{problem}: give it a policy such as StepPolicy(max_attempts=1), which records the failure"
-
-
 def _remedy_for_rejection(succeeded: list[str]) -> str:
     """succeeded has the steps that had failed before a rejection, and have a result now. Unchanged code gets here through them."""
     if not succeeded:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import inspect
-import json
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -15,10 +14,10 @@ from ..errors import Permanent
 from ..feature import VALUES, VERDICTS
 from ..limits import DEFAULT_SIZE, largest
 from ..tracebacks import MAX_ERROR, cut
-from . import execute, outcomes, reruns, warned
+from . import execute, going_on, outcomes, reruns
 from .block import block_of
 from .context import VALIDATOR, inside
-from .history import AFTER_ERRORS, RUN, Json, key_of, marker_name
+from .history import RUN, Json, key_of, marker_name
 from .state import Steps
 
 
@@ -88,6 +87,7 @@ class Reply:
             if not blocking:
                 await self._steps.awake(blocking=False)
             await self._steps.await_rejections(blocking)
+            await going_on.check(self._steps, f"the validation of request {self._name!r}", blocking)
             with _skipped_by_replays(self._steps, blocking):
                 reason = await _reason_from(check, blocking)
                 await self._record_verdict(reason, blocking)
@@ -117,35 +117,20 @@ class Reply:
             await self.reject(reason, blocking)
             return
         name = self._marker(reason is None)
-        await self._mark(name, b"", "", blocking)
-        steps.consume(name)
-
-    async def _mark(self, name: str, data: bytes, content_type: str, blocking: bool) -> None:
-        steps = self._steps
-        if steps.keys is not None:
-            data, content_type = steps.keys.seal_result(steps.attempt, data, content_type)
+        data, content_type = (b"", "") if steps.keys is None else steps.keys.seal_result(steps.attempt, b"", "")
         await steps.reserve(name, 1, blocking)
         await execute.mark(steps, {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}, blocking)
+        steps.consume(name)
 
-    async def _make_repeatable(self, is_rejection: bool, blocking: bool) -> bool:
-        """Records what a replay needs to repeat the reply, and reports whether it will."""
+    async def _is_repeatable(self, is_rejection: bool, blocking: bool) -> bool:
+        """Reports whether every replay will repeat the reply.
+
+        A replay skips a reply inside a step. It cannot get to a rejection behind a failed step that no marker names.
+        """
         steps = self._steps
-        if inside.get() or not await steps.has_level(VERDICTS, blocking):  # a replay skips a reply inside a step
+        if inside.get() or (is_rejection and steps.reruns.unnamed):
             return False
-        with steps.lock:
-            failed = steps.reruns.unnamed() if is_rejection else []
-            if not failed:
-                return True
-            _, name, _ = steps.history.fresh_marker(RUN, reruns.subject_of(self._signal), AFTER_ERRORS)
-        try:
-            await self._mark(name, json.dumps(failed).encode(), values.CONTENT_TYPE, blocking)
-        except Permanent:  # the history is full, which may be the very reason for the rejection
-            return False
-        with steps.lock:
-            steps.reruns.note_marker(failed)
-        if name == reruns.first_marker_name(self._signal):
-            steps.consume(name)
-        return True
+        return await steps.has_level(VERDICTS, blocking)
 
     async def _compare(self, reply: str, blocking: bool) -> None:
         """Compares this run's first reply with the recorded outcome."""
@@ -176,19 +161,11 @@ class Reply:
         if not blocking:
             await steps.awake(blocking=False)
         await steps.await_rejections(blocking)
+        await going_on.check(steps, f"the reply to request {self._name!r}", blocking)
         with _skipped_by_replays(steps, blocking):
-            if await self._make_repeatable("error" in message, blocking):
+            if await self._is_repeatable("error" in message, blocking):
                 message["binding"] = True
             await _record(steps, message, blocking)
-        if "error" in message:
-            self._warn_of_rerun()
-
-    def _warn_of_rerun(self) -> None:
-        steps = self._steps
-        with steps.lock:
-            step = steps.reruns.failed_for(self._key)
-        if step is not None and warned.is_new(steps.attempt, AFTER_ERRORS):
-            steps.warn(outcomes.describe_rerun(step))
 
 
 def _is_interrupted(steps: Steps) -> bool:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from ..errors import Parked, Permanent
 from . import allowance, idle
+from .awaited import AwaitedTasks
 from .block import Block, block_of
 from .context import inside
 from .history import CALL, RUN, Json, Key, Match, SignalWait, key_of, moved
@@ -40,11 +41,7 @@ _FIRST = -1  # a position before all steps
 _LAST = sys.maxsize  # a position behind all steps, including those that still run
 
 _NATIVE_TIMEOUT = (
-    "an asyncio timeout surrounds a durable wait, and would be lost when the task is suspended: "
-    "use taskraft.wait_for, or the timeout of wait_signal"
-)
-_ANYIO_TIMEOUT = (
-    "an anyio timeout surrounds a durable wait, and is lost when the task is suspended: "
+    "an asyncio timeout or an anyio timeout surrounds a durable wait, and would be lost when the task is suspended: "
     "use taskraft.wait_for, or the timeout of wait_signal"
 )
 
@@ -57,6 +54,7 @@ class _Waiter:
     """One asyncio task that waits for its turn."""
 
     future: Future
+    task: Task
     block: Block | None  # its saga
     missing: set[Key] = field(default_factory=set)  # the waits that have to end first
     twin: Key | None = None  # a step or call that the handler has to ask for first
@@ -98,8 +96,9 @@ class Replay:
         self._held: dict[_Waiter, None] = {}  # until the handler has repeated its rejections
         self._reruns: dict[_Waiter, None] = {}  # the steps of reruns.py that wait for their turn
         self._known = len(steps.history.steps)  # _blocked has none of these steps
+        self._awaited = AwaitedTasks()
         self._sagas: set[Task] = set()  # that are compensating
-        self._closed = self._unwound = self._branched = self._turn_is_due = self._warned = False
+        self._closed = self._unwound = self._branched = self._turn_is_due = False
         self._failed: Task | None = None  # the task that has got the handler's error
         self._drained: Future | None = None
         self._progress = time.monotonic()  # when the handler last asked for something, got it or gave it up
@@ -122,9 +121,16 @@ class Replay:
         """Whether a branch awaits something that has not happened."""
         return bool(self._blocked or self._signals)
 
-    def awaited_calls(self) -> list[str]:
-        """Returns the names of the unfinished child tasks that a branch still awaits."""
-        return [name for (kind, name, _), waiter in self._blocked.items() if kind == CALL and not waiter.future.done()]
+    def forgotten_calls(self) -> list[str]:
+        """Returns the names of the unfinished child tasks whose branches the handler has never awaited."""
+        waiters = ((name, waiter) for (kind, name, _), waiter in self._blocked.items() if kind == CALL)
+        return [name for name, waiter in waiters if not waiter.future.done() and waiter.task not in self._awaited]
+
+    @property
+    def was_awaited(self) -> bool:
+        """Whether the handler has ever awaited the current task."""
+        task = asyncio.current_task()
+        return task is not None and task in self._awaited
 
     async def fail(self, error: BaseException) -> NoReturn:
         """Ends the attempt with an error that no branch can catch."""
@@ -220,6 +226,10 @@ class Replay:
         finally:
             self._held.pop(waiter, None)
 
+    async def at_rest(self) -> None:
+        """Returns when no step runs, and the other branches have got all results."""
+        await self.turn(_LAST)
+
     async def settle(self) -> None:
         """Returns when no step runs and the other branches have got all results, and ends those of failed sagas."""
         await self.turn(_LAST)
@@ -237,9 +247,12 @@ class Replay:
         waiter = self._waiter()
         waiter.missing.update(missing)
         self._blocked.update(dict.fromkeys(missing, waiter))
+        if waiter.task is not self.root and missing[0][0] == CALL:
+            self._awaited.watch(waiter.task)
         try:
             await self._wait(waiter)
         finally:
+            self._awaited.unwatch(waiter.task)
             for key in waiter.missing:
                 self._blocked.pop(key, None)
 
@@ -253,24 +266,19 @@ class Replay:
         finally:
             del self._signals[waiter]
 
-    def warn_of_timeout(self) -> None:
-        """Warns once of an anyio timeout around a wait. An error would fail tasks that earlier versions have suspended."""
-        if not self._warned and any(map(idle.has_anyio_timeout, (asyncio.current_task(), self.root))):
-            self._warned = True
-            self._steps.warn(_ANYIO_TIMEOUT)
-
     def _waiter(self) -> _Waiter:
-        if self._closed and asyncio.current_task() is not self.root:
+        task = asyncio.current_task()
+        assert task is not None
+        if self._closed and task is not self.root:
             raise asyncio.CancelledError  # the handler has left this branch behind
-        return _Waiter(self._loop.create_future(), block_of.get())
+        return _Waiter(self._loop.create_future(), task, block_of.get())
 
     def _enqueue(self, position: int, waiter: _Waiter) -> _Waiter:
         heapq.heappush(self._ready, (position, next(self._arrivals), waiter))
         return waiter
 
     async def _wait(self, waiter: _Waiter) -> Any:
-        task = asyncio.current_task()
-        assert task is not None
+        task = waiter.task
         self._waiting[task] = waiter
         self._branched |= task is not self.root
         self.note_progress()
@@ -328,6 +336,8 @@ class Replay:
             self._held.clear()
         matches = self._matches()
         position, waiter = self._earliest(matches)
+        if self.root is not None and self._branched:
+            self._awaited.observe(view, steps, self.root, self._waiting, None if waiter is None else waiter.task)
         if waiter is not None and not (position == _LAST and steps.running):
             if position <= steps.first_unconfirmed() and self._may_pass(view, position, waiter):
                 waiter.future.set_result(steps.receive(matches[waiter]) if waiter in matches else None)
@@ -433,7 +443,7 @@ class Replay:
         can_keep = self._prepared is not False and suspension.can_keep
         if can_keep and suspension.advice and self.root is not None:
             # A probe at every wait of a wide workflow would take quadratic time.
-            if self.root in self._waiting and idle.has_timeout(self.root):
+            if self.root in self._waiting and idle.times_a_wait(self.root, self._waiting):
                 raise Permanent(_NATIVE_TIMEOUT)
             self._keep(signals, None)
             return

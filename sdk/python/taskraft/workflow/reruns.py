@@ -1,7 +1,7 @@
 """The steps that have failed without a record before a rejection.
 
-A replay needs their errors to repeat the rejection, so it runs them although the rejection is owed.
-To tell them from the steps of changed code, a rejection first records their names in a marker.
+Only the histories of earlier SDKs have such steps, and name them in a marker. A replay needs their
+errors to repeat the rejection, so it runs them although the rejection is owed.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable
 
-from .history import AFTER_ERRORS, RUN, History, Json, Key, marker_name
+from .history import AFTER_ERRORS, RUN, History, Json, marker_name
 
 # Ends the content type of a named step that has succeeded while a rejection was owed.
 RERUN = "; rerun=1"
@@ -23,9 +23,8 @@ class Reruns:
         self._history = history
         self._markers_read = 0
         self._named: dict[str, int] = {}  # by step: the position of the first marker that names it
-        self._unnamed: set[str] = set()  # the failed steps that no marker has
+        self.unnamed: set[str] = set()  # the failed steps that no marker has
         self._failed_again: set[str] = set()  # the named steps that have failed in this run
-        self._failed_for: dict[Key | None, str] = {}  # by request: its last failed step without a policy
 
     def marker_of(self, step: str, read: Callable[[Json], bytes]) -> int | None:
         """Returns the position of the marker that names a step, if an earlier attempt has recorded one. read decrypts it."""
@@ -45,34 +44,18 @@ class Reruns:
         is_before = step not in self._failed_again or self._history.steps[position]["name"] in map(first_marker_name, owed)
         return position if is_before else None
 
-    def note_failure(self, step: str, request: Key | None, has_policy: bool) -> None:
-        """Notes that a step, which was made for this request, has failed without a record."""
+    def note_failure(self, step: str) -> None:
+        """Notes that a step has failed without a record."""
         if step in self._named:
             self._failed_again.add(step)
         else:
-            self._unnamed.add(step)
-        if not has_policy:
-            self._failed_for[request] = step
+            self.unnamed.add(step)
 
-    def note_result(self, step: str, request: Key | None) -> None:
+    def note_result(self, step: str) -> None:
         """Notes that a step has a recorded result."""
-        self._unnamed.discard(step)
-        if self._failed_for.get(request) == step:
-            del self._failed_for[request]
+        self.unnamed.discard(step)
         if step in self._named:
             self.succeeded.append(step)
-
-    def failed_for(self, request: Key) -> str | None:
-        """Returns a step without a policy that has failed for a request."""
-        return self._failed_for.get(request)
-
-    def unnamed(self) -> list[str]:
-        """Returns the names that a marker has to record before the next rejection."""
-        return sorted(self._unnamed)
-
-    def note_marker(self, names: list[str]) -> None:
-        """Notes that a marker has recorded these names."""
-        self._unnamed.difference_update(names)
 
     def has_marker(self, request: Json) -> bool:
         """Reports whether an earlier attempt has recorded a marker before it rejected a request."""

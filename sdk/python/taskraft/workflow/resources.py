@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeVar
 
 from ..errors import Permanent
@@ -13,6 +13,12 @@ if TYPE_CHECKING:
     from .state import Steps
 
 R = TypeVar("R")
+FindOpenWrite = Callable[[], bool]  # reports whether a step has made a change that is not committed
+
+_CHANGE = r"INSERT\s+INTO|UPDATE\s+\S+\s+(?:(?:AS\s+)?\S+\s+)?SET|DELETE\s+FROM|MERGE\s+INTO"
+_WRITE = re.compile(
+    rf"(?:\s|/\*.*?\*/|--[^\n]*\n)*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|WITH\b.*\b(?:{_CHANGE}))\b", re.IGNORECASE | re.DOTALL
+)
 
 
 class Library:
@@ -22,9 +28,9 @@ class Library:
         """Surrounds a step's function on a thread that it has borrowed."""
         return contextlib.nullcontext()
 
-    def step(self, steps: Steps, name: str) -> contextlib.AbstractContextManager[None]:
-        """Surrounds one try of a step, on the thread that has called it."""
-        return contextlib.nullcontext()
+    def step(self, steps: Steps, name: str) -> contextlib.AbstractContextManager[FindOpenWrite]:
+        """Surrounds one try of a step, on the thread that has called it. Its value is called before the step is recorded."""
+        return contextlib.nullcontext(lambda: False)
 
     def inline_step(self) -> contextlib.AbstractContextManager[None]:
         """Takes the place of step in a test mode, where the step runs in the transaction of a test."""
@@ -46,13 +52,20 @@ def on_borrowed_thread(steps: Steps, do: Callable[[], R]) -> R:
         return do()
 
 
-def around_step(steps: Steps, name: str) -> contextlib.AbstractContextManager[None]:
+def around_step(steps: Steps, name: str) -> contextlib.AbstractContextManager[FindOpenWrite | None]:
     """Lets the libraries watch one try of a step."""
     if not libraries:
         return contextlib.nullcontext()
     if steps.attempt.inline:
         return _nested(library.inline_step() for library in libraries)
-    return _nested(library.step(steps, name) for library in libraries)
+    return _watching_writes(steps, name)
+
+
+@contextlib.contextmanager
+def _watching_writes(steps: Steps, name: str) -> Iterator[FindOpenWrite]:
+    with contextlib.ExitStack() as stack:
+        finders = [stack.enter_context(library.step(steps, name)) for library in libraries]
+        yield lambda: any(find() for find in finders)
 
 
 @contextlib.contextmanager
@@ -65,57 +78,10 @@ def _nested(blocks: Iterable[contextlib.AbstractContextManager[None]]) -> Iterat
 
 def is_write(statement: object) -> bool:
     """Reports whether an SQL statement surely changes rows."""
-    return isinstance(statement, str) and statement.lstrip()[:7].upper().startswith(("INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"))
+    return isinstance(statement, str) and _WRITE.match(statement) is not None
 
 
-@dataclass
-class Write:
-    """A step's change in a transaction that outlasts the step."""
-
-    step: str
-    is_open: Callable[[], bool]
-    committed: bool = False
-
-    def commit(self) -> None:
-        """Notes that the change is permanent."""
-        self.committed = True
-
-
-class Transactions:
-    """The recorded steps of one handler whose effects can still be rolled back."""
-
-    def __init__(self, warn: Callable[[str], None]) -> None:
-        self._writes: list[Write] = []
-        self._warn = warn
-        self._warned = False
-        self._interrupted: list[Write] = []
-
-    def warn(self, step: str) -> None:
-        """Warns, once, of a step in a transaction that it does not own."""
-        if not self._warned:
-            self._warned = True
-            self._warn(f"step {step!r} runs inside a database transaction, and stays recorded after a rollback: {_ADVICE}")
-
-    def add(self, write: Write) -> None:
-        """Notes a change that a step has left uncommitted."""
-        self.warn(write.step)
-        self._writes.append(write)
-
-    def open(self) -> list[Write]:
-        """Returns the changes that are neither committed nor rolled back."""
-        self._writes = [write for write in self._writes if not write.committed and write.is_open()]
-        return self._writes
-
-    def interrupt(self) -> None:
-        """Notes which transactions are open as a suspension begins to unwind the handler."""
-        self._interrupted += self.open()
-
-    def check(self) -> None:
-        """Raises Permanent if the suspension has cost a recorded step its effect."""
-        for write in self._interrupted:
-            if not write.committed:
-                what = f"step {write.step!r} is recorded, but a wait has rolled back its transaction"
-                raise Permanent(f"{what}: {_ADVICE}, and retry the task from that step")
-
-
-_ADVICE = "begin and commit the transaction inside the step"
+def describe_open_write(step: str) -> Permanent:
+    """Returns the error for a step that has ended inside an uncommitted write."""
+    problem = f"step {step!r} has changed the database in a transaction that is still open, so a rollback could undo a recorded step"
+    return Permanent(f"{problem}: begin and commit the transaction inside the step, and retry the task")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import base64
 from typing import NoReturn
 
-from ..errors import Parked
+from ..errors import Parked, Permanent
 from ..feature import VERDICTS
 from . import outcomes
 from .history import CALL, FAILURE, NESTED, RUN, Json, count_received, is_replayed, key_of
+from .matching import stem
 from .state import Steps
 
 
@@ -20,9 +21,10 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
     steps.keepable = False
     await steps.awake(blocking)
     with steps.lock:
-        disagreements = _find_disagreements(steps)
-    for error, is_binding in disagreements:
-        await steps.disagree(error, is_binding, blocking)
+        disagreement = _find_disagreement(steps)
+    if disagreement is not None:
+        can_move = await steps.has_level(VERDICTS, blocking)  # to another worker
+        await steps.fail(disagreement if can_move else Permanent(str(disagreement)), blocking)
     if cut_off is not None and await steps.has_level(VERDICTS, blocking):
         await steps.fail(outcomes.of_cut_off(cut_off), blocking)
     warning = outcomes.describe_abandoned(list(requests.unreplied.values()))
@@ -33,45 +35,51 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
     raise Parked(steps.park)
 
 
-def _find_disagreements(steps: Steps) -> list[tuple[outcomes.Disagreement, bool]]:
-    """Returns the signs that an earlier run has gone further, and for each whether it stops the task."""
-    history, requests = steps.history, steps.requests
-    left = history.left_behind()
-    found = [(outcomes.of_owed(request, steps.reruns.succeeded), True) for request in requests.owed.values()]
-    found += [(outcomes.of_restart(request), True) for request in requests.unreplied.values() if request.get("outcome_binding")]
-    found += [(outcomes.of_restart(request), bool(request.get("outcome_binding"))) for request in left if request.get("answered")]
-    plain = [signal for signal in left if not signal.get("answered")]
-    if plain:
-        found += _find_handled_signal(steps, plain)
-    return sorted(found, key=lambda one: not one[1])
+def _find_disagreement(steps: Steps) -> outcomes.Disagreement | None:
+    """Returns the first sign that an earlier run has gone further."""
+    requests, left = steps.requests, steps.history.left_behind()
+    if requests.owed:
+        return steps.owed_error()
+    for request in (*requests.unreplied.values(), *left):
+        if request.get("outcome_binding"):
+            return outcomes.of_restart(request)
+    return _find_handled_signal(steps, left) if left else None
 
 
-def _find_handled_signal(steps: Steps, left: list[Json]) -> list[tuple[outcomes.Disagreement, bool]]:
+def _find_handled_signal(steps: Steps, left: list[Json]) -> outcomes.Disagreement | None:
     """Looks for a signal that would be carried over, although work that this run has not reached follows it."""
     history = steps.history
-    end = _last_unreached_work(steps)
+    reached, unreached = _work(steps)
+    end = max(unreached.values(), default=-1)
     suspects = [signal for signal in left if history.positions[key_of(signal)] < end]
     if not suspects:
-        return []
+        return None
     received = count_received(history.steps, history.open.values())
-    certain = next((signal for signal in suspects if signal.get("index", 0) < received[signal["name"]]), None)
-    if certain is None:  # new code may only have removed a step
-        return [(outcomes.of_signal(suspects[0], is_certain=False), False)]
-    # Neither of these exists below feature level 7, where a program may have relied on idempotent steps.
-    binds = steps.has_asked_to_restart or any(step.get("outcome_binding") for step in history.steps)
-    return [(outcomes.of_signal(certain, is_certain=True), binds)]
+    for signal in suspects:
+        if signal.get("index", 0) < received[signal["name"]]:
+            return outcomes.of_restart(signal) if signal.get("answered") else outcomes.of_signal(signal, is_certain=True)
+    # Nothing shows whether an early signal was received. A step that new code has removed lies between those that the
+    # handler has reached, and has a name unlike theirs.
+    is_beyond = end > max(reached.values(), default=-1)
+    if is_beyond or not set(map(stem, reached)).isdisjoint(map(stem, unreached)):
+        return outcomes.of_signal(suspects[0], is_certain=False)
+    return None
 
 
-def _last_unreached_work(steps: Steps) -> int:
-    """Returns the position of the last step or child task that this run has not asked for, or -1."""
+def _work(steps: Steps) -> tuple[dict[str, int], dict[str, int]]:
+    """Returns the positions, by name, of the steps and child tasks that this run has asked for, and of the others."""
     history = steps.history
-    if any(key[0] == CALL and key not in history.asked for key in history.open):
-        return len(history.steps)
-    for position, step in reversed(list(enumerate(history.steps))):
+    reached: dict[str, int] = {}
+    unreached = {key[1]: len(history.steps) for key in history.open if key[0] == CALL and key not in history.asked}
+    for position, step in enumerate(history.steps):
         key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
-        if key[0] in (RUN, CALL) and key not in history.asked and is_replayed(step) and not is_sealed_nested(steps, step):
-            return position
-    return -1
+        if key[0] not in (RUN, CALL) or not is_replayed(step):
+            continue
+        if key in history.asked:
+            reached[key[1]] = position
+        elif not is_sealed_nested(steps, step):
+            unreached[key[1]] = position
+    return reached, unreached
 
 
 def is_sealed_nested(steps: Steps, step: Json) -> bool:

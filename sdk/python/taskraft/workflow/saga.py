@@ -129,8 +129,6 @@ class Saga:
         await self._stop(steps, text, blocking)
         failures = []
         for name, undo in reversed(list(self._block.undos.items())):
-            with steps.lock:
-                steps.history.unrecorded.clear()  # a failed saga does not continue
             try:
                 await execute.run(name, undo, None, blocking, discard=True)
             except Exception as e:
@@ -153,6 +151,8 @@ class Saga:
                 steps.lock.wait_for(lambda: not steps.running)
         if not blocking and not inside.get():
             await steps.replay().settle()
+        with steps.lock:
+            history.permanent.update(steps.unrecorded.take_failures(block))
         await _record_permanent(steps, blocking)
         if not block.undos:  # a child that has succeeded unnoticed adds its compensation in the replay
             await waits.apply_cancels(steps, "saga", blocking)
@@ -170,7 +170,7 @@ def _final(error: BaseException) -> BaseException | None:
 
 
 async def _record_permanent(steps: Steps, blocking: bool) -> None:
-    """Records the permanent errors of steps without a policy.
+    """Records the errors of steps without a policy that have led to the failure of a saga.
 
     Otherwise such a step could succeed in a later attempt, and the workflow would continue after it
     was compensated.

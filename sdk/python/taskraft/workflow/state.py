@@ -22,7 +22,7 @@ from ..feature import BLOBS, KEPT_HANDLERS, LONG_HISTORIES, WORKFLOWS, lacks
 from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
-from . import allowance, outcomes, warned
+from . import allowance, awaited, outcomes, warned
 from .consumed import NEARLY_FULL, Consumed
 from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
@@ -33,8 +33,8 @@ from .matching import CallMatcher
 from .needs import Running, Sealing
 from .replay import Replay
 from .reruns import Reruns
-from .resources import Transactions
 from .suspension import Suspension
+from .unrecorded import UnrecordedErrors
 
 log = logging.getLogger("taskraft")
 
@@ -67,6 +67,7 @@ class Steps:
     failure: Json | None = None  # the fields of the report that suspends or restarts the task
     error: BaseException | None = None  # with which the attempt fails instead
     undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
+    barred: Exception | None = None  # why a step on another thread was not started. The handler cannot succeed without it.
     failed_steps: FailedSteps | None = None
     running = 0  # steps whose functions run
     compensating = 0  # sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it
@@ -76,9 +77,8 @@ class Steps:
     receipts: list[Json] | None = None  # of signals, for the completion
     cancelled_root = False
     returned = False  # the handler has succeeded
-    has_asked_to_restart = False  # the handler has called should_restart
     _warned_of_disagreement = False
-    _abandoned: list[str] | None = None  # the calls for a warning that is about to be written
+    _abandoned: list[str] | None = None  # the calls that the handler has left behind, while they are being collected
     marking: tuple[int, Future[str]] | None = None  # the latest marker: History.failures then, and the answer
     _root: Task | None = None
     _replays: dict[asyncio.AbstractEventLoop, Replay] | None = None
@@ -97,12 +97,12 @@ class Steps:
                     self.lock = threading.Condition()
                     self.unconfirmed: dict[str, int] = {}  # positions of steps that are being recorded
                     self.suspension = Suspension(self)
-                    self.transactions = Transactions(self.warn)
                     self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
                     self.consumed = Consumed()
                     self.requests = RequestsInHand()
                     history = History(self.attempt.assignment)
                     self.reruns = Reruns(history)
+                    self.unrecorded = UnrecordedErrors(history)
                     self.call_matcher = CallMatcher(history)
                     self._history = history
         return self._history
@@ -115,6 +115,8 @@ class Steps:
                 value = handler(*args, **kwargs)
                 if self._history is not None:
                     finish(self.await_rejections(blocking=True))
+                if self.barred is not None:
+                    raise self.barred
             finally:
                 self.keepable = False
                 if self._history is not None:
@@ -156,7 +158,7 @@ class Steps:
                     await self._account_for_signals(blocking=False)
                 self.returned = True
                 if self._may_leave_calls(root):
-                    await self._account_for_calls()
+                    await self._check_calls()
                 return value
         except BaseException as e:
             if isinstance(e, Exception) and self._history is not None:
@@ -209,28 +211,27 @@ class Steps:
             return bool(scheduled)
         return scheduled is not False or self.replay().has_open_wait
 
-    async def _account_for_calls(self) -> None:
-        """Warns of the calls that the handler leaves behind, including those of asyncio tasks that have yet to start."""
+    async def _check_calls(self) -> None:
+        """Fails the task if nothing has ever awaited one of its calls, including those of asyncio tasks that have yet to start."""
         names: list[str] = []
         self._abandoned = names
         if self._replays:
-            names += self.replay().awaited_calls()
+            names += self.replay().forgotten_calls()
             self.replay().close()
         if has_just_scheduled(asyncio.get_running_loop(), self) is not False:
             await asyncio.sleep(0)
         self._abandoned = None
-        self.abandon_calls(names)
+        if names:
+            raise awaited.describe(names)
 
     def abandon_calls(self, names: list[str]) -> None:
-        """Warns of calls that the handler has not awaited before it returned."""
+        """Notes calls that the running branch makes after the handler has returned."""
+        if not names or (self._replays and self.replay().was_awaited):
+            return
         if self._abandoned is not None:
             self._abandoned += names
-        elif names:
-            listed = ", ".join(map(repr, names[:3])) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
-            self.warn(
-                f"the handler has returned without awaiting the child tasks {listed}, which are cancelled or never start: "
-                "to start a task that outlives its parent, submit it inside a step"
-            )
+        else:  # the task has already succeeded
+            self.warn(f"the child task {names[0]!r} is not started, because the handler has returned: await the asyncio task that calls it")
 
     def note_error(self, failed: Try, outer: str, error: Exception) -> None:
         """Notes the error of a try that is not recorded. It needs lock."""
@@ -249,6 +250,14 @@ class Steps:
             await self.replay().fail(error)
         self.abort(error)
         raise Parked(self.park or {})
+
+    async def come_to_rest(self, blocking: bool) -> None:
+        """Returns when no step runs, and the other branches have got all results."""
+        if blocking:
+            with self.lock:
+                self.lock.wait_for(lambda: not self.running)
+        else:
+            await self.replay().at_rest()
 
     async def await_rejections(self, blocking: bool) -> None:
         """Returns when the handler has repeated the recorded rejections of the requests that it has received.
@@ -532,7 +541,6 @@ class Steps:
 
     def should_restart(self) -> bool:
         """Reports whether the handler has consumed so much of its history that it should restart here."""
-        self.has_asked_to_restart = True
         return self._history is not None and self.consumed.calls_for_restart(bool(self.requests.unreplied))
 
     def log_skipped(self, matches: list[Match]) -> None:

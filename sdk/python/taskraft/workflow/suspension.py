@@ -58,7 +58,7 @@ class Suspension:
     @property
     def can_keep(self) -> bool:
         """Whether nothing is known that rules out keeping the handler."""
-        return self._steps.keepable and self._steps.attempt._can_keep() and not self._steps.transactions.open()
+        return self._steps.keepable and self._steps.attempt._can_keep()
 
     async def flush(self, blocking: bool) -> None:
         """Starts waits while the attempt continues, if the feature level allows it."""
@@ -128,13 +128,11 @@ class Suspension:
         self.unwinding.add(threading.get_ident())
         kind, name, _ = key or key_of(signals[0].park)
         steps.park = steps.park or {"kind": kind, "name": name}
-        steps.transactions.interrupt()
         steps.log_skipped(signals)
 
     async def report(self, blocking: bool) -> Json:
         """Returns the fields of the report for a handler that has unwound."""
         steps, history = self._steps, self._steps.history
-        steps.transactions.check()
         await self._fit_into_report(blocking)
         start, cancel = history.changes(self._signals)
         start = self._for_masters(start)

@@ -7,9 +7,10 @@ import threading
 from collections.abc import Collection
 
 from ..errors import Parked
+from . import going_on
 from .block import Compensating, block_of
 from .context import inside
-from .history import CALL, RUN, SIGNAL, SLEEP, Json, Key, Match, SignalWait, is_replayed, key_of, moved, park_of
+from .history import BACKOFF, CALL, RUN, SIGNAL, SLEEP, Json, Key, Match, SignalWait, is_marker, is_replayed, key_of, moved, park_of
 from .idle import Activity
 from .replay import MOVED
 from .state import Steps
@@ -44,7 +45,7 @@ async def _start(steps: Steps, name: str, parks: dict[Key, Json], blocking: bool
     history = steps.history
     if any(key[0] == CALL and not history.has(key) for key in parks):
         await steps.await_rejections(blocking)
-    await _admit(steps, parks, blocking)
+    await _admit(steps, name, parks, blocking)
     with steps.lock:
         new = {k: p for k, p in parks.items() if not history.has(k)}
     for key in new:
@@ -65,7 +66,7 @@ async def signal(steps: Steps, wait: SignalWait, blocking: bool) -> Json:
                 if match.position is not None and (blocking or steps.replay().is_next(match.position)):
                     return steps.receive(match)
             if match.position is None:
-                await _admit(steps, [(SIGNAL, wait.name, 0)], blocking)
+                await _admit(steps, wait.name, [(SIGNAL, wait.name, 0)], blocking)
             if not blocking:
                 return await steps.replay().signal(wait)
             await _suspend_thread(steps, None, [match])
@@ -75,10 +76,11 @@ async def signal(steps: Steps, wait: SignalWait, blocking: bool) -> Json:
         raise
 
 
-async def _admit(steps: Steps, keys: Collection[Key], blocking: bool) -> None:
-    """Notes the waits of a saga, and ends a branch that must not continue because its saga has failed."""
-    if not blocking:
-        steps.replay().warn_of_timeout()
+async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool) -> None:
+    """Notes the waits of a saga, and ends a branch that must not continue, for example because its saga has failed."""
+    is_own = all(kind == BACKOFF or is_marker(each) for kind, each, _ in keys)  # the SDK waits, not the handler
+    if not is_own:
+        await going_on.check(steps, f"the wait for {name!r}", blocking)
     block = block_of.get()
     if block is None or inside.get():
         return

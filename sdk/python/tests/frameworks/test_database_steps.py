@@ -1,7 +1,7 @@
 """Steps and waits beside Django's and SQLAlchemy's connections and transactions."""
 
+import contextlib
 import os
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -109,28 +109,69 @@ def autocommit() -> None:
         nap()
 
 
-VERDICTS: dict[Callable[[], None], str] = {
-    wait_in_atomic: "fails",
-    wait_after_atomic: "warns",
-    atomic_in_step: "",
-    wait_in_begin: "fails",
-    wait_before_flush: "fails",
-    wait_after_begin: "warns",
-    commit_in_step: "",
-    autocommit: "",
-}
+def manual_transaction(commits: bool = False) -> None:
+    transaction.set_autocommit(False)
+    try:
+        taskraft.step_sync("insert", lambda: execute(INSERT) or (transaction.commit() if commits else None))
+    finally:
+        transaction.rollback()
+        transaction.set_autocommit(True)
 
 
-def test_no_task_succeeds_without_the_row_of_its_step(sql, taskraft_master, caplog) -> None:
-    for form, verdict in VERDICTS.items():
-        caplog.clear()
+def manual_commit_in_step() -> None:
+    manual_transaction(commits=True)
+
+
+def read_only() -> None:
+    with transaction.atomic(), orm.Session(engine) as session, session.begin():
+        taskraft.step_sync("read", lambda: execute() or session.get(Item, "tea"))
+    atomic_in_step()
+
+
+def rolled_back_savepoints() -> None:
+    def try_django() -> None:
+        with transaction.atomic():
+            execute(INSERT)
+            transaction.set_rollback(True)
+
+    def try_sqlalchemy(core: Any) -> None:
+        savepoint = core.begin_nested()
+        core.exec_driver_sql(INSERT)
+        savepoint.rollback()
+
+    with transaction.atomic():
+        taskraft.step_sync("django", try_django)
+    with engine.begin() as core:
+        taskraft.step_sync("sqlalchemy", try_sqlalchemy, core)
+    atomic_in_step()
+
+
+def caught() -> None:
+    with transaction.atomic(), contextlib.suppress(Exception):
+        taskraft.step_sync("insert", execute, "WITH new AS (SELECT 'tea') INSERT INTO items SELECT * FROM new")
+
+
+WRONG = [wait_in_atomic, wait_after_atomic, wait_in_begin, wait_before_flush, wait_after_begin, manual_transaction, caught]
+RIGHT = [atomic_in_step, commit_in_step, autocommit, manual_commit_in_step, read_only, rolled_back_savepoints]
+
+
+def test_a_step_that_ends_inside_an_uncommitted_write_stops_the_task(sql, taskraft_master, monkeypatch) -> None:
+    for form in WRONG:
+        sql("DELETE FROM items")
+        task = database_form.submit_sync(form.__name__)
+        record = task.wait_sync(60)
+        assert "step 'insert' has changed the database in a transaction that is still open" in record.error, form
+        assert (list(record.steps), sql("SELECT * FROM items")) == ([], []), form
+        monkeypatch.setitem(globals(), form.__name__, atomic_in_step)
+        task.retry_sync()
+        assert (task.wait_sync(60).state, sql("SELECT * FROM items")) == ("SUCCEEDED", [("tea",)]), form
+
+
+def test_other_transactions_pass(sql, taskraft_master) -> None:
+    for form in RIGHT:
         sql("DELETE FROM items")
         record = database_form.submit_sync(form.__name__).wait_sync(60)
-        assert ("runs inside a database transaction" in caplog.text) == bool(verdict), form
-        if verdict == "fails":
-            assert "a wait has rolled back its transaction" in record.error, form
-        else:
-            assert (record.state, sql("SELECT * FROM items")) == ("SUCCEEDED", [("tea",)]), form
+        assert (record.error, sql("SELECT * FROM items")) == ("", [("tea",)]), form
 
 
 def queries() -> int:
