@@ -75,7 +75,7 @@ func (c *Client) RetryDead(ctx context.Context, f DeadFilter) (count uint64, err
 // and Payload. The count does not include dependents.
 func (c *Client) RetryDeadWith(ctx context.Context, f DeadFilter, o RetryOptions) (count uint64, err error) {
 	const op = "retry dead tasks"
-	if o.FromStep != "" {
+	if o.FromStep != "" || o.FromStart {
 		return 0, invalidArgument(op, fieldError("from_step", "only a single task can be retried from a step"))
 	}
 	if o.Changes != (Changes{}) || o.Payload != nil {
@@ -85,7 +85,7 @@ func (c *Client) RetryDeadWith(ctx context.Context, f DeadFilter, o RetryOptions
 		return 0, invalidArgument(op, bad...)
 	}
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryDeadResponse, error) {
-		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.toProto(), Dependents: o.Dependents, Call: call})
+		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.toProto(), Dependents: new(o.Dependents || !o.Alone), Call: call})
 	})
 	return resp.GetCount(), err
 }

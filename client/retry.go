@@ -6,14 +6,18 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // RetryOptions configures a manual retry. The options require feature level 2.
 type RetryOptions struct {
-	// Dependents also retries the tasks that were cancelled because this task did not succeed,
-	// directly or indirectly. They wait for their dependencies again.
+	// Alone retries only the task itself. By default, a retry also brings back the tasks that were
+	// cancelled because this task did not succeed, directly or indirectly. They wait for their
+	// dependencies again.
+	Alone bool
+	// Dependents asks for that default explicitly, and overrides Alone.
 	Dependents bool
 	// AtOnce retries the task without waiting for its dependencies. It also overrides two safety
 	// checks: it retries a child task even if the parent workflow has continued without it, and it
@@ -23,6 +27,12 @@ type RetryOptions struct {
 	// that step. The steps that are rerun get new idempotency keys (see worker.StepKey). It
 	// requires feature level 4. RetryDeadWith rejects it.
 	FromStep string
+	// FromStart reruns a workflow from its start, as FromStep does from a step. It requires feature
+	// level 8, and only RetryWith accepts it.
+	FromStart bool
+	// KeepSteps lets a workflow keep all its recorded steps although it gets a new Payload. Without
+	// KeepSteps, FromStep or FromStart, such a retry fails with STEPS_RECORDED.
+	KeepSteps bool
 	// Changes sets new options for the retried task. RetryDeadWith rejects it, so use RetryAll
 	// instead.
 	Changes Changes
@@ -39,7 +49,7 @@ type Payload struct {
 
 // Retry runs a DEAD or CANCELLED task again, with a fresh set of attempts. The task waits for its
 // unfinished dependencies. If a dependency has finished without success, the call fails with
-// PARENT_FAILED. A task that has never started keeps a start time that is still ahead.
+// PARENT_FAILED. The tasks that were cancelled because it failed are retried too. A task that has never started keeps a start time that is still ahead.
 func (c *Client) Retry(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
 	return c.RetryWith(ctx, id, RetryOptions{})
 }
@@ -57,11 +67,21 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 		}
 	}
 	bad = checkText(bad, "from_step", o.FromStep)
+	if o.FromStart && o.KeepSteps {
+		bad = append(bad, fieldError("options", "FromStart and KeepSteps exclude each other"))
+	}
 	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore these options
 		ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
+	}
+	if o.FromStart {
+		ctx = withRequiredLevel(ctx, feature.ChosenSteps)
+	}
+	var keepSteps *bool
+	if o.FromStart || o.KeepSteps {
+		keepSteps = &o.KeepSteps
 	}
 	newSpec := &taskraftv1.TaskSpec{Payload: payload}
 	if len(payload) > blobcall.AlwaysInlineBytes { // the upload needs the name of the task's queue
@@ -81,7 +101,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 	}
 	resp, err := mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTask(ctx, &taskraftv1.RetryTaskRequest{
-			Id: id, Dependents: o.Dependents, AtOnce: o.AtOnce, FromStep: o.FromStep, Call: call,
+			Id: id, Dependents: new(o.Dependents || !o.Alone), AtOnce: o.AtOnce, FromStep: o.FromStep, KeepSteps: keepSteps, Call: call,
 			Changes: changes, Payload: newSpec.GetPayload(), PayloadBlob: newSpec.GetPayloadBlob(), ContentType: contentType,
 		})
 	})
@@ -94,7 +114,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 // expired, or whose unique key a later task has had. It returns an id
 // for [Client.Sweep], and the number of matching tasks.
 //
-// Only the options Dependents and Changes are allowed. It requires feature level 4.
+// Only the options Alone, Dependents and Changes are allowed. It requires feature level 4.
 func (c *Client) RetryAll(ctx context.Context, filter string, o RetryOptions) (sweep, count uint64, err error) {
 	return c.retryAll(ctx, "retry tasks", filter, o, false)
 }
@@ -107,8 +127,8 @@ func (c *Client) CountRetry(ctx context.Context, filter string, o RetryOptions) 
 
 func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions, validateOnly bool) (sweep, count uint64, err error) {
 	changes, bad := o.Changes.toProto()
-	if o.AtOnce || o.FromStep != "" || o.Payload != nil {
-		bad = append(bad, fieldError("options", "AtOnce, FromStep and Payload are for a single task"))
+	if o.AtOnce || o.FromStep != "" || o.FromStart || o.KeepSteps || o.Payload != nil {
+		bad = append(bad, fieldError("options", "AtOnce, FromStep, FromStart, KeepSteps and Payload are for a single task"))
 	}
 	bad = checkText(bad, "filter", filter)
 	if bad != nil {
@@ -117,7 +137,7 @@ func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions
 	ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTasks(ctx, &taskraftv1.RetryTasksRequest{
-			Filter: filter, Changes: changes, Dependents: o.Dependents, ValidateOnly: validateOnly, Call: call,
+			Filter: filter, Changes: changes, Dependents: new(o.Dependents || !o.Alone), ValidateOnly: validateOnly, Call: call,
 		})
 	})
 	c.reportWarnings(resp.GetWarnings())

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -17,12 +18,22 @@ const sweepPollInterval = 50 * time.Millisecond
 // CancelAll returns the id of that bulk operation, which you can pass to [Client.WaitSweep], and
 // the number of tasks.
 func (c *Client) CancelAll(ctx context.Context, filter, reason string) (sweep, count uint64, err error) {
-	const op = "cancel tasks"
+	return c.stopAll(ctx, "cancel tasks", filter, reason, false)
+}
+
+// KillAll is like [Client.CancelAll], but kills the tasks as [Client.Kill] does. It requires feature
+// level 8.
+func (c *Client) KillAll(ctx context.Context, filter, reason string) (sweep, count uint64, err error) {
+	ctx = withRequiredLevel(ctx, feature.Compensations) // an older master would cancel the tasks instead
+	return c.stopAll(ctx, "kill tasks", filter, reason, true)
+}
+
+func (c *Client) stopAll(ctx context.Context, op, filter, reason string, kill bool) (sweep, count uint64, err error) {
 	if bad := checkText(nil, "filter", filter, "reason", reason); bad != nil {
 		return 0, 0, invalidArgument(op, bad...)
 	}
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelTasksResponse, error) {
-		return taskraftv1.NewTaskServiceClient(conn).CancelTasks(ctx, &taskraftv1.CancelTasksRequest{Filter: filter, Reason: reason, Call: call})
+		return taskraftv1.NewTaskServiceClient(conn).CancelTasks(ctx, &taskraftv1.CancelTasksRequest{Filter: filter, Reason: reason, Kill: kill, Call: call})
 	})
 	return resp.GetSweep(), resp.GetCount(), err
 }

@@ -77,9 +77,12 @@ type Task struct {
 	UniqueKey        string
 	UniqueUntilStart bool
 	// UniqueUntilResolved makes the task keep its UniqueKey while it is DEAD, until it is retried
-	// or deleted. Submits and signals with that key are rejected meanwhile. Set it for a workflow
-	// that stands for an entity. It overrides UniqueUntilStart, and needs feature level 7.
+	// or deleted. Submits and signals with that key are rejected meanwhile. It is the default
+	// for signal-with-start. It overrides UniqueUntilStart, and needs feature level 7.
 	UniqueUntilResolved bool
+	// UniqueUntilTerminal frees the UniqueKey of a DEAD task, which is the default except for
+	// signal-with-start. The two fields above override it.
+	UniqueUntilTerminal bool
 	// OnExisting determines what happens to a task that already has the UniqueKey. See [Replace].
 	OnExisting OnExisting
 	// AtLatest is the maximum wait of a debounced task. However often the task is replaced, it
@@ -162,6 +165,9 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	t.fillOnExisting(s)
 	if t.AfterRun {
 		s.AfterPolicy = taskraftv1.AfterPolicy_AFTER_RUN
+	}
+	if t.UniqueUntilTerminal {
+		s.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_TERMINAL
 	}
 	if t.UniqueUntilStart {
 		s.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
@@ -408,6 +414,7 @@ func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) 
 }
 
 // Cancel cancels a task. A running task is STOPPING until its worker confirms that it has stopped.
+// A workflow that is inside a saga first runs its compensations.
 // The outcome is ACCEPTED, DUPLICATE (already cancelled) or ALREADY_TERMINAL.
 func (c *Client) Cancel(ctx context.Context, id uint64, reason string) (taskraftv1.Outcome, *taskraftv1.Task, error) {
 	const op = "cancel task"
@@ -420,9 +427,9 @@ func (c *Client) Cancel(ctx context.Context, id uint64, reason string) (taskraft
 	return resp.GetOutcome(), resp.GetTask(), err
 }
 
-// Kill moves a waiting task to the dead-letter queue, from where it can be retried. The outcome is
-// ACCEPTED, DUPLICATE (already dead) or ALREADY_TERMINAL. For a running task, the call fails with
-// NOT_WAITING.
+// Kill moves a task to the dead-letter queue, from where it can be retried. A running task is STOPPING
+// first. Unlike [Client.Cancel], Kill runs no compensations. The outcome is ACCEPTED, DUPLICATE
+// (already dead) or ALREADY_TERMINAL.
 func (c *Client) Kill(ctx context.Context, id uint64, reason string) (taskraftv1.Outcome, *taskraftv1.Task, error) {
 	const op = "kill task"
 	if bad := checkText(nil, "reason", reason); bad != nil {

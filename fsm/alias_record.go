@@ -57,6 +57,10 @@ type (
 	// Steps holds a workflow's recorded steps, and the timers, signals and child tasks that it
 	// still waits for.
 	Steps = record.Steps
+	// Redo names the steps that a manual retry runs again.
+	Redo = record.Redo
+	// SagaState says whether a workflow has work to undo when it is cancelled.
+	SagaState = record.SagaState
 	// Trace is the trace that a task belongs to.
 	Trace = record.Trace
 	// Wait is a sleep, signal or child task that a workflow waits for.
@@ -155,7 +159,13 @@ const (
 	KeyHolderDead     = record.KeyHolderDead
 	KeyAmbiguous      = record.KeyAmbiguous
 	NeverRuns         = record.NeverRuns
+	StepsRecorded     = record.StepsRecorded
 	ScheduleDeclared  = record.ScheduleDeclared
+
+	NoSaga        = record.NoSaga
+	SagaOpen      = record.SagaOpen
+	SagaCancelled = record.SagaCancelled
+	SagaExpired   = record.SagaExpired
 
 	Scheduled = record.Scheduled
 	Ready     = record.Ready
@@ -239,3 +249,6 @@ const (
 	UnsetBackoffMax  = record.UnsetBackoffMax
 	UnsetTimeout     = record.UnsetTimeout
 )
+
+// CancellationKey identifies the signal that tells a handler to compensate.
+var CancellationKey = record.CancellationKey

@@ -58,7 +58,7 @@ import (
 //	release, unwell                                      unkn      conf      unkn      ok        ok>AGIN   late>WAIT canc>CANC conf      conf      canc                forg
 //	release, unwell again                                                                        ok>WAIT
 //	cancel                 ok>CANC   ok>CANC   ok>CANC   ok>CANC   ok>CANC   ok>CANC   ok>CANC   ok>HALT   ok>HALT   dup       term      term      dup       dup       forg
-//	kill                   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   runs      runs      runs      term      dup       term      term      forg
+//	kill                   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>DEAD   ok>HALT   ok>HALT   ok        term      dup       term      term      forg
 //	retry                  not       not       not       not       not       not       not       not       not       not       not       ok>REDY   ok>REDY   par       forg
 //	retry, at once                                                                                                                       ok>REDY   ok>REDY   ok>REDY
 //	retry of its parent                                                                                                                                      ·
@@ -181,6 +181,10 @@ func (m *Machine) blockChildAtFanOutLimit(q *queueState, old *Task) {
 // or 0 if that is no longer known.
 func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s State) {
 	t := *old
+	if m.beginCompensation(q, &t, SagaCancelled, ReasonParent) { // a retried workflow waits for its parents again
+		m.queueForCompensation(q, old, &t)
+		return
+	}
 	t.EditResultFields().Error = fmt.Sprintf("task %d is %s", parent, s)
 	if s == 0 {
 		t.Error = fmt.Sprintf("task %d is forgotten", parent)
@@ -331,10 +335,16 @@ func (m *Machine) extendAttempt(q *queueState, old *Task, deadline int64) *Task 
 // was lost with its session but is still valid, or may succeed late. If the handler must first
 // receive a pending signal, the task is requeued instead, and the outcome is SignalPending.
 func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
+	if old.MustCompensate() {
+		m.finishCompensation(q, old, VerbComplete, c.GetDigest())
+		return Accepted
+	}
 	unreceived, pending := m.findUnreceivedSignals(old, c.GetSignals())
 	cause := CauseCompleted
 	if pending {
 		cause = CauseParked
+	} else if len(unreceived) > 0 {
+		old = m.passSignalsOn(old, unreceived)
 	}
 	t := old.WithAttemptEnded(EndedAttempt{Cause: cause, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
 	if old.State == Stopping {
@@ -468,6 +478,10 @@ func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 // for a late success (see maySucceedLate).
 func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	t := *old
+	if m.beginCompensationAtDeadline(q, &t) {
+		m.startStopping(q, old, &t, CauseCancelled, ReasonDeadline)
+		return
+	}
 	t.Failures++
 	t.EditResultFields().Error = "attempt timed out"
 	m.startStopping(q, old, &t, CauseTimedOut, ReasonTimedOut)
@@ -532,8 +546,14 @@ func (m *Machine) confirmStop(q *queueState, old *Task) {
 	t := *old
 	t.EndAttempt(ended)
 	switch {
+	case t.AfterKill != 0:
+		m.finishTask(q, old, &t, t.AfterKill, cause, old.Reason)
+	case cause == CauseCancelled && t.MustCompensate():
+		m.queueForCompensation(q, old, &t)
 	case cause == CauseCancelled:
 		m.finishTask(q, old, &t, Cancelled, cause, old.Reason)
+	case m.beginCompensationAtDeadline(q, &t):
+		m.queueForCompensation(q, old, &t)
 	case t.IsPastTimeLimit(m.now):
 		m.finishTask(q, old, &t, Dead, cause, ReasonDeadline)
 	case t.Failures >= t.MaxAttempts:
@@ -625,20 +645,62 @@ func (m *Machine) invalidateLostAttempt(q *queueState, old *Task) {
 }
 
 // cancelTask cancels a task. A task that occupies a slot goes through STOPPING first, and so does
-// an open broadcast. Any other task is cancelled immediately.
+// an open broadcast. A workflow that is inside a saga compensates first. Any other task is cancelled
+// immediately.
 func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 	if old.State == Running && old.Broadcast() != nil {
 		m.cancelBroadcast(q, old, reason)
 		return
 	}
 	t := *old
+	m.beginCompensation(q, &t, SagaCancelled, reason)
+	m.stopTask(q, old, &t, Cancelled, reason)
+}
+
+// stopTask stops a task that was cancelled or killed, or that has passed its deadline. If the task
+// has neither an attempt to stop nor compensations to run, it finishes in the state s. t is a
+// modifiable copy of the stored task old.
+func (m *Machine) stopTask(q *queueState, old, t *Task, s State, reason string) {
 	if old.IsHeldBySession() {
-		m.startStopping(q, old, &t, CauseCancelled, reason)
+		m.startStopping(q, old, t, CauseCancelled, reason)
 		return
 	}
 	m.emitLostAttemptInvalidated(old)
 	t.ClearAttempt()
-	m.finishTask(q, old, &t, Cancelled, CauseCancelled, reason)
+	if t.MustCompensate() && t.AfterKill == 0 {
+		m.queueForCompensation(q, old, t)
+		return
+	}
+	m.finishTask(q, old, t, s, CauseCancelled, reason)
+}
+
+// queueForCompensation lets a cancelled workflow run again as soon as its child tasks have finished.
+// t is a modifiable copy of the stored task old, and has no attempt.
+func (m *Machine) queueForCompensation(q *queueState, old, t *Task) {
+	t.EligibleAt = min(t.EligibleAt, m.now)
+	t.ExpiresAt = 0
+	t.Failures = 0
+	t.SetResult(&record.NoResultFields, "")
+	t.EditExtras().Waiting = false
+	if awaitsCancelledChildren(t) {
+		t.SetReason("")
+		m.suspendTask(q, old, t)
+		return
+	}
+	m.requeue(q, old, t, CauseCancelled)
+}
+
+// finishCompensation finishes a cancelled workflow whose attempt has nothing left to compensate.
+func (m *Machine) finishCompensation(q *queueState, old *Task, verb Verb, digest uint64) {
+	state := Cancelled
+	if old.Saga == SagaExpired {
+		state = Dead
+	}
+	reason := string(old.Steps().Find(record.CancellationKey).Result)
+	t := old.WithAttemptEnded(EndedAttempt{Cause: CauseCancelled, Verb: verb, Digest: digest, At: m.now})
+	t.SetResult(&record.NoResultFields, "")
+	q.withdrawCancellation(t)
+	m.finishTask(q, old, t, state, CauseCancelled, reason)
 }
 
 // cancelBroadcast cancels an open broadcast and its targets.
@@ -657,13 +719,15 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 	}
 }
 
-// killTask moves a task to the Dead state. The task must not be running on any worker. It is then
-// retained like a task whose attempts have failed.
-func (m *Machine) killTask(q *queueState, old *Task, reason string) {
-	m.emitLostAttemptInvalidated(old)
+// killTask stops a task, and makes it finish in the state s. Neither the task nor its child tasks
+// compensate. A Dead task is then retained like one whose attempts have failed.
+func (m *Machine) killTask(q *queueState, old *Task, s State, reason string) {
 	t := *old
-	t.ClearAttempt()
-	m.finishTask(q, old, &t, Dead, CauseCancelled, reason)
+	if m.atLevel(feature.Compensations) && (t.IsHeldBySession() || t.MustCompensate() || len(t.Steps().Calls) > 0) {
+		q.editOptions(&t, func(o *Options) { o.AfterKill = s })
+		q.withdrawCancellation(&t)
+	}
+	m.stopTask(q, old, &t, s, reason)
 }
 
 // retryTask starts the next generation of a Dead or Cancelled task, either immediately or after its
@@ -671,6 +735,9 @@ func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
 	resetForManualRetry(&t, m.now)
+	if t.AfterKill != 0 {
+		q.editOptions(&t, func(o *Options) { o.AfterKill = 0 })
+	}
 	// Retrying a task that has never started undoes its cancellation, so its times still apply.
 	if old.Attempts == 0 && (opts.change == nil || !changesStart(opts.change)) && m.atLevel(feature.KeptTimes) {
 		t.EligibleAt = max(old.EligibleAt, m.now)
@@ -678,7 +745,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 			t.ExpiresAt = old.ExpiresAt
 		}
 	}
-	m.prepareStepsForRetry(q, &t, opts.fromStep)
+	m.prepareStepsForRetry(q, &t, opts.redo)
 	opts.waitsForGroupLimit = opts.waitsForGroupLimit || m.retryMustWaitForOtherRuns(old) || m.childTasks.retriedChildMustWait(old)
 	if opts.waitsForGroupLimit {
 		t.EditExtras().Waiting = true
@@ -765,7 +832,7 @@ func resetForManualRetry(t *Task, now int64) {
 	if t.Extras != nil && t.Extras.HasSuccessor {
 		t.EditExtras().HasSuccessor = false
 	}
-	if t.TimeLimitAt() != 0 {
+	if t.Extras != nil && t.Extras.TimeLimitAt != 0 {
 		x := t.EditExtras()
 		x.TimeLimitAt = base.AddTime(now, x.TimeLimit)
 	}
@@ -775,7 +842,9 @@ func resetForManualRetry(t *Task, now int64) {
 // not finished in time. A task that has exceeded its own deadline becomes Dead instead.
 func (m *Machine) expireTask(q *queueState, t *Task) {
 	if t.Expiry() == t.TimeLimitAt() {
-		m.killTask(q, t, ReasonDeadline)
+		expired := *t
+		m.beginCompensation(q, &expired, SagaExpired, ReasonDeadline)
+		m.stopTask(q, t, &expired, Dead, ReasonDeadline)
 		return
 	}
 	reason := ReasonExpired

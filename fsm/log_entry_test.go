@@ -471,7 +471,11 @@ func setLevel8Fields(c *fsmpb.Command) {
 		case *fsmpb.Signal:
 			m.Queue, m.Kind = "mail", new("")
 		case *fsmpb.OpenSession:
-			m.Supervises = true
+			m.Supervises, m.Compensates = true, true
+		case *fsmpb.Retry:
+			m.KeepSteps = new(false)
+		case *fsmpb.Sweep:
+			m.Kill = true
 		case *fsmpb.UpdateSession:
 			m.Unreceived = []uint64{8, 11}
 		case *fsmpb.SetSchedule:
@@ -481,7 +485,7 @@ func setLevel8Fields(c *fsmpb.Command) {
 }
 
 func TestLevel8Golden(t *testing.T) {
-	for _, name := range []string{"open_session", "set_schedule", "signal", "submit", "update_session"} {
+	for _, name := range []string{"open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel8Fields(c)
 		checkGolden(t, name+"_level8", c)

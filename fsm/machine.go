@@ -350,7 +350,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_Checkpoint:
 		return m.checkpoint(k.Checkpoint)
 	case *fsmpb.Command_Signal:
-		return m.signal(k.Signal)
+		return m.signal(k.Signal, false)
 	case *fsmpb.Command_DrainWorker:
 		return m.drainWorker(k.DrainWorker)
 	case *fsmpb.Command_RemoveWorker:

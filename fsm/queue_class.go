@@ -11,7 +11,7 @@ import (
 // changesRequiredCapabilities reports whether the change from old to t alters the capabilities that a worker needs
 // to run the task (its Class).
 func changesRequiredCapabilities(old, t *Task) bool {
-	return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs
+	return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs || old.MustCompensate() != t.MustCompensate()
 }
 
 // capabilityIndex groups the ready tasks of a readyPool by the worker capabilities that they need.
@@ -55,7 +55,9 @@ func (m *Machine) capabilityGroupKeyOf(t *Task) capabilityGroupKey {
 
 // belongsToStartedWorkflow reports whether the tasks with this key are part of workflows that have
 // already started: they either have recorded steps, or are child tasks.
-func (c capabilityGroupKey) belongsToStartedWorkflow() bool { return c.Steps || c.isChildTask }
+func (c capabilityGroupKey) belongsToStartedWorkflow() bool {
+	return c.Steps || c.Compensation || c.isChildTask
+}
 
 // capabilityGroup holds the ready tasks that need the same worker capabilities. It may be empty
 // only if it is the only group of its capabilityIndex.

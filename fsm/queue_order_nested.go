@@ -13,10 +13,11 @@ import (
 // hasStartedAncestorWithKey reports whether a child of the workflow caller is exempt from the order
 // of the given concurrency key in the given queue. It examines caller, the workflow that waits for
 // caller, and so on upwards. The child is exempt if one of these workflows has started, and has
-// that queue and key.
+// that queue and key. A workflow that waits to compensate counts as started, because it cannot start
+// before its children have finished.
 func (m *Machine) hasStartedAncestorWithKey(caller *Task, queue, key string) bool {
 	for n := 0; key != "" && caller != nil && n < maxAncestors; n++ {
-		if caller.Queue == queue && caller.ConcurrencyKey() == key && caller.Attempts > 0 {
+		if caller.Queue == queue && caller.ConcurrencyKey() == key && (caller.Attempts > 0 || caller.MustCompensate()) {
 			return true
 		}
 		caller, _ = m.findWaitingCaller(caller.Extras.Follows, caller.ID)

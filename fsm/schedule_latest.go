@@ -47,7 +47,7 @@ func (m *Machine) supersedeRuns(s *Schedule, at int64) (reused uint64) {
 			unfinished = append(unfinished, id)
 		case m.applyPendingCancellation(q, t):
 		case t.Failures > 0:
-			m.killTask(q, t, ReasonOverlapped)
+			m.killTask(q, t, Dead, ReasonOverlapped)
 		case reused == 0 && s.canReuseRun(t):
 			m.reuseRun(s, t, at)
 			reused, unfinished = id, append(unfinished, id)

@@ -91,6 +91,7 @@ func (l *snapshotLoader) areBroadcastCountersConsistent(t *Task) bool {
 func checkTaskEnums(r *fsmpb.TaskRecord) error {
 	newer := r.State > uint32(Cancelled) || r.StopCause > uint32(record.LastCause) || r.Broadcast.GetPursuit() > uint32(ActionRetry)
 	newer = newer || r.Defaults > uint32(record.AllDefaults)
+	newer = newer || r.Saga > uint32(record.LastSagaState) || r.AfterKill > uint32(Cancelled)
 	for _, e := range r.Ended {
 		newer = newer || e.Cause > uint32(record.LastCause) || e.Verb > uint32(VerbRelease)
 	}
@@ -107,9 +108,11 @@ func checkTaskEnums(r *fsmpb.TaskRecord) error {
 // on.
 func (l *snapshotLoader) areStepsConsistent(t *Task) bool {
 	s := t.Steps()
-	ok := l.m.historyUsage(s).stepCount <= MaxSteps+stepLimitMargin+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
+	const cancellationSignals = 2 // a caller's cancel signal, and the signal of a saga
+	ok := l.m.historyUsage(s).stepCount <= MaxSteps+stepLimitMargin+cancellationSignals && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
 	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxKeptHandlerBackoffLevel
 	ok = ok && (s.Handler.ReplayAt == 0 || (s.Handler.ReplayAt > 0 && s.Parked && !s.Handler.Reserved))
+	ok = ok && (!t.IsCompensating() || s.Find(record.CancellationKey) != nil)
 	for _, w := range s.Waits {
 		ok = ok && w.Until >= 0
 	}

@@ -19,6 +19,16 @@ func (m *Machine) updateTaskHashSum(old, t *Task) {
 	m.recordHashSum += t.HashChanging() - old.HashChanging()
 }
 
+// changeStableFields calls change, which modifies fields of t that state transitions leave alone, and
+// updates the hash. Machine.put accounts only for the other fields. t must be a copy of the stored
+// task.
+func (m *Machine) changeStableFields(t *Task, change func()) {
+	m.recordHashSum -= t.Hash()
+	change()
+	t.RehashSubmitted()
+	m.recordHashSum += t.Hash()
+}
+
 // extendHashChain adds the results and events of an entry to the hash chain.
 func (m *Machine) extendHashChain(a *Applied) {
 	h := m.decisionHashChain.Word(a.Index).Word(a.Term)

@@ -108,6 +108,8 @@ func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 	switch {
 	case !m.atLevel(feature.Workflows):
 		m.failOrSuspendBelowLevel4(q, t, c)
+	case c.GetRestart() != nil && t.MustCompensate():
+		m.finishCompensation(q, t, VerbFail, c.GetDigest())
 	case c.GetRestart() != nil:
 		m.restartWorkflow(q, t, c.GetDigest(), c.GetRestart())
 	case c.GetSuspend() != nil:

@@ -35,7 +35,9 @@ type sessionAvoidance struct {
 
 func sessionAvoidanceOf(t *Task) sessionAvoidance {
 	class := t.Class()
-	class.Steps, class.Blobs = true, false
+	class.Steps = true
+	class.Blobs = false
+	class.Compensation = false
 	return sessionAvoidance{t.Extras.Avoids, class}
 }
 
@@ -84,8 +86,9 @@ func (q *queueState) shouldSkipSession(s *sessionState, a sessionAvoidance, requ
 // and that they do not avoid.
 func (q *queueState) hasAlternativeSession(avoided *sessionState, a sessionAvoidance, require []Label, needs []Amount) bool {
 	// A task can gain blobs while it is ready. If the avoided session supports blobs, the
-	// alternative must therefore support them too.
+	// alternative must therefore support them too. The same holds for compensations.
 	a.requiredCapabilities.Blobs = avoided.rec.Blobs
+	a.requiredCapabilities.Compensation = avoided.rec.Compensates
 	for id, s := range q.m.sessions.statesByID { // order-free: any matching session gives the same result
 		if s.takesTasks() && !slices.Contains(a.avoidedSessionIDs, id) && s.couldRun(a.requiredCapabilities, require, needs) &&
 			slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name }) {

@@ -32,16 +32,13 @@ func (q *queueState) updateNeededChildResultCount(class recordClass, t *Task, si
 }
 
 // isMissingChildResult reports whether a retry of t would replay a child's result that no longer
-// exists. The retry keeps the steps before the step named from, or all steps if from is empty.
-func (m *Machine) isMissingChildResult(t *Task, from string) bool {
+// exists.
+func (m *Machine) isMissingChildResult(t *Task, redo Redo) bool {
 	s := t.Steps()
 	if len(s.NeededChildren()) == 0 || !m.atLevel(feature.OwnedResults) {
 		return false
 	}
-	kept := s.Done
-	if from != "" {
-		kept, _ = s.Before(from)
-	}
+	kept, _ := redo.Kept(s)
 	return slices.ContainsFunc(kept, func(d Step) bool {
 		return d.Omitted && d.Error == "" && m.tasks.Head(d.Task) == nil
 	})

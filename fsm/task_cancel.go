@@ -6,7 +6,7 @@ import (
 )
 
 // cancel applies a Cancel command (S14). Waiting tasks are cancelled immediately, and running tasks
-// as soon as they have stopped.
+// as soon as they have stopped. A workflow that is inside a saga compensates first.
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	reason := Clip(c.GetReason(), MaxError)
 	if reason == "" {
@@ -20,6 +20,8 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 			outcomes[i] = o
 		case t.State == Cancelled, t.Cancelling():
 			outcomes[i] = Duplicate
+		case m.cancelDeadSaga(t, reason):
+			outcomes[i] = Accepted
 		case t.State.Terminal():
 			outcomes[i] = AlreadyTerminal
 		case base.Mutated("M19") && t.State == Ready:

@@ -16,8 +16,8 @@ import (
 //
 // A reconciliation uses only the current states of the child and of its workflow. The order of
 // reconciliations therefore does not matter, and neither do changes since they were queued.
-// childTaskState.childrenToReconcile stores the ID of the workflow if the child may be retried, and
-// otherwise 0.
+// childTaskState.childrenToReconcile stores the ID of the workflow if the child may be retried, or
+// if the workflow needs its outcome to compensate, and otherwise 0.
 
 // maxAncestors bounds a walk from a task up through its callers.
 const maxAncestors = 64
@@ -132,6 +132,7 @@ func (m *Machine) reconcileChildBeforeStart(t *Task) bool {
 //     exemption from the order of its concurrency key is recomputed.
 //   - A finished child of a retried workflow is retried, or its outcome is delivered to the
 //     workflow. A child that is being cancelled is handled in that way once it has stopped.
+//   - A workflow that is about to compensate stops its children, and waits for their outcomes.
 func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	retryingCallerID, planned := m.childTasks.childrenToReconcile.Delete(id)
 	if !planned {
@@ -140,16 +141,41 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	m.workBudget--
 	m.childTasks.reconciledChildCount++
 	t, ok := m.tasks.Get(id)
+	if ok && t.Unfinished() && m.mustStopWithKilledCaller(t) {
+		m.killTask(m.queueStates[t.Queue], t, Cancelled, ReasonCaller)
+		return true
+	}
 	if !ok || t.State.Terminal() || t.Cancelling() {
-		if caller, w := m.findWaitingCaller(retryingCallerID, id); w != nil && caller.Attempts > 0 {
+		switch caller, w := m.findWaitingCaller(retryingCallerID, id); {
+		case w == nil:
+		case hasCancelledCall(caller, w):
+			if !ok || t.State.Terminal() {
+				m.deliverChildOutcome(caller, w, t)
+			}
+		case caller.Attempts > 0:
 			m.retryChildOrDeliverOutcome(caller, w, t)
 		}
-	} else if _, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil {
+	} else if caller, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil && !hasCancelledCall(caller, w) {
 		m.updateOrderingExemptionInSubtree(t)
 	} else {
 		m.stopAbandonedChild(t)
 	}
+	// A child that is being cancelled may still run, in order to compensate.
+	if t, ok = m.tasks.Get(id); ok && t.Cancelling() && m.atLevel(feature.Compensations) {
+		m.updateOrderingExemptionInSubtree(t)
+	}
 	return true
+}
+
+// mustStopWithKilledCaller reports whether the unfinished child task t has to be cancelled without
+// compensating, because its workflow was killed while it waited for t. A child with a cancel signal
+// gets that signal in any case.
+func (m *Machine) mustStopWithKilledCaller(t *Task) bool {
+	if !m.atLevel(feature.Compensations) || t.AfterKill != 0 || t.Broadcast() != nil || t.Extras.CancelSignal != "" {
+		return false
+	}
+	caller := m.tasks.Head(t.Extras.Follows)
+	return caller != nil && caller.AfterKill != 0 && caller.Steps().FindCall(t.ID) != nil
 }
 
 // retryChildOrDeliverOutcome handles a child task that a retried workflow waits for (S25).
@@ -158,7 +184,7 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 //   - If the child is still stopping, it is handled again when it has stopped.
 //   - Otherwise the child is retried. If its queue has no capacity, that retry is postponed.
 func (m *Machine) retryChildOrDeliverOutcome(caller *Task, w *Wait, child *Task) {
-	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten || m.isMissingChildResult(child, "") {
+	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten || m.isMissingChildResult(child, Redo{}) {
 		m.deliverChildOutcome(caller, w, child)
 		return
 	}

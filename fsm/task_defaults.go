@@ -91,11 +91,7 @@ func (q *queueState) changedRetryPolicy(t *Task) *Options {
 // copy of the stored task, which the caller then stores.
 func (m *Machine) refreshRetryPolicy(q *queueState, t *Task) {
 	if o := q.changedRetryPolicy(t); o != nil {
-		// Machine.put accounts only for the fields that state transitions change.
-		m.recordHashSum -= t.Hash()
-		t.Options = q.internOptions(*o)
-		t.RehashSubmitted()
-		m.recordHashSum += t.Hash()
+		m.changeStableFields(t, func() { t.Options = q.internOptions(*o) })
 	}
 }
 

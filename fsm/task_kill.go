@@ -3,29 +3,35 @@ package fsm
 import (
 	"cmp"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// kill applies a Kill command, which makes waiting tasks Dead. It rejects tasks that a worker
-// holds: to stop such a task, cancel it.
+// kill applies a Kill command, which makes tasks Dead.
 func (m *Machine) kill(c *fsmpb.Kill) Result {
 	reason := cmp.Or(Clip(c.GetReason(), MaxError), ReasonKilled)
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
 		t, o := m.findTask(id)
-		switch {
-		case t == nil:
-		case t.State == Dead:
-			o = Duplicate
-		case t.State.Terminal():
-			o = AlreadyTerminal
-		case t.State == Running, t.State == Stopping:
-			o = NotWaiting
-		default:
-			m.killTask(m.queueStates[t.Queue], t, reason)
-			o = Accepted
+		if t != nil {
+			o = m.killOne(t, reason)
 		}
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
+}
+
+// killOne kills a task if its state allows that. An open broadcast can only be cancelled, and so can
+// a running task below feature level 8.
+func (m *Machine) killOne(t *Task, reason string) Outcome {
+	switch {
+	case t.State == Dead, t.AfterKill == Dead:
+		return Duplicate
+	case t.State.Terminal():
+		return AlreadyTerminal
+	case !t.IsPending() && (t.Broadcast() != nil || !m.atLevel(feature.Compensations)):
+		return NotWaiting
+	}
+	m.killTask(m.queueStates[t.Queue], t, Dead, reason)
+	return Accepted
 }

@@ -51,7 +51,7 @@ func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions
 	if len(records) == 0 || records[0].ID != id {
 		return m.retryByID(id, opts)
 	}
-	t, o := m.reloadTask(WithoutDiscarded(records[0], opts.fromStep, opts.change))
+	t, o := m.reloadTask(WithoutDiscarded(records[0], opts.redo, opts.change))
 	if t == nil {
 		return o, 0
 	}
@@ -205,7 +205,7 @@ func (m *Machine) findMissingRecord(t *Task, opts retryOptions, loaded map[uint6
 	if t.State == Succeeded {
 		return 0
 	}
-	for id, needed := range RecordsForRetry(t, opts.fromStep, opts.ignoreDependencies, loaded) {
+	for id, needed := range RecordsForRetry(t, opts.redo, opts.ignoreDependencies, loaded) {
 		if needed && m.isMissing(id) {
 			return id
 		}

@@ -17,10 +17,10 @@ import (
 // It starts with t's child tasks, and the tasks whose results t can read. If such a task has failed
 // and is in the map archived, it continues recursively with that task. The loop body may add the
 // task that was just yielded to archived.
-func RecordsForRetry(t *Task, from string, atOnce bool, archived map[uint64]*Task) iter.Seq2[uint64, bool] {
+func RecordsForRetry(t *Task, redo Redo, atOnce bool, archived map[uint64]*Task) iter.Seq2[uint64, bool] {
 	return func(yield func(uint64, bool) bool) {
 		w := retryWalk{archived: archived, visitedTaskIDs: map[uint64]bool{t.ID: true}, yield: yield}
-		w.walkDependencies(t, from, true, !atOnce)
+		w.walkDependencies(t, redo, true, !atOnce)
 	}
 }
 
@@ -31,8 +31,8 @@ type retryWalk struct {
 	yield          func(id uint64, needed bool) bool
 }
 
-func (w *retryWalk) walkDependencies(t *Task, from string, resumed, needsInputs bool) bool {
-	needed, handled := childTasksRelevantToRetry(t, from)
+func (w *retryWalk) walkDependencies(t *Task, redo Redo, resumed, needsInputs bool) bool {
+	needed, handled := childTasksRelevantToRetry(t, redo)
 	for _, id := range needed {
 		if !w.yield(id, resumed) || !w.walkIfArchivedFailure(id, resumed) {
 			return false
@@ -57,18 +57,18 @@ func (w *retryWalk) walkIfArchivedFailure(id uint64, resumed bool) bool {
 		return true
 	}
 	w.visitedTaskIDs[id] = true
-	return w.walkDependencies(t, "", resumed, false)
+	return w.walkDependencies(t, Redo{}, resumed, false)
 }
 
-// childTasksRelevantToRetry returns the child tasks whose records matter for a retry of t from the step
-// named from. needed lists the children that the retry would wait for, run again or read a result
+// childTasksRelevantToRetry returns the child tasks whose records matter for a retry of t.
+// needed lists the children that the retry would wait for, run again or read a result
 // from. handled lists the other failed children, which only a later retry from an earlier step can
 // run again.
-func childTasksRelevantToRetry(t *Task, from string) (needed, handled []uint64) {
+func childTasksRelevantToRetry(t *Task, redo Redo) (needed, handled []uint64) {
 	s := t.Steps()
-	if from != "" {
+	if redo.IsSet() {
 		draft := *t
-		s = draft.ReplaceSteps(s.Before(from))
+		s = draft.ReplaceSteps(redo.Kept(s))
 	}
 	unhandled := new(unhandledChildFailureCache).lookup(s)
 	for i := range s.Done {
@@ -89,7 +89,7 @@ func childTasksRelevantToRetry(t *Task, from string) (needed, handled []uint64) 
 // WithoutDiscarded returns a copy of a failed task without its references to the blobs that a retry
 // discards. Those blobs may no longer exist, so the retry must not require them. They are the blobs
 // of the task's result, of a payload that c replaces, and of the steps that will run again.
-func WithoutDiscarded(old *Task, from string, c *fsmpb.Change) *Task {
+func WithoutDiscarded(old *Task, redo Redo, c *fsmpb.Change) *Task {
 	t := *old
 	if len(t.OwnedBlobs()) == 0 {
 		return &t
@@ -104,10 +104,7 @@ func WithoutDiscarded(old *Task, from string, c *fsmpb.Change) *Task {
 	if len(s.OwnedBlobs()) == 0 {
 		return &t
 	}
-	kept := s.Done
-	if from != "" {
-		kept, _ = s.Before(from)
-	}
+	kept, _ := redo.Kept(s)
 	used := make(map[string]bool)
 	for _, d := range kept {
 		used[d.Blob] = used[d.Blob] || d.Kind != StepRestart || !replaced(d.Blob)

@@ -17,7 +17,8 @@ type retryOptions struct {
 	// waitsForGroupLimit means that the task is a child task that must wait because of its group's
 	// concurrency limit. It is used only at feature level 4.
 	waitsForGroupLimit bool
-	fromStep           string // the first step to run again, or ""
+	redo Redo
+	keepsSteps bool // the client has asked to keep all steps, even for a new payload
 	// retryDependents also retries the tasks that were cancelled because this task failed.
 	retryDependents bool
 	change          *fsmpb.Change // may be nil
@@ -30,13 +31,19 @@ type retryOptions struct {
 	archivedAncestorsByID map[uint64]*Task
 }
 
+// RedoOf returns the steps that a Retry command runs again.
+func RedoOf(c *fsmpb.Retry) Redo {
+	return Redo{From: c.GetFromStep(), All: c.KeepSteps != nil && !c.GetKeepSteps()}
+}
+
 // retry applies a Retry command, which makes Dead and Cancelled tasks run again under their old
 // ids.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
 	opts := retryOptions{ignoreDependencies: c.GetAtOnce(), retryDependents: c.GetDependents(), change: c.GetChange(), requesterToken: m.callerToken()}
 	if m.atLevel(feature.Workflows) {
-		opts.fromStep = c.GetFromStep()
+		opts.redo = RedoOf(c)
+		opts.keepsSteps = c.GetKeepSteps()
 	}
 	for i, id := range c.GetTasks() {
 		var cause uint64
@@ -72,12 +79,14 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	switch {
 	case t.State != Dead && t.State != Cancelled:
 		return NotTerminal
-	case opts.fromStep != "" && !t.Steps().Has(opts.fromStep):
+	case opts.redo.From != "" && !t.Steps().Has(opts.redo.From):
 		return NoStep
 	case !opts.ignoreDependencies && m.isAbandoned(t, opts.archivedAncestorsByID):
 		return Abandoned
 	case !opts.ignoreDependencies && m.parentBlockingRetry(t) != 0:
 		return ParentFailed
+	case m.keepsOutdatedSteps(t, opts):
+		return StepsRecorded
 	}
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
 		return o
@@ -117,7 +126,7 @@ func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 		return Outdated
 	case opts.change != nil && !allowsChange(t, opts.change):
 		return NotChangeable
-	case m.isMissingChildResult(t, opts.fromStep):
+	case m.isMissingChildResult(t, opts.redo):
 		return ResultGone
 	}
 	target := t.Target() != nil

@@ -10,12 +10,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
 // signal applies a Signal command. It records the signal whether or not the task already waits for
-// it.
-func (m *Machine) signal(c *fsmpb.Signal) Result {
+// it. isWithStart is true for signal-with-start.
+func (m *Machine) signal(c *fsmpb.Signal, isWithStart bool) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalBelowLevel4(c)
 	}
@@ -26,10 +27,10 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if isAmbiguous {
 		return Result{Outcome: KeyAmbiguous}
 	}
-	return m.signalTask(id, c)
+	return m.signalTask(id, c, isWithStart)
 }
 
-func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
+func (m *Machine) signalTask(id uint64, c *fsmpb.Signal, isWithStart bool) Result {
 	t, o := m.findTask(id)
 	switch {
 	case t == nil:
@@ -42,11 +43,13 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		o = KeyHolderDead
 	case t.State.Terminal(), t.Cancelling():
 		o = AlreadyTerminal
+	case c.GetName() == record.CancellationKey.Name && m.atLevel(feature.Compensations):
+		o = Conflict
 	// A broadcast has no handler. Only the tasks that it creates for each worker have one.
 	case t.Broadcast() != nil:
 		o = NoHandler
 	default:
-		o = m.recordSignal(t, c)
+		o = m.recordSignal(t, c, isWithStart)
 	}
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
@@ -185,8 +188,9 @@ func signalStep(c *fsmpb.Signal, sender *Token) Step {
 	return step
 }
 
-func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
+func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal, isWithStart bool) Outcome {
 	s, step := old.Steps(), signalStep(c, m.caller)
+	step.PassesOn = isWithStart && m.mayPassOn(c)
 	step.Index = nextSignalIndex(s, step.Name, m.now)
 	w, q := s.FindWait(step.StepKey), m.queueStates[old.Queue]
 	switch limit := q.rec.settings.MaxBytes; {

@@ -22,9 +22,14 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	specs := []*fsmpb.TaskSpec{spec}
 	m.applyBulkCancelsBeforeReplace(specs)
 	if id, isAmbiguous := m.signalRecipient(c, m.signalPermissionChecker(c)); id != 0 || isAmbiguous {
-		return m.signal(c)
+		r := m.signal(c, true)
+		if r.Outcome == Accepted && m.atLevel(feature.PassedSignals) && holdsKeyUntilResolved(spec) {
+			m.keepKeyUntilResolved(r.IDs[0])
+		}
+		return r
 	}
 	queue, step := queueName(spec.GetQueue()), signalStep(c, m.caller)
+	step.PassesOn = m.mayPassOn(c)
 	if m.requiresSignalRole(queue) && !m.callerMay(rights.Signal, queue) {
 		return Result{Outcome: NotPermitted}
 	}
@@ -39,11 +44,23 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	// The submit created no task that can still run, for example because an earlier task has the
 	// spec's request id. Handle the signal as one that is sent by task id.
 	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() {
-		return m.signalTask(r.IDs[0], c)
+		return m.signalTask(r.IDs[0], c, true)
 	}
 	m.storeSignalIdempotencyKey(t, c)
 	m.deliverSignal(t, step)
 	return r
+}
+
+// keepKeyUntilResolved makes an unfinished task keep its unique key if it becomes Dead, as if
+// signal-with-start had submitted it.
+func (m *Machine) keepKeyUntilResolved(id uint64) {
+	old, _ := m.tasks.Get(id)
+	if old.Extras.UntilResolved || old.Extras.UntilStart || heldUniqueKey(old) == "" {
+		return
+	}
+	t := *old
+	m.changeStableFields(&t, func() { t.EditExtras().UntilResolved = true })
+	m.put(m.queueStates[t.Queue], old, &t)
 }
 
 // findUnreceivedSignals returns the positions in t's history of the signals that the handler has

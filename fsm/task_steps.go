@@ -106,7 +106,10 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			o = m.recordStep(t, it)
 		case o == Conflict: // the worker has already completed, failed or released the attempt
 			o = staleOutcome(t)
-		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts:
+		case t == nil || t.State != Stopping || t.Fence != it.GetFence():
+		case starts:
+			m.openSagaWhileStopping(t, it.GetStart())
+		default:
 			m.recordStep(t, it) // the step's effect has happened, and a retry must not repeat it
 		}
 		outcomes[i] = o

@@ -13,16 +13,18 @@ import (
 // A workflow can lose recorded steps in three ways:
 //   - A plain retry drops the recorded failures that would only make the workflow fail again. It
 //     never drops a step that had a side effect (S25).
-//   - A retry from a step drops that step and the later ones, even if they had side effects.
+//   - A retry from a step drops that step and the later ones, even if they had side effects. A retry
+//     from the start drops all of them.
 //   - A restart by the task's handler also drops steps that had side effects.
 //
 // The last two increment Steps.Round, which gives the steps new idempotency keys.
 
-// prepareStepsForRetry drops the steps that a manual retry of t must run again. from names the
-// first step to run again, or is empty. t must be a copy of the stored task.
-func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
+// prepareStepsForRetry drops the steps that a manual retry of t must run again. t must be a copy
+// of the stored task.
+func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, redo Redo) {
 	s := t.Steps()
 	if s.Len() == 0 {
+		q.withdrawCancellation(t) // the archive may have dropped the steps
 		return
 	}
 	if !m.atLevel(feature.Workflows) {
@@ -32,8 +34,9 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	if base.Mutated("S25") && t.IsChild() {
 		t.ReplaceSteps(nil, nil)
 	}
-	if from != "" {
-		t.ReplaceSteps(s.Before(from)).Round++
+	if redo.IsSet() {
+		t.ReplaceSteps(redo.Kept(s)).Round++
+		q.withdrawCancellation(t)
 	}
 	s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps()))
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
@@ -44,6 +47,16 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	// waited for. It may never have seen the other steps, such as signals that arrived early.
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
 	q.updateRequiredWorkerFeatures(t)
+}
+
+// keepsOutdatedSteps reports whether a retry would give t a new payload, and keep results of the old
+// payload although the client has not asked for that.
+func (m *Machine) keepsOutdatedSteps(t *Task, opts retryOptions) bool {
+	if !m.atLevel(feature.ChosenSteps) || opts.redo.IsSet() || opts.keepsSteps || opts.change == nil || !changesInput(t, opts.change) {
+		return false
+	}
+	hasResult := func(d Step) bool { return d.Kind == StepRun || d.Kind == StepCall || d.Kind == StepAnswer }
+	return len(t.Steps().Calls) > 0 || slices.ContainsFunc(t.Steps().Done, hasResult)
 }
 
 // withoutUnhandledFailures returns the history that a retry starts with. done holds the steps
@@ -243,6 +256,9 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	t.Crashes = 0
 	t.SoloCrashes = 0
 	t.ReplaceSteps(done, nil).Round++
+	if t.Saga != NoSaga {
+		q.setSagaState(&t, NoSaga)
+	}
 	q.updateRequiredWorkerFeatures(&t)
 	m.requeueAfter(q, old, &t, 0, CauseParked) // requeue at the back, so that a restart loop cannot starve other tasks
 }

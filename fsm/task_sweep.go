@@ -23,6 +23,7 @@ import (
 type Sweep struct {
 	ID         uint64
 	Action     SweepAction
+	Kills bool // the cancellation kills its tasks instead
 	What       *fsmpb.TaskFilter // must not be modified
 	Reason     string
 	StartedAt  int64
@@ -47,6 +48,7 @@ type sweepRecord struct {
 	filter        *fsmpb.TaskFilter
 
 	action          SweepAction
+	kills bool // the cancellation kills its tasks instead
 	change          *fsmpb.Change // may be nil
 	retryDependents bool
 	requesterToken  uint64 // number of the token that requested the change
@@ -73,7 +75,7 @@ func (m *Machine) startSweep(c *fsmpb.Sweep) Result {
 	rec := &sweepRecord{
 		snapshotEpoch: m.sweeps.snapshotEpoch, id: m.sweeps.lastID + 1, filter: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
 		startedAt: m.now, matchedCount: uint64(remaining.Len()), remainingTaskIDs: remaining,
-		action: SweepAction(c.GetAction()), change: c.GetChange(), retryDependents: c.GetDependents(),
+		action: SweepAction(c.GetAction()), kills: c.GetKill(), change: c.GetChange(), retryDependents: c.GetDependents(),
 	}
 	if len(m.activeSweeps(m.isPrioritySweep(rec))) >= MaxSweeps {
 		return Result{Outcome: SweepsFull}
@@ -82,7 +84,9 @@ func (m *Machine) startSweep(c *fsmpb.Sweep) Result {
 	if rec.change != nil && m.atLevel(feature.TrustedMoves) {
 		rec.requesterToken = m.callerToken()
 	}
-	if rec.reason == "" && rec.action == SweepCancel {
+	if rec.reason == "" && rec.kills {
+		rec.reason = ReasonKilled
+	} else if rec.reason == "" && rec.action == SweepCancel {
 		rec.reason = ReasonCancelled
 	}
 	m.sweeps.records.Set(rec.id, rec)
@@ -154,16 +158,26 @@ func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 }
 
 // cancelSweptTask applies a bulk cancellation to one task. It skips a task that has finished, is
-// already being cancelled, or was removed (t is nil).
+// already being cancelled, or was removed (t is nil). A bulk kill also stops a task that is being
+// cancelled.
 func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
 	rec.remainingTaskIDs.Remove(id)
-	if t == nil || t.State.Terminal() || t.Cancelling() || (base.Mutated("W2") && t.State == Running) {
+	isApplied := false
+	switch {
+	case t == nil:
+	case rec.kills:
+		isApplied = m.killOne(t, rec.reason) == Accepted
+	case t.State.Terminal() || t.Cancelling() || (base.Mutated("W2") && t.State == Running):
+	default:
+		isApplied = true
+		m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
+	}
+	if isApplied {
+		rec.appliedCount++
+	} else {
 		m.workBudget--
 		rec.skippedCount++
-		return
 	}
-	rec.appliedCount++
-	m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
 }
 
 // applyPendingCancellation cancels a waiting task now if a bulk cancellation, or the cancellation
@@ -174,7 +188,7 @@ func (m *Machine) applyPendingCancellation(q *queueState, t *Task) bool {
 		m.cancelSweptTask(m.sweeps.edit(s), t.ID, t)
 		return true
 	}
-	if m.batches.isCancelling(t) {
+	if m.batches.isCancelling(t) && !t.Cancelling() {
 		m.cancelTask(q, t, m.batches.states[t.Extras.Batch].rec.cancelReason)
 		return true
 	}
@@ -198,7 +212,7 @@ func (m *Machine) Sweeps() iter.Seq[*Sweep] {
 
 func (r *sweepRecord) view() *Sweep {
 	return &Sweep{
-		ID: r.id, Action: r.action, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
+		ID: r.id, Action: r.action, Kills: r.kills, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
 		Matched: r.matchedCount, Cancelled: r.appliedCount, Ended: r.skippedCount, Left: uint64(r.remainingTaskIDs.Len()),
 	}
 }

@@ -51,7 +51,7 @@ func sweepToProto(r *sweepRecord) *fsmpb.SweepRecord {
 	return &fsmpb.SweepRecord{
 		Id: r.id, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
 		Matched: r.matchedCount, Cancelled: r.appliedCount, Ended: r.skippedCount, Left: r.remainingTaskIDs.Runs(),
-		Action: uint32(r.action), Change: r.change, Dependents: r.retryDependents, Mover: r.requesterToken, Full: r.fullQueues,
+		Action: uint32(r.action), Kill: r.kills, Change: r.change, Dependents: r.retryDependents, Mover: r.requesterToken, Full: r.fullQueues,
 	}
 }
 
@@ -63,7 +63,7 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	rec := &sweepRecord{
 		snapshotEpoch: x.snapshotEpoch, id: r.Id, filter: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
 		matchedCount: r.Matched, appliedCount: r.Cancelled, skippedCount: r.Ended, remainingTaskIDs: remaining,
-		action: SweepAction(r.Action), change: r.Change, retryDependents: r.Dependents, requesterToken: r.Mover, fullQueues: r.Full,
+		action: SweepAction(r.Action), kills: r.Kill, change: r.Change, retryDependents: r.Dependents, requesterToken: r.Mover, fullQueues: r.Full,
 	}
 	if !ok || r.Id <= last || r.Id > x.lastID || r.Matched != r.Cancelled+r.Ended+uint64(remaining.Len()) ||
 		(r.FinishedAt != 0 && remaining.Len() > 0) {

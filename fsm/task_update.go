@@ -139,7 +139,7 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	}
 	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(base.Bit(t.Unfinished())), 1)
 	if c.Payload != nil {
-		if input, _ := t.Input(); m.atLevel(feature.Revisions) && (!bytes.Equal(input, c.Payload) || t.InputBlob() != c.PayloadBlob) {
+		if m.atLevel(feature.Revisions) && changesInput(t, c) {
 			t.EditExtras().Revision++
 		}
 		if m.atLevel(feature.RestartPayloads) && !t.Steps().Parked {
@@ -197,4 +197,10 @@ func (m *Machine) storeChangedFinishedTask(old, t *Task) {
 	m.indexDeadTask(old, t)
 	m.retention.indexQueue(from)
 	m.retention.indexQueue(q)
+}
+
+// changesInput reports whether c gives t's handler another payload.
+func changesInput(t *Task, c *fsmpb.Change) bool {
+	input, _ := t.Input()
+	return c.Payload != nil && (!bytes.Equal(input, c.Payload) || t.InputBlob() != c.PayloadBlob)
 }

@@ -79,6 +79,9 @@ func (m *Machine) storeAndWakeIfNeeded(old, t *Task) {
 // shouldWake sets WakeAt in t's steps.
 func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	s := t.Steps()
+	if awaitsCancelledChildren(t) {
+		return false
+	}
 	if (len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil) || (s.WakeAt != 0 && s.WakeAt <= m.now) {
 		return true
 	}
@@ -204,17 +207,17 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsSt
 // startWaitsWhileRunning starts the timers, signal waits and child tasks that a workflow requests
 // without suspending. Its attempt keeps running.
 func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
-	fresh, _ := selectUnstartedWaits(old.Steps(), c.GetStart())
+	q, t := m.queueStates[old.Queue], *old
+	fresh, _ := selectUnstartedWaits(old.Steps(), m.updateSagaState(q, &t, c.GetStart(), nil))
 	if !m.canAddWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
 	if !m.blobs.attemptOwnsChildBlobs(old, fresh) {
 		return NoBlob
 	}
-	q, t := m.queueStates[old.Queue], *old
 	start := m.startPointForChildren(old, fresh, c.GetDeferral())
 	fresh, deferred := m.admitChildTasks(&t, fresh, c.GetDeferral(), start)
-	if len(fresh) == 0 && !deferred {
+	if len(fresh) == 0 && !deferred && t.Saga == old.Saga {
 		return Duplicate
 	}
 	t.EditSteps()
@@ -241,7 +244,7 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	// Cancellations are applied first, so that a wait that the command both cancels and starts gets
 	// a new timer.
 	m.cancelWaits(s, old.Fence, c.GetCancel())
-	fresh, arrived := selectUnstartedWaits(s, c.GetStart())
+	fresh, arrived := selectUnstartedWaits(s, m.updateSagaState(q, &t, c.GetStart(), c.GetCancel()))
 	if !m.canAddWaits(s, fresh) {
 		m.failForFullHistory(q, old, digest)
 		return

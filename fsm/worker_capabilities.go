@@ -17,6 +17,7 @@ type Capabilities struct {
 	kinds, programs    []string // sorted; empty means all
 	supportsSteps      bool     // whether the worker can continue tasks that have recorded steps
 	supportsBlobs      bool
+	compensates bool
 	refusedTaskClasses map[Class]bool
 	// declaredTaskClasses lists every combination of kind, program and protocol features that the
 	// worker has declared, including those that it has refused since. It is nil if the worker
@@ -28,10 +29,10 @@ type Capabilities struct {
 // newCapabilities returns the capabilities that a session's record describes, or nil if the session
 // runs everything.
 func newCapabilities(rec *sessionRecord) *Capabilities {
-	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs {
+	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs && rec.Compensates {
 		return nil
 	}
-	a := &Capabilities{kinds: rec.Kinds, programs: rec.Programs, supportsSteps: rec.Steps, supportsBlobs: rec.Blobs}
+	a := &Capabilities{kinds: rec.Kinds, programs: rec.Programs, supportsSteps: rec.Steps, supportsBlobs: rec.Blobs, compensates: rec.Compensates}
 	refused := make([]string, 0, len(rec.Refused))
 	for _, class := range rec.Refused {
 		if a.refusedTaskClasses == nil {
@@ -41,7 +42,7 @@ func newCapabilities(rec *sessionRecord) *Capabilities {
 		refused = append(refused, class.Encode())
 	}
 	slices.Sort(refused)
-	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted, because a kind may be empty
+	a.key = fmt.Sprintf("%q %q %q %t %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs, rec.Compensates) // quoted, because a kind may be empty
 	a.declaredTaskClasses = kindAndProgramCombinations(rec.Kinds, rec.Programs)
 	if a.supportsSteps {
 		for _, c := range a.declaredTaskClasses {
@@ -52,6 +53,12 @@ func newCapabilities(rec *sessionRecord) *Capabilities {
 	if a.supportsBlobs {
 		for _, c := range a.declaredTaskClasses {
 			c.Blobs = true
+			a.declaredTaskClasses = append(a.declaredTaskClasses, c)
+		}
+	}
+	if a.compensates {
+		for _, c := range a.declaredTaskClasses {
+			c.Compensation = true
 			a.declaredTaskClasses = append(a.declaredTaskClasses, c)
 		}
 	}
@@ -89,8 +96,12 @@ func (a *Capabilities) Key() string {
 // Runs reports whether the session can run tasks with the kind, program and protocol features in c.
 // A task whose program is unknown can run in any session that runs commands.
 func (a *Capabilities) Runs(c Class) bool {
-	return a == nil || ((a.supportsSteps || !c.Steps) && (a.supportsBlobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
-		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.refusedTaskClasses[Class{Kind: c.Kind, Program: c.Program}])
+	if a == nil {
+		return true
+	}
+	hasFeatures := (a.supportsSteps || !c.Steps) && (a.supportsBlobs || !c.Blobs || base.Mutated("S49c")) && (a.compensates || !c.Compensation)
+	return hasFeatures && allowsName(a.kinds, c.Kind) &&
+		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.refusedTaskClasses[Class{Kind: c.Kind, Program: c.Program}]
 }
 
 // allowsName reports whether a sorted list contains name. An empty list allows every name.

@@ -54,6 +54,8 @@ type Session struct {
 	Blobs    bool // whether the worker can download blobs
 	// Supervises means that its new attempts are supervised (see Attempt.Supervised).
 	Supervises bool
+	// Compensates means that it may get tasks that run only to compensate.
+	Compensates bool
 	// Refused lists the classes of tasks (kind and program) that the worker has handed back because
 	// it cannot run them. It has at most MaxRefused items, oldest first.
 	Refused []Class

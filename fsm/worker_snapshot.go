@@ -106,7 +106,7 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
 		Served: s.queueVirtualTimes, ServedAll: s.currentVirtualTime,
-		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Supervises: s.Supervises, Stuck: s.Stuck,
+		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Supervises: s.Supervises, Compensates: s.Compensates, Stuck: s.Stuck,
 		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor, App: s.App, Schedules: s.Schedules,
 	}
 	for _, h := range s.StuckHandlers {
@@ -132,7 +132,7 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		AssignedTotal: r.AssignedTotal, PollSeq: r.PollSeq, PollTasks: r.PollTasks,
 		CompletedTotal: r.CompletedTotal, FailedTotal: r.FailedTotal, Push: r.Push,
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
-		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Supervises: r.Supervises, Stuck: r.Stuck,
+		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Supervises: r.Supervises, Compensates: r.Compensates, Stuck: r.Stuck,
 		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor, App: r.App, Schedules: r.Schedules,
 	}}
 	for _, h := range r.StuckHandlers {

@@ -200,6 +200,7 @@ func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 	rec.Refused = nil
 	rec.Steps = c.GetSteps()
 	rec.Blobs = c.GetBlobs()
+	rec.Compensates = c.GetCompensates()
 	s.capabilities = newCapabilities(rec)
 }
 
@@ -208,6 +209,7 @@ func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 func (x *sessionTable) rejectClass(s *sessionState, class Class) {
 	class.Steps = false
 	class.Blobs = false
+	class.Compensation = false
 	if s.capabilities.Runs(class) {
 		rec := x.edit(s)
 		rec.Refused = record.AppendCopy(rec.Refused, class, MaxRefused)

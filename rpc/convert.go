@@ -93,6 +93,9 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 		out.Waits = toAPIOpenWaits(t, withContent)
 		out.ParkedFor = toAPIStepWait(t.Steps().BlockingWait())
 		out.DeadlineTime = toTimestamp(t.Extras.TimeLimitAt)
+		out.Compensating = t.IsCompensating() && t.AfterKill == 0
+		out.InSaga = isInSaga(t)
+		out.Successor = t.SignalSuccessor()
 		out.ReplacedBy = t.Extras.ReplacedBy
 		if t.Extras.Called {
 			out.Caller = t.Extras.Follows

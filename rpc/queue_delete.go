@@ -51,7 +51,7 @@ func queueInUseError(name string, counts []uint64) error {
 	meta := map[string]string{"queue": name}
 	var obstacles []string
 	for i, x := range [...]struct{ key, text string }{
-		{"unfinished", "unfinished tasks: %d (purge the queue, or wait)"},
+		{"unfinished", "unfinished tasks: %d (purge the queue, kill its tasks, or wait)"},
 		{"schedules", "schedules that submit to it: %d (delete or change them)"},
 		{"records", "records of finished tasks: %d (they can be deleted with the queue)"},
 		{"children", "child tasks whose results unfinished workflows still read: %d (wait for those, or cancel them)"},

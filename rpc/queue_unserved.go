@@ -41,6 +41,9 @@ func describeUnmetNeeds(m *fsm.Machine, t *fsm.Task) string {
 	if u.Blobs {
 		needs = append(needs, "a version with large values")
 	}
+	if u.Compensation {
+		needs = append(needs, "a version that compensates cancelled sagas")
+	}
 	for _, label := range u.Require {
 		needs = append(needs, "label "+label.Key+"="+label.Value)
 	}

@@ -20,7 +20,7 @@ var (
 // reasonPurged is the cancellation reason that a purge records on its tasks.
 const reasonPurged = "purged"
 
-// CancelTasks cancels all tasks that match a filter. With validate_only, it only counts them.
+// CancelTasks cancels or kills all tasks that match a filter. With validate_only, it only counts them.
 func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksRequest) (*taskraftv1.CancelTasksResponse, error) {
 	var v violations
 	filter := v.parseCancelFilter(req.GetFilter())
@@ -32,10 +32,13 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if filter.WaitsFor != "" && !s.hasFeatureLevel(ctx, feature.Steps) { // older masters do not support this filter term
 		return nil, featureLevelError(feature.Steps, "a filter by wait")
 	}
+	if req.GetKill() && !s.hasFeatureLevel(ctx, feature.Compensations) {
+		return nil, featureLevelError(feature.Compensations, "killing tasks by filter")
+	}
 	if len(filter.States) == 0 {
 		filter.States = unfinishedStates
 	}
-	r, err := s.startSweep(ctx, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason(), Kill: req.GetKill()}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +132,9 @@ func (s *Server) GetSweep(ctx context.Context, req *taskraftv1.GetSweepRequest) 
 	out := &taskraftv1.Sweep{
 		Id: sweep.ID, Reason: sweep.Reason, StartTime: toTimestamp(sweep.StartedAt), FinishTime: toTimestamp(sweep.FinishedAt),
 		Matched: sweep.Matched, Cancelled: sweep.Cancelled, Ended: sweep.Ended, Left: sweep.Left, Action: sweep.Action.String(),
+	}
+	if sweep.Kills {
+		out.Action = "kill"
 	}
 	if sweep.Action != fsm.SweepCancel {
 		out.Cancelled, out.Changed = 0, sweep.Cancelled

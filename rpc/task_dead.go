@@ -111,7 +111,7 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	if req.GetValidateOnly() {
 		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried, Position: at}, nil
 	}
-	filter.Dependents = req.GetDependents() && s.hasFeatureLevel(ctx, feature.RetryDependents)
+	filter.Dependents = s.retriesDependents(ctx, req.Dependents) && s.hasFeatureLevel(ctx, feature.RetryDependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {

@@ -24,6 +24,9 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	var v violations
 	v.checkID(req.GetId())
 	v.text("from_step", req.GetFromStep(), maxStepNameBytes)
+	if req.GetFromStep() != "" && req.KeepSteps != nil {
+		v.add("keep_steps", "cannot be combined with from_step")
+	}
 	change := s.parseRetryChanges(&v, req)
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
@@ -31,6 +34,9 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	}
 	if req.GetFromStep() != "" && !s.hasFeatureLevel(ctx, feature.Workflows) {
 		return nil, featureLevelError(feature.Workflows, "a retry from a step")
+	}
+	if redoOf(req).All && !s.hasFeatureLevel(ctx, feature.ChosenSteps) {
+		return nil, featureLevelError(feature.ChosenSteps, "a retry from the start")
 	}
 	if change != nil && !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "a retry with changes")
@@ -61,7 +67,10 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	}
 	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
 	if s.hasFeatureLevel(ctx, feature.RetryDependents) {
-		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
+		retry.Dependents, retry.AtOnce = s.retriesDependents(ctx, req.Dependents), req.GetAtOnce()
+	}
+	if req.KeepSteps != nil && s.hasFeatureLevel(ctx, feature.ChosenSteps) {
+		retry.KeepSteps = req.KeepSteps
 	}
 	if (archived || (err == nil && r.IsChild())) && s.hasFeatureLevel(ctx, feature.Reloads) {
 		if err := s.attachArchived(ctx, retry, r, archived, erased); err != nil {
@@ -74,6 +83,19 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 		return nil, err
 	}
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
+}
+
+// redoOf returns the steps that a retry runs again.
+func redoOf(req *taskraftv1.RetryTaskRequest) fsm.Redo {
+	return fsm.RedoOf(&fsmpb.Retry{FromStep: req.GetFromStep(), KeepSteps: req.KeepSteps})
+}
+
+// retriesDependents returns the value of a retry's optional field dependents.
+func (s *Server) retriesDependents(ctx context.Context, field *bool) bool {
+	if field != nil {
+		return *field
+	}
+	return s.hasFeatureLevel(ctx, feature.WholeRetries)
 }
 
 // checkCompensatedSteps rejects a retry from a step that would drop a saga's compensations but keep
@@ -93,6 +115,12 @@ func checkCompensatedSteps(t *fsm.Task, from string) error {
 		}
 	}
 	return nil
+}
+
+// isInSaga reports whether cancelling t would run compensations. A saga that has failed is still open
+// in the state of its Dead task, although it has compensated.
+func isInSaga(t *fsm.Task) bool {
+	return t.Saga == fsm.SagaOpen && (t.Unfinished() || (t.State == fsm.Dead && countFailedSagas(t.Steps().Done) == 0))
 }
 
 // countFailedSagas counts the marker steps that the SDKs record before a saga's first compensation.

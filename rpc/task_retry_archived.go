@@ -36,8 +36,8 @@ func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTa
 		return cannotRetryError(r.ID, "has an encrypted payload, which cannot be decrypted in another queue: submit it again there")
 	case r.ContentType == fsm.SealedType && req.Payload != nil && req.ContentType == nil:
 		return invalidFieldError("content_type", "missing: the task's payload is encrypted, so encrypt the new one too, and give its content type")
-	case r.WithoutPayload && r.HasSteps && req.GetFromStep() == "":
-		return cannotRetryError(r.ID, "its workflow steps were not kept, so a retry repeats them all: to accept that, retry it from its first step")
+	case r.WithoutPayload && r.HasSteps && !redoOf(req).IsSet():
+		return cannotRetryError(r.ID, "its workflow steps were not kept, so a retry repeats them all: to accept that, retry it from its start (--from-start)")
 	case req.GetAtOnce():
 		return nil
 	}

@@ -99,7 +99,7 @@ func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.R
 			r.EditSteps().Round = r.Generation * stepKeyRoundsPerRetry
 		}
 	}
-	kept := fsm.WithoutDiscarded(r.Task, retry.FromStep, retry.Change)
+	kept := fsm.WithoutDiscarded(r.Task, fsm.RedoOf(retry), retry.Change)
 	switch missingRef, err := rl.uploadValues(ctx, kept); {
 	case err != nil:
 		return err
@@ -138,7 +138,7 @@ func (rl *reloader) addAncestors(ctx context.Context, t *fsm.Task) error {
 // retry.
 func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task) error {
 	added, absent := make(map[uint64]*fsm.Task), 0
-	for id, needed := range fsm.RecordsForRetry(t, retry.FromStep, retry.AtOnce, added) {
+	for id, needed := range fsm.RecordsForRetry(t, fsm.RedoOf(retry), retry.AtOnce, added) {
 		if rl.isFull() || absent == maxMissingRecords {
 			break
 		}

@@ -29,7 +29,7 @@ func TestRetryWithDependents(t *testing.T) {
 	}
 	_, err = m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: last})
 	wantStatus(t, err, codes.FailedPrecondition, reason.ParentFailed, "")
-	if _, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: first, Dependents: true}); err != nil {
+	if _, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: first}); err != nil {
 		t.Fatal(err)
 	}
 	got, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: last})

@@ -48,6 +48,9 @@ func (s *Server) parseSignal(ctx context.Context, req signalRequest, kind *strin
 	var v violations
 	key := v.parseIDOrKey(req, kind)
 	v.checkStepName("name", req.GetName())
+	if req.GetName() == fsm.CancellationKey.Name {
+		v.add("name", "is reserved for the cancellation of sagas")
+	}
 	if n := len(req.GetPayload()); n > s.cfg.MaxPayload {
 		v.add("payload", "got %d bytes, want at most %d", n, s.cfg.MaxPayload)
 	}
@@ -69,6 +72,10 @@ func (s *Server) parseSignal(ctx context.Context, req signalRequest, kind *strin
 		return nil, nil, featureLevelError(feature.Workflows, "a signal's unique_key or request_id")
 	case start != nil && !s.hasFeatureLevel(ctx, feature.PendingSignals):
 		return nil, nil, featureLevelError(feature.PendingSignals, "signal-with-start")
+	}
+	// A Dead workflow keeps its key, or the next signal would start another one without its state.
+	if start != nil && req.GetStart().GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_UNSPECIFIED {
+		start.UniqueUntilResolved = !s.isBelowLevel(&v, feature.PassedSignals)
 	}
 	signal := &fsmpb.Signal{
 		Task: req.GetId(), Name: req.GetName(), Payload: req.GetPayload(), ContentType: req.GetContentType(),
@@ -171,7 +178,7 @@ func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 	case o == fsm.KeyHolderDead:
 		return deadKeyHolderError(task, meta)
 	case o == fsm.AlreadyTerminal:
-		return statusError(codes.FailedPrecondition, reason.TaskEnded, "task "+id+" has already finished", meta)
+		return statusError(codes.FailedPrecondition, reason.TaskEnded, "task "+id+" has already finished, or is being cancelled", meta)
 	case o == fsm.Conflict:
 		return statusError(codes.AlreadyExists, reason.SignalTaken, "task "+id+" has already received a different signal "+req.GetName()+", or has stopped waiting for it", meta)
 	case o == fsm.StepsFull:

@@ -156,6 +156,9 @@ func addHistory(a *taskraftv1.Assignment, t *fsm.Task) {
 	for i, w := range s.Calls {
 		a.Waits[len(s.Waits)+i].InputDigest = w.InputDigest
 	}
+	if t.Saga == fsm.SagaOpen {
+		a.Waits = append(a.Waits, toAPIStepWait(&fsm.Wait{StepKey: fsm.CancellationKey, Since: t.SubmittedAt}))
+	}
 }
 
 // toAPIStep converts one step of a history.
@@ -163,6 +166,7 @@ func toAPIStep(d *fsm.Step, withResult bool) *taskraftv1.Step {
 	out := &taskraftv1.Step{
 		Kind: taskraftv1.StepKind(d.Kind), Name: d.Name, Index: d.Index, ContentType: d.ContentType, Error: d.Error,
 		Time: toTimestamp(d.At), Fence: d.Fence, Task: d.Task, Sender: d.Sender, Omitted: d.Omitted, Unreceived: d.Unreceived,
+		PassesOn: d.PassesOn,
 	}
 	if d.Kind == fsm.StepSignal || d.Kind == fsm.StepAnswer {
 		out.RequestId = d.RequestID

@@ -66,7 +66,7 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	var v violations
 	failed := []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}
 	filter := v.parseFilterForStates(req.GetFilter(), failed, failed[:1], "want DEAD or CANCELLED: no other task can be retried")
-	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: s.parseChanges(&v, req.GetChanges()), Dependents: req.GetDependents()}
+	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: s.parseChanges(&v, req.GetChanges()), Dependents: s.retriesDependents(ctx, req.Dependents)}
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err

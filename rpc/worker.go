@@ -49,7 +49,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
 			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
 			App: req.GetApp(), Schedules: req.GetSchedules(), Declarations: v.parseDeclarations(req.GetApp(), req.GetDeclarations()),
-			Supervises: req.GetSupervises(),
+			Supervises: req.GetSupervises(), Compensates: req.GetCompensates(),
 		},
 		Seq:  req.GetPollSeq(),
 		Max:  int(min(limit, fsm.MaxSlots)),

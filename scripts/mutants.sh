@@ -44,6 +44,8 @@ mutants=(
 	'S38|steps and signals can be moved into any queue'
 	'S45|a task whose kept handler is gone stays suspended'
 	'S46|a task succeeds although a signal is pending'
+	'S58|a cancelled saga does not compensate'
+	'S59|a late signal-with-start is dropped'
 	'S47|a task returns to the worker that it avoids'
 	'S49|an attempt that is handed back keeps its uploads'
 	'S49b|steps do not keep their blobs'

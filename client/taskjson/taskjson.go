@@ -89,7 +89,7 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 // Overlay returns t with the options that are set in spec. Options that spec does not set keep
 // their values from t, with these exceptions:
 //   - Traceparent, Tracestate, Attachments, AfterItems, OnSuccess and OnDead always come from spec.
-//   - If spec has a unique key, UniqueUntilStart and UniqueUntilResolved come from spec too.
+//   - If spec has a unique key, the fields UniqueUntil… come from spec too.
 //   - If spec sets one option of a pair, it replaces both. The pairs are Payload and PayloadBlob,
 //     Delay and RunAt, and BackoffBase and BackoffMax.
 //
@@ -104,6 +104,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	if spec.GetUniqueKey() != "" {
 		t.UniqueUntilStart = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 		t.UniqueUntilResolved = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
+		t.UniqueUntilTerminal = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_TERMINAL
 	}
 	if on := spec.GetOnExisting(); on != 0 {
 		t.OnExisting = client.OnExisting(on - taskraftv1.OnExisting_ON_EXISTING_KEEP)

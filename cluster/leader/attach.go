@@ -34,6 +34,7 @@ type Hello struct {
 	Blobs bool // the worker can download blobs
 	// Supervises is set if the worker reports handlers that hang (see fsm.Attempt.Supervised).
 	Supervises bool
+	Compensates bool // the worker runs the compensations of a cancelled saga
 	Has        []*fsmpb.Amount
 	// Stuck lists the fencing tokens of attempts that are no longer valid, but whose handlers have
 	// not returned.
@@ -93,6 +94,7 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 	}
 	open.App, open.Schedules = h.declarationsAt(l.featureLevel())
 	open.Supervises = h.Supervises && l.featureLevel() >= feature.Supervision
+	open.Compensates = h.Compensates && l.featureLevel() >= feature.Compensations
 	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
 }
 

@@ -29,6 +29,8 @@ func (h *Hello) reregistrationLevel(rec *fsm.Session) uint16 {
 		return feature.CodeOwners
 	case rec.Supervises != h.Supervises:
 		return feature.Supervision
+	case rec.Compensates != h.Compensates:
+		return feature.Compensations
 	}
 	return math.MaxUint16
 }

@@ -134,4 +134,9 @@ const (
 	QueueRetries = 8 // a task follows the current retry policy of its queue
 	KeptTimes    = 8 // a retry keeps a task's start and expiry, and no change sets a start that the task cannot reach
 	KeylessHolds = 8 // the hold of a concurrency key that a task lacks applies to its queue
+
+	Compensations = 8 // a workflow that is cancelled inside a saga compensates, unless it is killed, which may also stop a running task
+	PassedSignals = 8 // signal-with-start keeps the key of a dead task, and its unreceived signals pass to a successor
+	ChosenSteps   = 8 // a retry with a new payload must say which steps a workflow keeps
+	WholeRetries  = 8 // a retry brings back dependents by default
 )

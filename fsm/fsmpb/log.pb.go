@@ -3751,6 +3751,9 @@ type Retry struct {
 	// too.
 	FromStep string  `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"` // feature.Workflows
 	Change   *Change `protobuf:"bytes,83,opt,name=change,proto3" json:"change,omitempty"`                     // feature.Updates
+	// Instead of from_step: whether a workflow keeps all of its recorded steps, or none. If it is
+	// unset, the workflow keeps them, but cannot get a new payload.
+	KeepSteps *bool `protobuf:"varint,84,opt,name=keep_steps,json=keepSteps,proto3,oneof" json:"keep_steps,omitempty"` // feature.ChosenSteps
 	// An encoded ArchivedTasks (see snapshot.proto), for the retry of one task. The encoding
 	// continues in the blobs of archived_blobs, in the order of that list.
 	Archived      []byte   `protobuf:"bytes,200,opt,name=archived,proto3" json:"archived,omitempty"`                                // feature.Reloads
@@ -3822,6 +3825,13 @@ func (x *Retry) GetChange() *Change {
 		return x.Change
 	}
 	return nil
+}
+
+func (x *Retry) GetKeepSteps() bool {
+	if x != nil && x.KeepSteps != nil {
+		return *x.KeepSteps
+	}
+	return false
 }
 
 func (x *Retry) GetArchived() []byte {
@@ -4175,6 +4185,7 @@ type Sweep struct {
 	Action        uint32                 `protobuf:"varint,3,opt,name=action,proto3" json:"action,omitempty"`         // feature.Updates: fsm.SweepAction
 	Change        *Change                `protobuf:"bytes,4,opt,name=change,proto3" json:"change,omitempty"`          // feature.Updates
 	Dependents    bool                   `protobuf:"varint,5,opt,name=dependents,proto3" json:"dependents,omitempty"` // feature.Updates: as in Retry
+	Kill          bool                   `protobuf:"varint,6,opt,name=kill,proto3" json:"kill,omitempty"`             // feature.Compensations: a cancellation kills its tasks instead
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4240,6 +4251,13 @@ func (x *Sweep) GetChange() *Change {
 func (x *Sweep) GetDependents() bool {
 	if x != nil {
 		return x.Dependents
+	}
+	return false
+}
+
+func (x *Sweep) GetKill() bool {
+	if x != nil {
+		return x.Kill
 	}
 	return false
 }
@@ -4487,7 +4505,8 @@ type OpenSession struct {
 	Schedules map[string]string `protobuf:"bytes,67,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // feature.AppSchedules
 	// The worker fails the attempts of handlers that hang after a stop, and completes only those
 	// whose handlers have not noticed one.
-	Supervises    bool `protobuf:"varint,68,opt,name=supervises,proto3" json:"supervises,omitempty"` // feature.Supervision
+	Supervises    bool `protobuf:"varint,68,opt,name=supervises,proto3" json:"supervises,omitempty"`   // feature.Supervision
+	Compensates   bool `protobuf:"varint,69,opt,name=compensates,proto3" json:"compensates,omitempty"` // feature.Compensations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4672,6 +4691,13 @@ func (x *OpenSession) GetSchedules() map[string]string {
 func (x *OpenSession) GetSupervises() bool {
 	if x != nil {
 		return x.Supervises
+	}
+	return false
+}
+
+func (x *OpenSession) GetCompensates() bool {
+	if x != nil {
+		return x.Compensates
 	}
 	return false
 }
@@ -8025,7 +8051,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"4\n" +
 	"\x04Kill\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe6\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x99\x02\n" +
 	"\x05Retry\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x1e\n" +
 	"\n" +
@@ -8033,9 +8059,12 @@ const file_log_proto_rawDesc = "" +
 	"dependents\x12\x17\n" +
 	"\aat_once\x18Q \x01(\bR\x06atOnce\x12\x1b\n" +
 	"\tfrom_step\x18R \x01(\tR\bfromStep\x12,\n" +
-	"\x06change\x18S \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\x12\x1b\n" +
+	"\x06change\x18S \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\x12\"\n" +
+	"\n" +
+	"keep_steps\x18T \x01(\bH\x00R\tkeepSteps\x88\x01\x01\x12\x1b\n" +
 	"\barchived\x18\xc8\x01 \x01(\fR\barchived\x12&\n" +
-	"\x0earchived_blobs\x18\xc9\x01 \x03(\tR\rarchivedBlobs\"L\n" +
+	"\x0earchived_blobs\x18\xc9\x01 \x03(\tR\rarchivedBlobsB\r\n" +
+	"\v_keep_steps\"L\n" +
 	"\x06Update\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12,\n" +
 	"\x06change\x18\x02 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\"\xbb\x03\n" +
@@ -8073,7 +8102,7 @@ const file_log_proto_rawDesc = "" +
 	"\vrequest_ids\x18\x01 \x03(\tR\n" +
 	"requestIds\x12%\n" +
 	"\x0ebatch_requests\x18\x02 \x03(\x04R\rbatchRequests\x12#\n" +
-	"\rbatch_results\x18\x03 \x03(\x04R\fbatchResults\"\xb3\x01\n" +
+	"\rbatch_results\x18\x03 \x03(\x04R\fbatchResults\"\xc7\x01\n" +
 	"\x05Sweep\x12,\n" +
 	"\x04what\x18\x01 \x01(\v2\x18.taskraft.fsm.TaskFilterR\x04what\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
@@ -8081,7 +8110,8 @@ const file_log_proto_rawDesc = "" +
 	"\x06change\x18\x04 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\x12\x1e\n" +
 	"\n" +
 	"dependents\x18\x05 \x01(\bR\n" +
-	"dependents\"\xeb\x02\n" +
+	"dependents\x12\x12\n" +
+	"\x04kill\x18\x06 \x01(\bR\x04kill\"\xeb\x02\n" +
 	"\n" +
 	"TaskFilter\x12\x16\n" +
 	"\x06states\x18\x01 \x03(\rR\x06states\x12\x14\n" +
@@ -8101,7 +8131,7 @@ const file_log_proto_rawDesc = "" +
 	"\rscheduled_for\x18\x0e \x01(\rR\fscheduledFor\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xfa\x05\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x9c\x06\n" +
 	"\vOpenSession\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x121\n" +
@@ -8127,7 +8157,8 @@ const file_log_proto_rawDesc = "" +
 	"\tschedules\x18C \x03(\v2(.taskraft.fsm.OpenSession.SchedulesEntryR\tschedules\x12\x1e\n" +
 	"\n" +
 	"supervises\x18D \x01(\bR\n" +
-	"supervises\x1a9\n" +
+	"supervises\x12 \n" +
+	"\vcompensates\x18E \x01(\bR\vcompensates\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -8696,6 +8727,7 @@ func file_log_proto_init() {
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
 	file_log_proto_msgTypes[11].OneofWrappers = []any{}
 	file_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_log_proto_msgTypes[34].OneofWrappers = []any{}
 	file_log_proto_msgTypes[36].OneofWrappers = []any{}
 	file_log_proto_msgTypes[49].OneofWrappers = []any{}
 	file_log_proto_msgTypes[51].OneofWrappers = []any{}

@@ -1930,6 +1930,8 @@ type TaskRecord struct {
 	KeyQueue            string           `protobuf:"bytes,65,opt,name=key_queue,json=keyQueue,proto3" json:"key_queue,omitempty"`                                     // level 8: the queue of unique_key, if the task has left that queue
 	HasSuccessor        bool             `protobuf:"varint,66,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`                        // level 8: a later task has taken unique_key
 	Defaults            uint32           `protobuf:"varint,117,opt,name=defaults,proto3" json:"defaults,omitempty"`                                                   // level 8: the fsm.Defaults bits of the options that the submit left unset
+	Saga                uint32           `protobuf:"varint,118,opt,name=saga,proto3" json:"saga,omitempty"`                                                           // level 8: fsm.SagaState
+	AfterKill           uint32           `protobuf:"varint,119,opt,name=after_kill,json=afterKill,proto3" json:"after_kill,omitempty"`                                // level 8: the fsm.State in which a killed task finishes
 	Supervised          bool             `protobuf:"varint,128,opt,name=supervised,proto3" json:"supervised,omitempty"`                                               // level 8: the attempt's worker supervises its handlers
 	// If set, the task has the id after that of the previous record, and takes its omitted fields
 	// from that record.
@@ -2626,6 +2628,20 @@ func (x *TaskRecord) GetDefaults() uint32 {
 	return 0
 }
 
+func (x *TaskRecord) GetSaga() uint32 {
+	if x != nil {
+		return x.Saga
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetAfterKill() uint32 {
+	if x != nil {
+		return x.AfterKill
+	}
+	return 0
+}
+
 func (x *TaskRecord) GetSupervised() bool {
 	if x != nil {
 		return x.Supervised
@@ -2663,9 +2679,10 @@ type StepRecord struct {
 	// field blob then only describes those bytes, and is not a separate blob.
 	Bundle        string `protobuf:"bytes,220,opt,name=bundle,proto3" json:"bundle,omitempty"`
 	BundleOffset  uint32 `protobuf:"varint,221,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
-	Ordinal       uint32 `protobuf:"varint,222,opt,name=ordinal,proto3" json:"ordinal,omitempty"`   // level 6
-	Answered      bool   `protobuf:"varint,223,opt,name=answered,proto3" json:"answered,omitempty"` // level 6
-	Verdict       uint32 `protobuf:"varint,224,opt,name=verdict,proto3" json:"verdict,omitempty"`   // level 7
+	Ordinal       uint32 `protobuf:"varint,222,opt,name=ordinal,proto3" json:"ordinal,omitempty"`                   // level 6
+	Answered      bool   `protobuf:"varint,223,opt,name=answered,proto3" json:"answered,omitempty"`                 // level 6
+	Verdict       uint32 `protobuf:"varint,224,opt,name=verdict,proto3" json:"verdict,omitempty"`                   // level 7
+	PassesOn      bool   `protobuf:"varint,225,opt,name=passes_on,json=passesOn,proto3" json:"passes_on,omitempty"` // level 8
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2845,6 +2862,13 @@ func (x *StepRecord) GetVerdict() uint32 {
 		return x.Verdict
 	}
 	return 0
+}
+
+func (x *StepRecord) GetPassesOn() bool {
+	if x != nil {
+		return x.PassesOn
+	}
+	return false
 }
 
 // KeptRecord stores a record.HandlerState, which describes the handler of a task's latest
@@ -4105,6 +4129,7 @@ type SessionRecord struct {
 	App            string                `protobuf:"bytes,92,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // level 7
 	Schedules      map[string]string     `protobuf:"bytes,93,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // level 7
 	Supervises     bool                  `protobuf:"varint,94,opt,name=supervises,proto3" json:"supervises,omitempty"`                                                                        // level 8
+	Compensates    bool                  `protobuf:"varint,95,opt,name=compensates,proto3" json:"compensates,omitempty"`                                                                      // level 8
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4408,6 +4433,13 @@ func (x *SessionRecord) GetSchedules() map[string]string {
 func (x *SessionRecord) GetSupervises() bool {
 	if x != nil {
 		return x.Supervises
+	}
+	return false
+}
+
+func (x *SessionRecord) GetCompensates() bool {
+	if x != nil {
+		return x.Compensates
 	}
 	return false
 }
@@ -5409,6 +5441,7 @@ type SweepRecord struct {
 	Dependents    bool     `protobuf:"varint,12,opt,name=dependents,proto3" json:"dependents,omitempty"`
 	Mover         uint64   `protobuf:"varint,13,opt,name=mover,proto3" json:"mover,omitempty"` // level 5: the number of the token that requested the change
 	Full          []string `protobuf:"bytes,14,rep,name=full,proto3" json:"full,omitempty"`    // level 5: as in DeadRetry
+	Kill          bool     `protobuf:"varint,15,opt,name=kill,proto3" json:"kill,omitempty"`   // level 8: as in Sweep
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5539,6 +5572,13 @@ func (x *SweepRecord) GetFull() []string {
 		return x.Full
 	}
 	return nil
+}
+
+func (x *SweepRecord) GetKill() bool {
+	if x != nil {
+		return x.Kill
+	}
+	return false
 }
 
 // Record is one record of a snapshot.
@@ -6811,7 +6851,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\x95\x19\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xc8\x19\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -6931,11 +6971,14 @@ const file_snapshot_proto_rawDesc = "" +
 	"\vunconfirmed\x18\x7f \x01(\bR\vunconfirmed\x12\x1b\n" +
 	"\tkey_queue\x18A \x01(\tR\bkeyQueue\x12#\n" +
 	"\rhas_successor\x18B \x01(\bR\fhasSuccessor\x12\x1a\n" +
-	"\bdefaults\x18u \x01(\rR\bdefaults\x12\x1f\n" +
+	"\bdefaults\x18u \x01(\rR\bdefaults\x12\x12\n" +
+	"\x04saga\x18v \x01(\rR\x04saga\x12\x1d\n" +
+	"\n" +
+	"after_kill\x18w \x01(\rR\tafterKill\x12\x1f\n" +
 	"\n" +
 	"supervised\x18\x80\x01 \x01(\bR\n" +
 	"supervised\x12\x12\n" +
-	"\x04next\x18o \x01(\bR\x04next\"\xb9\x04\n" +
+	"\x04next\x18o \x01(\bR\x04next\"\xd7\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
@@ -6963,7 +7006,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rbundle_offset\x18\xdd\x01 \x01(\rR\fbundleOffset\x12\x19\n" +
 	"\aordinal\x18\xde\x01 \x01(\rR\aordinal\x12\x1b\n" +
 	"\banswered\x18\xdf\x01 \x01(\bR\banswered\x12\x19\n" +
-	"\averdict\x18\xe0\x01 \x01(\rR\averdict\"\xef\x02\n" +
+	"\averdict\x18\xe0\x01 \x01(\rR\averdict\x12\x1c\n" +
+	"\tpasses_on\x18\xe1\x01 \x01(\bR\bpassesOn\"\xef\x02\n" +
 	"\n" +
 	"KeptRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x18\n" +
@@ -7088,7 +7132,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"1\n" +
 	"\rKeyTimeRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x03R\x02at\"\xc8\n" +
+	"\x02at\x18\x02 \x01(\x03R\x02at\"\xea\n" +
 	"\n" +
 	"\rSessionRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
@@ -7136,7 +7180,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\tschedules\x18] \x03(\v2*.taskraft.fsm.SessionRecord.SchedulesEntryR\tschedules\x12\x1e\n" +
 	"\n" +
 	"supervises\x18^ \x01(\bR\n" +
-	"supervises\x1a9\n" +
+	"supervises\x12 \n" +
+	"\vcompensates\x18_ \x01(\bR\vcompensates\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7237,7 +7282,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x02at\x18\x04 \x01(\x03R\x02at\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
 	"\askipped\x18\x06 \x01(\rR\askipped\x12\x14\n" +
-	"\x05count\x18\a \x01(\x04R\x05count\"\x95\x03\n" +
+	"\x05count\x18\a \x01(\x04R\x05count\"\xa9\x03\n" +
 	"\vSweepRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\x04what\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskFilterR\x04what\x12\x16\n" +
@@ -7257,7 +7302,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"dependents\x18\f \x01(\bR\n" +
 	"dependents\x12\x14\n" +
 	"\x05mover\x18\r \x01(\x04R\x05mover\x12\x12\n" +
-	"\x04full\x18\x0e \x03(\tR\x04full\"\xec\b\n" +
+	"\x04full\x18\x0e \x03(\tR\x04full\x12\x12\n" +
+	"\x04kill\x18\x0f \x01(\bR\x04kill\"\xec\b\n" +
 	"\x06Record\x12(\n" +
 	"\x04meta\x18\x01 \x01(\v2\x12.taskraft.fsm.MetaH\x00R\x04meta\x12.\n" +
 	"\x04task\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskRecordH\x00R\x04task\x121\n" +

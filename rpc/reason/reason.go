@@ -203,7 +203,8 @@ const (
 	// `resolved`, the task can also be DEAD: retry or delete it. A rejected retry, and any call that a
 	// DEAD task has rejected, names the task in the metadata `holder`, if the caller may see it.
 	UniqueKeyTaken = "UNIQUE_KEY_TAKEN"
-	// NotWaiting: FAILED_PRECONDITION. The task is running, and only waiting tasks can be killed.
+	// NotWaiting: FAILED_PRECONDITION. An open broadcast cannot be killed, and below feature level 8
+	// neither can a running task.
 	// Use `taskraft task cancel`.
 	NotWaiting = "NOT_WAITING"
 	// ParentFailed: FAILED_PRECONDITION. A dependency, whose id is in the metadata, has not
@@ -264,6 +265,10 @@ const (
 	// KeyAmbiguous: FAILED_PRECONDITION. Tasks of several queues or kinds have the unique key. Name
 	// the queue or the kind as well.
 	KeyAmbiguous = "KEY_AMBIGUOUS"
+	// StepsRecorded: FAILED_PRECONDITION. A retry gives a new payload to a workflow whose steps have
+	// recorded results from the old one. Name the first step to run again with from_step (`--from`), or
+	// set keep_steps (`--keep-steps`, `--from-start`).
+	StepsRecorded = "STEPS_RECORDED"
 	// StepNotFound: NOT_FOUND. The task has no step with the name that a retry should start from.
 	// `taskraft task get` lists its steps.
 	StepNotFound = "STEP_NOT_FOUND"

@@ -475,7 +475,7 @@ type RetryDeadRequest struct {
 	Filter        *DeadFilter            `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
 	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Count the matching tasks without retrying them.
 	Call          *Call                  `protobuf:"bytes,3,opt,name=call,proto3" json:"call,omitempty"`
-	Dependents    bool                   `protobuf:"varint,80,opt,name=dependents,proto3" json:"dependents,omitempty"` // As in RetryTaskRequest.
+	Dependents    *bool                  `protobuf:"varint,80,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"` // As in RetryTaskRequest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -532,8 +532,8 @@ func (x *RetryDeadRequest) GetCall() *Call {
 }
 
 func (x *RetryDeadRequest) GetDependents() bool {
-	if x != nil {
-		return x.Dependents
+	if x != nil && x.Dependents != nil {
+		return *x.Dependents
 	}
 	return false
 }
@@ -633,14 +633,15 @@ const file_taskraft_v1_dead_proto_rawDesc = "" +
 	"\x16ListDeadGroupsResponse\x12.\n" +
 	"\x06groups\x18\x01 \x03(\v2\x16.taskraft.v1.DeadGroupR\x06groups\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xaf\x01\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xc3\x01\n" +
 	"\x10RetryDeadRequest\x12/\n" +
 	"\x06filter\x18\x01 \x01(\v2\x17.taskraft.v1.DeadFilterR\x06filter\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x03 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x1e\n" +
+	"\x04call\x18\x03 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12#\n" +
 	"\n" +
-	"dependents\x18P \x01(\bR\n" +
-	"dependents\"\\\n" +
+	"dependents\x18P \x01(\bH\x00R\n" +
+	"dependents\x88\x01\x01B\r\n" +
+	"\v_dependents\"\\\n" +
 	"\x11RetryDeadResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition2\xfd\x01\n" +
@@ -712,6 +713,7 @@ func file_taskraft_v1_dead_proto_init() {
 	}
 	file_taskraft_v1_task_proto_init()
 	file_taskraft_v1_dead_proto_msgTypes[0].OneofWrappers = []any{}
+	file_taskraft_v1_dead_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

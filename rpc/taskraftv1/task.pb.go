@@ -197,7 +197,7 @@ func (OnExisting) EnumDescriptor() ([]byte, []int) {
 type UniqueUntil int32
 
 const (
-	UniqueUntil_UNIQUE_UNTIL_UNSPECIFIED UniqueUntil = 0 // Same as UNIQUE_UNTIL_TERMINAL.
+	UniqueUntil_UNIQUE_UNTIL_UNSPECIFIED UniqueUntil = 0 // UNIQUE_UNTIL_RESOLVED for signal-with-start, and otherwise UNIQUE_UNTIL_TERMINAL.
 	UniqueUntil_UNIQUE_UNTIL_TERMINAL    UniqueUntil = 1 // When the task finishes, in any state.
 	UniqueUntil_UNIQUE_UNTIL_START       UniqueUntil = 2 // When the task first starts, or finishes without starting.
 	// When the task succeeds, is cancelled or is deleted. While it is DEAD, retention does not remove it, and submits and
@@ -1713,7 +1713,13 @@ type Task struct {
 	// of the wait.
 	ScheduledFor string `protobuf:"bytes,180,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"`
 	// For a task that is DEAD or waits for a retry: the id of its error group, for the filter term error=. Only GetTask sets it.
-	ErrorGroup    string `protobuf:"bytes,181,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
+	ErrorGroup string `protobuf:"bytes,181,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
+	// The workflow was cancelled, or has passed its deadline, inside a saga. It runs its compensations, and then becomes
+	// CANCELLED, or DEAD for a deadline.
+	Compensating bool `protobuf:"varint,182,opt,name=compensating,proto3" json:"compensating,omitempty"`
+	// The workflow was last known to be inside a saga, so cancelling it runs compensations, even if it is DEAD.
+	InSaga        bool   `protobuf:"varint,184,opt,name=in_saga,json=inSaga,proto3" json:"in_saga,omitempty"`
+	Successor     uint64 `protobuf:"varint,183,opt,name=successor,proto3" json:"successor,omitempty"` // The task that has got the signals of signal-with-start which this task did not receive.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2084,6 +2090,27 @@ func (x *Task) GetErrorGroup() string {
 	return ""
 }
 
+func (x *Task) GetCompensating() bool {
+	if x != nil {
+		return x.Compensating
+	}
+	return false
+}
+
+func (x *Task) GetInSaga() bool {
+	if x != nil {
+		return x.InSaga
+	}
+	return false
+}
+
+func (x *Task) GetSuccessor() uint64 {
+	if x != nil {
+		return x.Successor
+	}
+	return 0
+}
+
 // Step is a completed workflow step. Later attempts reuse its result instead of repeating it.
 type Step struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2094,7 +2121,7 @@ type Step struct {
 	Error       string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"` // Set if a signal timed out, or a call or a try failed.
 	Time        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"`
 	Fence       uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`   // The fencing token of the attempt that recorded the step.
-	Task        uint64                 `protobuf:"varint,8,opt,name=task,proto3" json:"task,omitempty"`     // The called task.
+	Task        uint64                 `protobuf:"varint,8,opt,name=task,proto3" json:"task,omitempty"`     // The called task, or the successor that a signal has passed to.
 	Index       uint32                 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`   // Counts the signals, or the failed tries, of one name from 0.
 	Sender      string                 `protobuf:"bytes,10,opt,name=sender,proto3" json:"sender,omitempty"` // The name of the token that sent a signal; empty if the sender had none.
 	Since       *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`   // When the wait began that this step ended, if there was one.
@@ -2115,8 +2142,11 @@ type Step struct {
 	// The outcome was recorded with StepDone.binding. A replay that disagrees with it must stop. A replay that disagrees
 	// with any other outcome only warns, because its history may have disagreed with itself before.
 	OutcomeBinding bool `protobuf:"varint,21,opt,name=outcome_binding,json=outcomeBinding,proto3" json:"outcome_binding,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The signal was sent with signal-with-start. If the task succeeds without receiving it, it passes to a successor, which
+	// the field task then names.
+	PassesOn      bool `protobuf:"varint,22,opt,name=passes_on,json=passesOn,proto3" json:"passes_on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -2292,6 +2322,13 @@ func (x *Step) GetOutcome() RequestOutcome {
 func (x *Step) GetOutcomeBinding() bool {
 	if x != nil {
 		return x.OutcomeBinding
+	}
+	return false
+}
+
+func (x *Step) GetPassesOn() bool {
+	if x != nil {
+		return x.PassesOn
 	}
 	return false
 }
@@ -4624,6 +4661,7 @@ type CancelTasksRequest struct {
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                                  // At most 256 bytes.
 	ValidateOnly  bool                   `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Count the matching tasks without cancelling them.
 	Call          *Call                  `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"`
+	Kill          bool                   `protobuf:"varint,5,opt,name=kill,proto3" json:"kill,omitempty"` // Kill the tasks instead, as KillTask does. Needs feature level 8.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4684,6 +4722,13 @@ func (x *CancelTasksRequest) GetCall() *Call {
 		return x.Call
 	}
 	return nil
+}
+
+func (x *CancelTasksRequest) GetKill() bool {
+	if x != nil {
+		return x.Kill
+	}
+	return false
 }
 
 type CancelTasksResponse struct {
@@ -4840,12 +4885,12 @@ type Sweep struct {
 	StartTime  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
 	FinishTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=finish_time,json=finishTime,proto3" json:"finish_time,omitempty"` // Unset while the operation is in progress.
 	Matched    uint64                 `protobuf:"varint,5,opt,name=matched,proto3" json:"matched,omitempty"`                        // Tasks that matched when the call was applied.
-	Cancelled  uint64                 `protobuf:"varint,6,opt,name=cancelled,proto3" json:"cancelled,omitempty"`                    // Tasks cancelled so far, including running tasks that are being stopped.
+	Cancelled  uint64                 `protobuf:"varint,6,opt,name=cancelled,proto3" json:"cancelled,omitempty"`                    // Tasks cancelled or killed so far, including running tasks that are being stopped.
 	// Tasks that were skipped: they finished before they could be cancelled, or could not be updated or
 	// retried.
 	Ended         uint64 `protobuf:"varint,7,opt,name=ended,proto3" json:"ended,omitempty"`
 	Left          uint64 `protobuf:"varint,8,opt,name=left,proto3" json:"left,omitempty"`        // Tasks still to be handled. Those of a cancellation cannot start.
-	Action        string `protobuf:"bytes,9,opt,name=action,proto3" json:"action,omitempty"`     // One of cancel, update or retry.
+	Action        string `protobuf:"bytes,9,opt,name=action,proto3" json:"action,omitempty"`     // One of cancel, kill, update or retry.
 	Changed       uint64 `protobuf:"varint,10,opt,name=changed,proto3" json:"changed,omitempty"` // Tasks updated or retried so far.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5188,8 +5233,8 @@ type RetryTaskRequest struct {
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Call  *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
 	// Also retry the tasks that were cancelled, directly or indirectly, because this task did not
-	// succeed. They wait for their parents again.
-	Dependents bool `protobuf:"varint,80,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	// succeed. They wait for their parents again. The default is true, and below feature level 8 false.
+	Dependents *bool `protobuf:"varint,80,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"`
 	// Run without waiting for the task's own parents, and even if its workflow has gone on without it or
 	// from_step keeps steps that a saga may have undone.
 	AtOnce bool `protobuf:"varint,81,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
@@ -5197,9 +5242,12 @@ type RetryTaskRequest struct {
 	FromStep string       `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"`
 	Changes  *TaskChanges `protobuf:"bytes,83,opt,name=changes,proto3" json:"changes,omitempty"` // Options for the new generation. Needs feature level 4.
 	// A new payload. The caller must be allowed to submit such a task. Needs feature level 4.
-	Payload       []byte  `protobuf:"bytes,84,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
-	ContentType   *string `protobuf:"bytes,85,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"` // The media type of the new payload. Unset keeps the old one.
-	PayloadBlob   string  `protobuf:"bytes,86,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`       // Instead of payload: the reference of a blob.
+	Payload     []byte  `protobuf:"bytes,84,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
+	ContentType *string `protobuf:"bytes,85,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"` // The media type of the new payload. Unset keeps the old one.
+	PayloadBlob string  `protobuf:"bytes,86,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`       // Instead of payload: the reference of a blob.
+	// True keeps all recorded steps of a workflow, as a retry does by default. False runs the workflow from its start, under
+	// new step keys, and needs feature level 8. A new payload for a workflow with recorded steps needs this or from_step.
+	KeepSteps     *bool `protobuf:"varint,87,opt,name=keep_steps,json=keepSteps,proto3,oneof" json:"keep_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5249,8 +5297,8 @@ func (x *RetryTaskRequest) GetCall() *Call {
 }
 
 func (x *RetryTaskRequest) GetDependents() bool {
-	if x != nil {
-		return x.Dependents
+	if x != nil && x.Dependents != nil {
+		return *x.Dependents
 	}
 	return false
 }
@@ -5295,6 +5343,13 @@ func (x *RetryTaskRequest) GetPayloadBlob() string {
 		return x.PayloadBlob
 	}
 	return ""
+}
+
+func (x *RetryTaskRequest) GetKeepSteps() bool {
+	if x != nil && x.KeepSteps != nil {
+		return *x.KeepSteps
+	}
+	return false
 }
 
 type RetryTaskResponse struct {
@@ -5362,7 +5417,7 @@ type RetryTasksRequest struct {
 	// As in ListTasks, with at least one term. Without a state, only DEAD tasks match.
 	Filter        string       `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
 	Changes       *TaskChanges `protobuf:"bytes,2,opt,name=changes,proto3" json:"changes,omitempty"`                                // Options for the new generations.
-	Dependents    bool         `protobuf:"varint,3,opt,name=dependents,proto3" json:"dependents,omitempty"`                         // As in RetryTaskRequest.
+	Dependents    *bool        `protobuf:"varint,3,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"`                   // As in RetryTaskRequest.
 	ValidateOnly  bool         `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Count the matching tasks without retrying them.
 	Call          *Call        `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5414,8 +5469,8 @@ func (x *RetryTasksRequest) GetChanges() *TaskChanges {
 }
 
 func (x *RetryTasksRequest) GetDependents() bool {
-	if x != nil {
-		return x.Dependents
+	if x != nil && x.Dependents != nil {
+		return *x.Dependents
 	}
 	return false
 }
@@ -7128,7 +7183,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x8f\x0f\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xed\x0f\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -7191,7 +7246,10 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\rrunning_steps\x18\xad\x01 \x03(\v2\x18.taskraft.v1.RunningStepR\frunningSteps\x12$\n" +
 	"\rscheduled_for\x18\xb4\x01 \x01(\tR\fscheduledFor\x12 \n" +
 	"\verror_group\x18\xb5\x01 \x01(\tR\n" +
-	"errorGroup\"\xa6\x05\n" +
+	"errorGroup\x12#\n" +
+	"\fcompensating\x18\xb6\x01 \x01(\bR\fcompensating\x12\x18\n" +
+	"\ain_saga\x18\xb8\x01 \x01(\bR\x06inSaga\x12\x1d\n" +
+	"\tsuccessor\x18\xb7\x01 \x01(\x04R\tsuccessor\"\xc3\x05\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -7218,7 +7276,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"request_id\x18\x12 \x01(\tR\trequestId\x12\x1a\n" +
 	"\banswered\x18\x13 \x01(\bR\banswered\x125\n" +
 	"\aoutcome\x18\x14 \x01(\x0e2\x1b.taskraft.v1.RequestOutcomeR\aoutcome\x12'\n" +
-	"\x0foutcome_binding\x18\x15 \x01(\bR\x0eoutcomeBinding\"\\\n" +
+	"\x0foutcome_binding\x18\x15 \x01(\bR\x0eoutcomeBinding\x12\x1b\n" +
+	"\tpasses_on\x18\x16 \x01(\bR\bpassesOn\"\\\n" +
 	"\vRunningStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\n" +
@@ -7431,12 +7490,13 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x12CancelTaskResponse\x12.\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x14.taskraft.v1.OutcomeR\aoutcome\x12%\n" +
 	"\x04task\x18\x02 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x90\x01\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xa4\x01\n" +
 	"\x12CancelTasksRequest\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xb7\x01\n" +
+	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x12\n" +
+	"\x04kill\x18\x05 \x01(\bR\x04kill\"\xb7\x01\n" +
 	"\x13CancelTasksResponse\x12\x14\n" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
@@ -7476,34 +7536,39 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x10KillTaskResponse\x12.\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x14.taskraft.v1.OutcomeR\aoutcome\x12%\n" +
 	"\x04task\x18\x02 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xda\x02\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xa1\x03\n" +
 	"\x10RetryTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
-	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x1e\n" +
+	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12#\n" +
 	"\n" +
-	"dependents\x18P \x01(\bR\n" +
-	"dependents\x12\x17\n" +
+	"dependents\x18P \x01(\bH\x00R\n" +
+	"dependents\x88\x01\x01\x12\x17\n" +
 	"\aat_once\x18Q \x01(\bR\x06atOnce\x12\x1b\n" +
 	"\tfrom_step\x18R \x01(\tR\bfromStep\x122\n" +
 	"\achanges\x18S \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12\x1d\n" +
-	"\apayload\x18T \x01(\fH\x00R\apayload\x88\x01\x01\x12&\n" +
-	"\fcontent_type\x18U \x01(\tH\x01R\vcontentType\x88\x01\x01\x12!\n" +
-	"\fpayload_blob\x18V \x01(\tR\vpayloadBlobB\n" +
+	"\apayload\x18T \x01(\fH\x01R\apayload\x88\x01\x01\x12&\n" +
+	"\fcontent_type\x18U \x01(\tH\x02R\vcontentType\x88\x01\x01\x12!\n" +
+	"\fpayload_blob\x18V \x01(\tR\vpayloadBlob\x12\"\n" +
+	"\n" +
+	"keep_steps\x18W \x01(\bH\x03R\tkeepSteps\x88\x01\x01B\r\n" +
+	"\v_dependentsB\n" +
 	"\n" +
 	"\b_payloadB\x0f\n" +
-	"\r_content_type\"\x89\x01\n" +
+	"\r_content_typeB\r\n" +
+	"\v_keep_steps\"\x89\x01\n" +
 	"\x11RetryTaskResponse\x12%\n" +
 	"\x04task\x18\x01 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xcb\x01\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xdf\x01\n" +
 	"\x11RetryTasksRequest\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x122\n" +
-	"\achanges\x18\x02 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12\x1e\n" +
+	"\achanges\x18\x02 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12#\n" +
 	"\n" +
-	"dependents\x18\x03 \x01(\bR\n" +
-	"dependents\x12#\n" +
+	"dependents\x18\x03 \x01(\bH\x00R\n" +
+	"dependents\x88\x01\x01\x12#\n" +
 	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\x8f\x01\n" +
+	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04callB\r\n" +
+	"\v_dependents\"\x8f\x01\n" +
 	"\x12RetryTasksResponse\x12\x14\n" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
@@ -8061,6 +8126,7 @@ func file_taskraft_v1_task_proto_init() {
 	file_taskraft_v1_task_proto_msgTypes[29].OneofWrappers = []any{}
 	file_taskraft_v1_task_proto_msgTypes[31].OneofWrappers = []any{}
 	file_taskraft_v1_task_proto_msgTypes[46].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[48].OneofWrappers = []any{}
 	file_taskraft_v1_task_proto_msgTypes[50].OneofWrappers = []any{
 		(*TaskChanges_Delay)(nil),
 		(*TaskChanges_RunAt)(nil),

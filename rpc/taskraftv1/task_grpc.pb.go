@@ -63,7 +63,8 @@ type TaskServiceClient interface {
 	GetTask(ctx context.Context, in *GetTaskRequest, opts ...grpc.CallOption) (*GetTaskResponse, error)
 	// ListTasks returns a page of the tasks that match a filter, newest first, including archived ones.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
-	// CancelTask cancels a task. If the task is running, its worker is asked to stop it.
+	// CancelTask cancels a task. If the task is running, its worker is asked to stop it. A workflow
+	// that is inside a saga first runs its compensations, even if it is DEAD.
 	CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*CancelTaskResponse, error)
 	// CancelTasks cancels exactly the tasks that match a filter when the call is applied. None of
 	// them starts afterwards. The cancellation proceeds in the background, and GetSweep reports its
@@ -72,7 +73,8 @@ type TaskServiceClient interface {
 	// GetSweep returns the progress of a bulk operation started by CancelTasks, UpdateTasks,
 	// RetryTasks or PurgeQueue.
 	GetSweep(ctx context.Context, in *GetSweepRequest, opts ...grpc.CallOption) (*GetSweepResponse, error)
-	// KillTask moves a waiting task to the dead-letter queue, from which it can be retried.
+	// KillTask moves a task to the dead-letter queue, from which it can be retried. If the task is running,
+	// its worker is asked to stop it. Neither the task nor its child tasks run compensations.
 	KillTask(ctx context.Context, in *KillTaskRequest, opts ...grpc.CallOption) (*KillTaskResponse, error)
 	// RetryTask starts a new generation of a DEAD or CANCELLED task. The task waits for any parents
 	// that have not finished. The call can also change its options and its payload. An archived task is
@@ -402,7 +404,8 @@ type TaskServiceServer interface {
 	GetTask(context.Context, *GetTaskRequest) (*GetTaskResponse, error)
 	// ListTasks returns a page of the tasks that match a filter, newest first, including archived ones.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
-	// CancelTask cancels a task. If the task is running, its worker is asked to stop it.
+	// CancelTask cancels a task. If the task is running, its worker is asked to stop it. A workflow
+	// that is inside a saga first runs its compensations, even if it is DEAD.
 	CancelTask(context.Context, *CancelTaskRequest) (*CancelTaskResponse, error)
 	// CancelTasks cancels exactly the tasks that match a filter when the call is applied. None of
 	// them starts afterwards. The cancellation proceeds in the background, and GetSweep reports its
@@ -411,7 +414,8 @@ type TaskServiceServer interface {
 	// GetSweep returns the progress of a bulk operation started by CancelTasks, UpdateTasks,
 	// RetryTasks or PurgeQueue.
 	GetSweep(context.Context, *GetSweepRequest) (*GetSweepResponse, error)
-	// KillTask moves a waiting task to the dead-letter queue, from which it can be retried.
+	// KillTask moves a task to the dead-letter queue, from which it can be retried. If the task is running,
+	// its worker is asked to stop it. Neither the task nor its child tasks run compensations.
 	KillTask(context.Context, *KillTaskRequest) (*KillTaskResponse, error)
 	// RetryTask starts a new generation of a DEAD or CANCELLED task. The task waits for any parents
 	// that have not finished. The call can also change its options and its payload. An archived task is

@@ -334,7 +334,10 @@ type Attach struct {
 	// The worker supervises handlers that go on after a timeout or a cancellation. It fails the attempt of a handler that
 	// hangs, and completes only attempts whose handlers have not noticed a stop. In return, an attempt may stay STOPPING for an
 	// hour instead of 10 s, and can be completed after its timeout. Ignored below feature level 8.
-	Supervises    bool `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`
+	Supervises bool `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`
+	// The worker runs the compensations of a saga whose task was cancelled. Other workers never get such a task. See
+	// docs/sdks/http-workflows.md. Ignored below feature level 8.
+	Compensates   bool `protobuf:"varint,84,opt,name=compensates,proto3" json:"compensates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -519,6 +522,13 @@ func (x *Attach) GetDeclarations() *Declarations {
 func (x *Attach) GetSupervises() bool {
 	if x != nil {
 		return x.Supervises
+	}
+	return false
+}
+
+func (x *Attach) GetCompensates() bool {
+	if x != nil {
+		return x.Compensates
 	}
 	return false
 }
@@ -3377,6 +3387,7 @@ type RequestTaskRequest struct {
 	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // As in Attach.
 	Declarations  *Declarations     `protobuf:"bytes,82,opt,name=declarations,proto3" json:"declarations,omitempty"`                                                                     // As in Attach.
 	Supervises    bool              `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`                                                                        // As in Attach.
+	Compensates   bool              `protobuf:"varint,84,opt,name=compensates,proto3" json:"compensates,omitempty"`                                                                      // As in Attach.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3547,6 +3558,13 @@ func (x *RequestTaskRequest) GetDeclarations() *Declarations {
 func (x *RequestTaskRequest) GetSupervises() bool {
 	if x != nil {
 		return x.Supervises
+	}
+	return false
+}
+
+func (x *RequestTaskRequest) GetCompensates() bool {
+	if x != nil {
+		return x.Compensates
 	}
 	return false
 }
@@ -5215,7 +5233,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x18taskraft/v1/worker.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x8a\a\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xac\a\n" +
 	"\x06Attach\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5241,7 +5259,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\fdeclarations\x18R \x01(\v2\x19.taskraft.v1.DeclarationsR\fdeclarations\x12\x1e\n" +
 	"\n" +
 	"supervises\x18S \x01(\bR\n" +
-	"supervises\x1a9\n" +
+	"supervises\x12 \n" +
+	"\vcompensates\x18T \x01(\bR\vcompensates\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5500,7 +5519,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x06aborts\x18\x04 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x127\n" +
 	"\theartbeat\x18\x05 \x01(\v2\x19.taskraft.v1.HeartbeatAckR\theartbeat\x12-\n" +
 	"\x05moved\x18\x06 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x05moved\x12\"\n" +
-	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xa2\a\n" +
+	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xc4\a\n" +
 	"\x12RequestTaskRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5523,7 +5542,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\fdeclarations\x18R \x01(\v2\x19.taskraft.v1.DeclarationsR\fdeclarations\x12\x1e\n" +
 	"\n" +
 	"supervises\x18S \x01(\bR\n" +
-	"supervises\x1a9\n" +
+	"supervises\x12 \n" +
+	"\vcompensates\x18T \x01(\bR\vcompensates\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +

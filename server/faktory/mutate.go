@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -205,15 +206,12 @@ func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) 
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{})
 		}
-	// To requeue a waiting job, kill it and then retry it. If the retry fails, the job is not lost,
-	// but stays in the dead set.
 	case "requeue":
-		startNow := &taskraftv1.TaskChanges{Start: &taskraftv1.TaskChanges_KeepStart{KeepStart: false}}
-		if !dead {
-			err = do("kill", &taskraftv1.KillTaskRequest{Reason: "requeue"})
-		}
-		if err == nil {
+		startNow := &taskraftv1.TaskChanges{Start: &taskraftv1.TaskChanges_Delay{Delay: durationpb.New(0)}}
+		if dead {
 			err = do("retry", &taskraftv1.RetryTaskRequest{Changes: startNow})
+		} else {
+			err = c.s.call(ctx, c.caller, newAPIRequest("PATCH", task, startNow, nil))
 		}
 	default:
 		if dead {
@@ -224,7 +222,7 @@ func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) 
 	}
 	if p, isAPIError := errors.AsType[*apiError](err); isAPIError {
 		switch p.Reason {
-		case reason.NotWaiting, reason.NotTerminal, reason.Forgotten, reason.TaskNotFound:
+		case reason.NotWaiting, reason.NotChangeable, reason.NotTerminal, reason.Forgotten, reason.TaskNotFound:
 			return nil
 		}
 	}

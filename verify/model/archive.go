@@ -116,9 +116,7 @@ func (m *Machine) claimBlobsOfAnyUploader(blobs []string) bool {
 func (t *Task) dropDiscardedBlobs(c *fsmpb.Retry) {
 	t.ResultBlob = ""
 	after := *t
-	if c.GetFromStep() != "" {
-		after.rewindTo(c.GetFromStep())
-	}
+	after.rewind(c)
 	if change := c.GetChange(); change != nil && change.Payload != nil {
 		after.steps = slices.DeleteFunc(slices.Clone(after.steps), func(s step) bool { return s.kind == stepKindRestart && s.blob != change.PayloadBlob })
 		if t.PayloadBlob != change.PayloadBlob {
@@ -177,9 +175,7 @@ func (m *Machine) findMissingTaskForRetry(t *Task, c *fsmpb.Retry, loaded map[ui
 		return 0
 	}
 	after := *t
-	if c.GetFromStep() != "" {
-		after.rewindTo(c.GetFromStep())
-	}
+	after.rewind(c)
 	if id := m.missingChild(&after, loaded); id != 0 || c.GetAtOnce() {
 		return id
 	}

@@ -226,7 +226,7 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 	if t.Of != 0 {
 		t.Deadline = min(t.Deadline, t.Until)
 	}
-	t.Deadline = earliest(t.Deadline, t.LimitAt)
+	t.Deadline = earliest(t.Deadline, t.deadline())
 	// A task that belongs to a broadcast never runs alone, because it cannot move to another
 	// worker.
 	t.Alone = t.Crashes >= crashesBeforeSolo && t.Of == 0

@@ -80,11 +80,19 @@ func (m *Machine) finishStopping(t *Task) {
 		return
 	}
 	t.endAttempt(m.now, t.Stop, "", 0)
-	if t.Stop == "cancelled" {
+	if t.AfterKill != "" {
+		m.finish(t, t.AfterKill, t.Reason)
+		return
+	}
+	if t.Stop == "cancelled" && !t.onlyCompensates() {
 		m.finish(t, Cancelled, t.Reason)
 		return
 	}
-	if t.LimitAt != 0 && t.LimitAt <= m.now {
+	if t.Stop == "cancelled" || m.interruptLateSaga(t) {
+		m.awaitCompensation(t)
+		return
+	}
+	if t.deadline() != 0 && t.deadline() <= m.now {
 		m.finish(t, Dead, "deadline")
 		return
 	}
@@ -110,7 +118,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		hasBlobs := current && m.attemptUploaded(t, collectRefs(i.GetAttachments(), i.GetResultBlob()))
 		// A supervised handler that has finished after its timeout has not failed after all.
 		isLateSuccess := hasBlobs && t.Stop == "timed_out" && t.Supervised
-		if isLateSuccess {
+		if isLateSuccess && !t.onlyCompensates() {
 			t.Failures--
 		}
 		switch {
@@ -120,6 +128,9 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		case !hasBlobs:
 			outcome = "CONFLICT"
 			m.failWithoutBlob(t, i.GetDigest())
+		case t.onlyCompensates():
+			outcome = "ACCEPTED"
+			m.finishCompensating(t, "complete", i.GetDigest())
 		case m.level >= 5 && !t.markUnreadSignals(i.GetSignals()):
 			outcome = "SIGNAL_PENDING"
 			m.touch(t)
@@ -128,6 +139,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 			t.State, t.Reason = Ready, ""
 		default:
 			outcome = "ACCEPTED"
+			m.passUnreadSignals(t)
 			t.endAttempt(m.now, "completed", "complete", i.GetDigest())
 			t.Result, t.Error = i.GetResult(), ""
 			t.ResultBlob = i.GetResultBlob()
@@ -160,6 +172,8 @@ func (m *Machine) fail(c *fsmpb.Fail) Result {
 			switch {
 			case !m.attemptUploaded(t, collectRefs(called, i.GetResultBlob(), i.GetRestart().GetPayloadBlob())):
 				m.failWithoutBlob(t, i.GetDigest())
+			case i.GetRestart() != nil && t.onlyCompensates():
+				m.finishCompensating(t, "fail", i.GetDigest())
 			case i.GetRestart() != nil:
 				m.restart(t, i)
 			case i.GetSuspend() != nil:

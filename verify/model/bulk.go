@@ -62,8 +62,11 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	s := &Sweep{
 		ID: m.lastSweep, Reason: cancelReason(c.GetReason()), Started: m.now, Matched: uint64(len(matched)),
 	}
+	if c.GetKill() {
+		s.Reason = cmp.Or(c.GetReason(), "killed")
+	}
 	m.sweeps = append(m.sweeps, s)
-	m.addBulkOp(&bulkOperation{kind: bulkSweep, remaining: idsOf(matched), reason: s.Reason, sweep: s})
+	m.addBulkOp(&bulkOperation{kind: bulkSweep, kills: c.GetKill(), remaining: idsOf(matched), reason: s.Reason, sweep: s})
 	s.spansEntries = s.Finished == 0
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }

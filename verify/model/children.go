@@ -20,6 +20,12 @@ func (m *Machine) findCallWait(caller, child uint64) *wait {
 	return nil
 }
 
+// isAwaited reports whether t's parent waits for t, and not merely for t to stop.
+func (m *Machine) isAwaited(t *Task) bool {
+	w := m.findCallWait(t.Follows, t.ID)
+	return w != nil && !m.tasks[t.Follows].precedesCancellation(w)
+}
+
 // waitingAncestors returns the tasks that wait for t, directly or indirectly, nearest first.
 func (m *Machine) waitingAncestors(t *Task) (callers []*Task) {
 	for m.findCallWait(t.Follows, t.ID) != nil {
@@ -36,7 +42,7 @@ func (m *Machine) updateNesting(t *Task) {
 	if m.level < 5 || !t.isChild {
 		return
 	}
-	nested := slices.ContainsFunc(m.waitingAncestors(t), func(c *Task) bool { return c.orderKey() == t.orderKey() && c.Attempts > 0 })
+	nested := slices.ContainsFunc(m.waitingAncestors(t), func(c *Task) bool { return c.orderKey() == t.orderKey() && (c.Attempts > 0 || c.onlyCompensates()) })
 	t.displaced = t.displaced || nested != t.nested
 	t.nested, t.nestingKnown = nested, true
 }
@@ -78,14 +84,18 @@ func (m *Machine) reconcileChild(id uint64) bool {
 	t, w := m.tasks[id], m.findCallWait(resumedBy, id)
 	switch active := t != nil && !t.Terminal() && !t.isCancelling(); {
 	case !due:
-	case active && m.findCallWait(t.Follows, id) == nil:
+	case m.inheritsKill(t):
+		m.stopWithoutCompensating(t, Cancelled, "caller")
+	case active && !m.isAwaited(t):
 		if !m.sendCancelSignal(t) {
 			m.cancelOne(id, "caller")
 		}
 	case active:
 		m.updateNestingRecursively(t)
-	case w == nil || m.tasks[resumedBy].Attempts == 0:
-	case t == nil || t.State == Succeeded || m.hasMissingResult(t.steps):
+	case w == nil:
+	case m.tasks[resumedBy].precedesCancellation(w) && t != nil && !t.Terminal():
+	case !m.tasks[resumedBy].precedesCancellation(w) && m.tasks[resumedBy].Attempts == 0:
+	case m.tasks[resumedBy].precedesCancellation(w) || t == nil || t.State == Succeeded || m.hasMissingResult(t.steps):
 		before := m.fireTimersBeforeStep(m.tasks[resumedBy])
 		m.deliverChildResult(m.tasks[resumedBy], w)
 		m.wakeIfNeeded(m.tasks[resumedBy], before)
@@ -97,6 +107,9 @@ func (m *Machine) reconcileChild(id uint64) bool {
 	default:
 		m.touch(t)
 		w.resume, t.deferral = false, &deferral{queue: t.Queue, bytes: m.weight(t)}
+	}
+	if due && t != nil && m.level >= 8 && t.isCancelling() {
+		m.updateNestingRecursively(t)
 	}
 	return due
 }

@@ -8,7 +8,7 @@ func (m *Machine) noteUndelivered(t *Task) {
 	case m.level < 7:
 	case t.State == Running && t.Deadline-t.Started <= t.Timeout:
 		m.touch(t)
-		deadline := earliest(m.now+t.Timeout, t.LimitAt)
+		deadline := earliest(m.now+t.Timeout, t.deadline())
 		if t.Of != 0 {
 			deadline = min(deadline, t.Until)
 		}

@@ -56,7 +56,7 @@ func (m *Machine) checkStart(s *session, t *Task) {
 	}{
 		{"S9", "before its start time, or during its backoff", t.Eligible > m.now},
 		{"S9", "after its expires_in", t.Attempts == 0 && t.Expires != 0 && t.Expires <= m.now},
-		{"S9", "after its deadline", t.LimitAt != 0 && t.LimitAt <= m.now},
+		{"S9", "after its deadline", t.deadline() != 0 && t.deadline() <= m.now},
 		{"S8", "with no attempt left", t.Failures >= t.MaxAttempts},
 		{"S9", "in a paused queue", q.paused},
 		{"S9", "while a handler holds its queue or key", m.isQueueHeld(q) || m.isKeyHeld(q, t.Key)},
@@ -66,6 +66,7 @@ func (m *Machine) checkStart(s *session, t *Task) {
 		{"S9", "beyond max_running", q.settings.MaxRunning != nil && running >= int(q.settings.GetMaxRunning())},
 		{"S9", "beyond max_running_per_key", t.Key != "" && runningWithKey >= m.keyLimit(q, t.Key)},
 		{"S14", "although a bulk cancellation has matched it", m.awaitsCancel(t.ID)},
+		{"S58", "to compensate, on a worker that cannot", t.onlyCompensates() && !s.caps.compensates},
 		{"S15", "before its dependencies have finished", len(t.pendingParents) > 0},
 		{"S23", "while it is suspended, or beyond the limit of its group", t.suspended || t.heldBack},
 	} {
@@ -95,7 +96,7 @@ func (m *Machine) checkChild(t *Task) {
 		return
 	}
 	for o := m.tasks[t.Follows]; o != nil; o = m.tasks[o.Follows] {
-		if o.orderKey() == t.orderKey() && o.Attempts > 0 && !o.Terminal() {
+		if o.orderKey() == t.orderKey() && (o.Attempts > 0 || o.onlyCompensates()) && !o.Terminal() {
 			return
 		}
 	}

@@ -286,7 +286,7 @@ func (m *Machine) applyCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_Kill:
 		return m.kill(k.Kill)
 	case *fsmpb.Command_Signal:
-		return m.signal(k.Signal)
+		return m.signal(k.Signal, false)
 	case *fsmpb.Command_Release:
 		return m.release(k.Release)
 	case *fsmpb.Command_Cancel:

@@ -116,6 +116,10 @@ func (m *Machine) linkParents(t *Task, s *fsmpb.TaskSpec, resolve itemResolver) 
 }
 
 func (m *Machine) cancelWithParent(t *Task, parent uint64, parentState string) {
+	if m.interruptSaga(t, SagaCancelled, "parent") {
+		m.awaitCompensation(t)
+		return
+	}
 	t.Error = fmt.Sprintf("task %d is %s", parent, parentState)
 	m.finish(t, Cancelled, "parent")
 }

@@ -100,6 +100,49 @@ func (t *Task) hasStep(name string) bool {
 		slices.ContainsFunc(t.waits, func(w *wait) bool { return w.name == name })
 }
 
+// mustChooseSteps reports whether a retry changes the payload of a workflow whose history has results
+// of the old payload, without saying which of them to keep.
+func (t *Task) mustChooseSteps(c *fsmpb.Retry) bool {
+	change := c.GetChange()
+	if change == nil || change.Payload == nil || c.KeepSteps != nil || c.GetFromStep() != "" {
+		return false
+	}
+	input := t.Payload + t.PayloadBlob
+	if len(t.steps) > 0 && t.steps[0].kind == stepKindRestart {
+		input = t.steps[0].result + t.steps[0].blob
+	}
+	hasResults := len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool {
+		return s.kind == stepKindResult || s.kind == stepKindCall || s.kind == stepKindAnswer
+	})
+	return hasResults && input != string(change.Payload)+change.PayloadBlob
+}
+
+// rewind drops the steps that a retry asks to run again, if any.
+func (t *Task) rewind(c *fsmpb.Retry) {
+	switch {
+	case c.KeepSteps != nil && !c.GetKeepSteps() && len(t.steps)+len(t.waits) > 0:
+		t.rewindToStart()
+	case c.GetFromStep() != "":
+		t.rewindTo(c.GetFromStep())
+	default:
+		return
+	}
+	t.reopenSagaIfUntouched()
+}
+
+// rewindToStart keeps only what rewindTo always keeps.
+func (t *Task) rewindToStart() {
+	var kept []step
+	for _, s := range t.steps {
+		s.skips, s.binding = 0, false
+		if s.isPublished() || s.kind == stepKindRestart || (s.kind == stepKindSignal && s.error == "") {
+			kept = append(kept, s)
+		}
+	}
+	t.steps, t.waits = kept, nil
+	t.round++
+}
+
 // rewindTo prepares a workflow's history for a retry from the named step. It drops the steps with
 // that name, and everything that the handler did after it had seen the first of them. It never
 // rewinds past a restart of the workflow.
@@ -227,6 +270,7 @@ func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	t.endAttempt(m.now, "parked", "fail", i.GetDigest())
 	t.steps = renumberSignals(steps)
 	t.waits = nil
+	t.Saga = ""
 	t.Result = nil
 	t.ResultBlob = ""
 	t.Error = ""

@@ -21,11 +21,12 @@ type capabilities struct {
 	kinds, programs []string
 	unrunnableTypes []taskType
 	blobs           bool
+	compensates bool
 	steps           bool // the worker supports steps; any other worker would repeat the recorded steps
 }
 
 func (c *capabilities) canRun(t *Task) bool {
-	if (!c.steps && t.hasSteps()) || (!c.blobs && t.needsBlobs()) {
+	if (!c.steps && t.hasSteps()) || (!c.blobs && t.needsBlobs()) || (!c.compensates && t.onlyCompensates()) {
 		return false
 	}
 	if len(c.kinds) > 0 && !slices.Contains(c.kinds, t.Kind) {
@@ -101,13 +102,17 @@ func (m *Machine) countStuckSlots(s *session) (n int) {
 
 // canRunElsewhere reports whether a session that the task does not avoid could run it (S47). The
 // task may gain steps and blobs later, so that session must support steps. It must also support
-// blobs if the avoided session does.
+// blobs and compensations if the avoided session does.
 func (m *Machine) canRunElsewhere(t *Task, avoided *session) bool {
 	for id, s := range m.sessions {
 		caps := s.caps
 		// Make canRun ignore blobs. The condition below compares blob support with that of the
 		// avoided session instead.
 		caps.blobs = true
+		if avoided.caps.compensates && !caps.compensates {
+			continue
+		}
+		caps.compensates = true
 		if !slices.Contains(t.avoidedSessions, id) && !s.draining && !m.workers[s.worker].Drained &&
 			s.serves(t.Queue) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.steps && (s.caps.blobs || !avoided.caps.blobs) && caps.canRun(t) {
 			return true

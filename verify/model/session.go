@@ -89,7 +89,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	before := *s
 	s.supervises = c.GetSupervises()
 	s.app, s.declared = c.GetApp(), c.GetSchedules()
-	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
+	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs(), compensates: c.GetCompensates()}
 	m.setStuck(s, c.GetStuck())
 	has := toResources(c.GetHas())
 	s.resourcesShrank = s.resourcesShrank || !has.covers(s.resources)

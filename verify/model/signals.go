@@ -10,7 +10,8 @@ import (
 
 // signal delivers a signal to a task that waits for it, or may do so later. From feature level 4
 // on, the signals of each name are numbered, and the state machine checks the sender's permission.
-func (m *Machine) signal(c *fsmpb.Signal) Result {
+// withStart is set for signal-with-start.
+func (m *Machine) signal(c *fsmpb.Signal, withStart bool) Result {
 	id := c.GetTask()
 	keys := m.addressedKeys(c)
 	earlierAsk := m.earlierAsk(c)
@@ -34,6 +35,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	}
 	var r Result
 	s := step{stepKey: stepKey{kind: stepKindSignal, name: c.GetName()}, result: string(c.GetPayload()), requestID: c.GetRequestId()}
+	s.passesOn = withStart && m.level >= 8 && !c.GetAsk()
 	if m.level >= 4 {
 		if !m.maySend(t, c) {
 			return Result{Outcome: "NOT_PERMITTED"}
@@ -48,7 +50,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		r.Outcome = "DUPLICATE"
 	case t.isUnresolved() && c.GetUniqueKey() != "":
 		r.Outcome = "KEY_HOLDER_DEAD"
-	case t.Terminal(), t.State == Stopping && t.Stop == "cancelled":
+	case t.Terminal(), t.isCancelling():
 		r.Outcome = "ALREADY_TERMINAL"
 	case t.broadcast != nil:
 		r.Outcome = "NO_HANDLER"
@@ -156,7 +158,12 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal, key scopedKey) *Task {
 func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	keys := m.addressedKeys(c)
 	if len(keys) > 1 || (len(keys) == 1 && m.signalRecipient(c, keys[0]) != nil) || m.earlierAsk(c) != nil {
-		return m.signal(c)
+		r := m.signal(c, true)
+		if r.Outcome == "ACCEPTED" && m.level >= 8 && s.GetUniqueUntilResolved() {
+			t := m.tasks[r.IDs[0]]
+			t.UntilResolved = t.UntilResolved || (t.holdsKey() && !t.UntilStart)
+		}
+		return r
 	}
 	if q := m.queues[s.GetQueue()]; q != nil && q.settings.GetRequireSignalRole() && !m.caller.hasRole("signal", s.GetQueue()) {
 		return Result{Outcome: "NOT_PERMITTED"}
@@ -170,7 +177,7 @@ func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	}
 	r := m.submit(&fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{s}})
 	if r.Outcome == "ACCEPTED" {
-		r.Outcome = m.signal(c).Outcome
+		r.Outcome = m.signal(c, true).Outcome
 	}
 	return r
 }
@@ -204,7 +211,7 @@ func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) 
 // signal only once, unless it is retried. sendCancelSignal returns false if the child must be
 // cancelled after all.
 func (m *Machine) sendCancelSignal(t *Task) bool {
-	started := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepKindSignal })
+	started := t.Attempts > 0 || t.isWorkflow()
 	s, from := step{stepKey: stepKey{kind: stepKindSignal, name: t.cancelSignal}, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)
 	if t.cancelSignal == "" || !started {
 		return false

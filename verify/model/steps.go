@@ -55,6 +55,8 @@ type step struct {
 	// unread marks a signal that the handler had not read when its task succeeded. It is used from
 	// feature level 5 on.
 	unread bool
+	// passesOn marks a signal of signal-with-start. It is used from feature level 8 on.
+	passesOn bool
 	// skips is set for a published value. It is how many of the handler's calls to publish this
 	// name a replay skips, because they have already had their effect. It is used from feature
 	// level 6 on.
@@ -70,6 +72,12 @@ func (t *Task) describeSteps() (text string) {
 		at := len(seen)
 		for s.fence != 0 && at > 0 && seen[at-1].fence == 0 && seen[at-1].fenceAtArrival >= s.fence {
 			at--
+		}
+		// A saga's cancellation stays ahead of the steps that were recorded after it.
+		if i := slices.IndexFunc(seen, func(o step) bool { return o.stepKey == sagaSignal }); i >= at {
+			signal := seen[i]
+			seen = slices.Insert(slices.Delete(seen, i, i+1), at, signal)
+			at++
 		}
 		seen = slices.Insert(seen, at, s)
 	}
@@ -164,10 +172,14 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			if t.Stop == "cancelled" {
 				outcome = "TASK_CANCELLED"
 			}
+			m.noteSagaWhileStopping(t, i.GetStart())
 		case current && !m.attemptUploaded(t, t.newCallBlobs(i.GetStart()...)):
 			outcome = "NO_BLOB"
 		case current && (len(i.GetStart()) > 0 || i.GetDeferral() != nil):
 			outcome = "DUPLICATE"
+			if m.noteSaga(t, i.GetStart(), nil) {
+				outcome = "ACCEPTED"
+			}
 			if newWaits, _ := m.openWaits(t, t.Fence, i.GetStart(), i.GetDeferral()); len(newWaits) > 0 {
 				outcome = "ACCEPTED"
 				m.submitChildren(t, newWaits)

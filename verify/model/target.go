@@ -87,6 +87,8 @@ func (m *Machine) nextTarget(s *session) (next *Task) {
 // expire finishes a task that has passed its expiry or deadline while it was not running.
 func (m *Machine) expire(t *Task) {
 	switch {
+	case t.expiryTime() == t.LimitAt && m.interruptLateSaga(t):
+		m.awaitCompensation(t)
 	case t.expiryTime() == t.LimitAt:
 		m.finish(t, Dead, "deadline")
 	case t.Of == 0:

@@ -53,6 +53,8 @@ type Task struct {
 	// KeyQueue is the queue that the unique key belongs to. It follows the task below feature level 8.
 	KeyQueue     string
 	HasSuccessor bool // a later task has taken the unique key, and this task was not retried since
+	Saga         string // "", SagaOpen, SagaCancelled or SagaExpired
+	AfterKill    string // the state in which the task ends, without compensating, after a kill; "": none
 	// These are set if the submit has left the option to the task's queue, at feature level 8 or higher.
 	FollowsAttempts, FollowsBackoffBase, FollowsBackoffMax bool
 	HasDefaultTimeout                                      bool // neither the submit, the queue nor a change has set the timeout
@@ -188,14 +190,16 @@ func (t *Task) isHeld() bool {
 	return (t.State == Running || t.State == Stopping) && t.broadcast == nil
 }
 
-// isCancelling reports whether the task was cancelled while it ran, and its worker has not stopped
-// yet.
-func (t *Task) isCancelling() bool { return t.State == Stopping && t.Stop == "cancelled" }
+// isCancelling reports whether the task was cancelled, and its worker has yet to stop it or to run its
+// compensations.
+func (t *Task) isCancelling() bool {
+	return (t.State == Stopping && t.Stop == "cancelled") || (t.onlyCompensates() && !t.Terminal())
+}
 
 func (t *Task) isWaiting() bool { return t.State == Scheduled || t.State == Ready }
 
 // isWorkflow reports whether a handler of the task has recorded steps, or waits for one.
-func (t *Task) isWorkflow() bool { return t.hasSteps() || len(t.waits) > 0 }
+func (t *Task) isWorkflow() bool { return t.hasSteps() || len(t.waits) > 0 || t.Saga != "" }
 
 func (t *Task) hasSteps() bool {
 	return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepKindSignal })

@@ -26,7 +26,7 @@ func (m *Machine) isNewWork(t *Task) bool {
 			return false
 		}
 	}
-	return !t.isChild || !m.isSinceLevel6(t.Submitted)
+	return !t.onlyCompensates() && (!t.isChild || !m.isSinceLevel6(t.Submitted))
 }
 
 // waitsForCapacity reports whether a task may not start because its queue is slowed down or stopped

@@ -11,7 +11,12 @@ import (
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		r.Outcomes = append(r.Outcomes, m.cancelOne(id, cancelReason(c.GetReason())))
+		isRevived := m.reviveForCompensation(m.ensureTaskRecord(id))
+		outcome := m.cancelOne(id, cancelReason(c.GetReason()))
+		if isRevived {
+			outcome = "ACCEPTED"
+		}
+		r.Outcomes = append(r.Outcomes, outcome)
 	}
 	return r
 }
@@ -26,26 +31,35 @@ func (m *Machine) missingTaskOutcome(id uint64) string {
 
 func cancelReason(reason string) string { return cmp.Or(reason, "cancelled") }
 
-// kill makes waiting tasks DEAD.
+// kill makes tasks DEAD.
 func (m *Machine) kill(c *fsmpb.Kill) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t, outcome := m.ensureTaskRecord(id), "ACCEPTED"
-		switch {
-		case t == nil:
-			outcome = m.missingTaskOutcome(id)
-		case t.State == Dead:
-			outcome = "DUPLICATE"
-		case t.Terminal():
-			outcome = "ALREADY_TERMINAL"
-		case t.State != Scheduled && t.State != Ready:
-			outcome = "NOT_WAITING"
-		default:
-			m.finish(t, Dead, cmp.Or(c.GetReason(), "killed"))
+		t := m.ensureTaskRecord(id)
+		outcome := m.missingTaskOutcome(id)
+		if t != nil {
+			outcome = m.killOutcome(t)
+		}
+		if outcome == "ACCEPTED" {
+			m.stopWithoutCompensating(t, Dead, cmp.Or(c.GetReason(), "killed"))
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
 	}
 	return r
+}
+
+// killOutcome returns whether a task can be killed. A running one can from feature level 8 on, unless
+// it is a broadcast.
+func (m *Machine) killOutcome(t *Task) string {
+	switch {
+	case t.State == Dead || t.AfterKill == Dead:
+		return "DUPLICATE"
+	case t.Terminal():
+		return "ALREADY_TERMINAL"
+	case t.isWaiting(), t.isHeld() && m.level >= 8:
+		return "ACCEPTED"
+	}
+	return "NOT_WAITING"
 }
 
 func (m *Machine) cancelOne(id uint64, reason string) string {
@@ -59,17 +73,11 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 		return "ALREADY_TERMINAL"
 	case t.State == Running && t.broadcast != nil:
 		m.cancelBroadcast(t, reason)
-	case t.State == Running:
-		m.touch(t)
-		t.State = Stopping
-		t.Stop = "cancelled"
-		t.Reason = reason
-		t.Deadline = m.now + m.stopGrace(t)
-	case t.State == Stopping: // already stopping after a timeout, and now also cancelled
-		m.touch(t)
-		t.Stop = "cancelled"
-		t.Reason = reason
-		t.Deadline = m.now + m.stopGrace(t)
+	case !t.isWaiting(): // running, or already stopping after a timeout
+		m.interruptSaga(t, SagaCancelled, reason)
+		m.stop(t, reason)
+	case m.interruptSaga(t, SagaCancelled, reason):
+		m.awaitCompensation(t)
 	default:
 		m.finish(t, Cancelled, reason)
 	}
@@ -110,10 +118,11 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 	case m.unsuccessfulParent(t) != 0 && !c.GetAtOnce():
 		return "PARENT_FAILED", m.unsuccessfulParent(t)
 	}
-	retried := *t
-	if c.GetFromStep() != "" {
-		retried.rewindTo(c.GetFromStep())
+	if m.level >= 8 && (t.State == Dead || t.State == Cancelled) && t.mustChooseSteps(c) {
+		return "STEPS_RECORDED", 0
 	}
+	retried := *t
+	retried.rewind(c)
 	if outcome := m.retryOutcomeForSteps(t, retried.steps, c.GetChange(), m.caller.number()); outcome != "ACCEPTED" {
 		return outcome, 0
 	}
@@ -125,9 +134,7 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 		return "NO_BLOB", 0
 	}
 	m.claimedBlobs = append(m.claimedBlobs, blob)
-	if c.GetFromStep() != "" {
-		t.rewindTo(c.GetFromStep())
-	}
+	t.rewind(c)
 	m.retryWith(t, c.GetAtOnce(), c.GetChange())
 	if c.GetDependents() {
 		m.retryDependents(id)
@@ -190,6 +197,7 @@ func (m *Machine) startGeneration(t *Task) {
 	t.Solo = 0
 	t.started = false
 	t.HasSuccessor = false
+	t.AfterKill = ""
 	t.Result = nil
 	t.ResultBlob = ""
 	t.Error = ""
@@ -270,6 +278,8 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 		switch {
 		case t.State == Running && t.broadcast != nil:
 			m.timeOutBroadcast(t)
+		case t.State == Running && m.interruptLateSaga(t):
+			m.stop(t, "deadline")
 		case t.State == Running:
 			m.touch(t)
 			t.State = Stopping
@@ -355,9 +365,9 @@ func (t *Task) expiryTime() int64 {
 		return t.Until
 	}
 	if t.started {
-		return t.LimitAt
+		return t.deadline()
 	}
-	return earliest(t.Expires, t.LimitAt)
+	return earliest(t.Expires, t.deadline())
 }
 
 // earliest returns the earlier of two times, where 0 means never.

@@ -172,5 +172,8 @@ func (m *Machine) startOrderLane(t *Task) lane {
 	if t.isChild && m.isSinceLevel6(t.Submitted) {
 		needs += " child"
 	}
+	if t.onlyCompensates() {
+		needs += " compensation"
+	}
 	return lane{t.Queue, t.Key, needs, t.Priority}
 }

@@ -33,6 +33,7 @@ const (
 
 // bulkOperation is the progress of a command that affects many tasks.
 type bulkOperation struct {
+	kills bool // a cancellation kills its tasks instead
 	kind      int
 	remaining []uint64 // the unprocessed tasks, ordered by id except for bulkRetryDead
 	reason    string
@@ -154,6 +155,8 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
 	case op.kind == bulkRetryDead:
 		return t.State == Dead && t.Finished <= op.until && m.retryOutcome(t) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
+	case op.kills:
+		return m.killOutcome(t) == "ACCEPTED"
 	}
 	return !t.Terminal() && !t.isCancelling()
 }
@@ -177,6 +180,8 @@ func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 		if op.dependents {
 			m.retryDependents(id)
 		}
+	case op.kills:
+		m.stopWithoutCompensating(m.tasks[id], Dead, op.reason)
 	default:
 		m.cancelOne(id, op.reason)
 	}

@@ -66,7 +66,7 @@ func (m *Machine) restartTimeout(t *Task) {
 		return
 	}
 	m.touch(t)
-	deadline := earliest(m.now+max(t.Timeout, 30*second), t.LimitAt)
+	deadline := earliest(m.now+max(t.Timeout, 30*second), t.deadline())
 	if t.Of != 0 {
 		deadline = min(deadline, t.Until)
 	}

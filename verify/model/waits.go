@@ -153,6 +153,9 @@ func (m *Machine) wakeIfNeeded(t *Task, from int) {
 // were started as a group wake it only when all of them have finished. While it waits for more than
 // 64 child tasks, a successful child only schedules a delayed wakeup.
 func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
+	if slices.ContainsFunc(t.calls(), t.precedesCancellation) {
+		return false
+	}
 	for _, s := range newSteps {
 		switch {
 		case s.wait == nil || s.fence != 0:
@@ -187,6 +190,9 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 	}
 	full, reason := make(map[string]bool), omitted
 	for _, p := range requested {
+		if m.isSagaWait(p) {
+			continue
+		}
 		l := stepKey{p.GetKind(), p.GetIndex(), p.GetName()}
 		alreadyRecorded = alreadyRecorded || t.findStep(l) != nil
 		if t.findStep(l) != nil || t.findWait(l) != nil {
@@ -330,6 +336,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	t.ResultBlob = ""
 	t.Error = ""
 	t.Reason = ""
+	m.noteSaga(t, c.GetStart(), c.GetCancel())
 	calls := len(t.calls())
 	for _, p := range c.GetCancel() {
 		w := t.findWait(stepKey{p.GetKind(), p.GetIndex(), p.GetName()})

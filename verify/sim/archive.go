@@ -97,9 +97,9 @@ func (a *archive) attachRecords(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task,
 		}
 	}
 	if archived != nil {
-		add(&carried.Tasks, *archived, fsm.WithoutDiscarded(t, retry.FromStep, retry.Change).OwnedBlobs())
+		add(&carried.Tasks, *archived, fsm.WithoutDiscarded(t, fsm.RedoOf(retry), retry.Change).OwnedBlobs())
 		added := make(map[uint64]*fsm.Task)
-		for id := range fsm.RecordsForRetry(t, retry.FromStep, retry.AtOnce, added) {
+		for id := range fsm.RecordsForRetry(t, fsm.RedoOf(retry), retry.AtOnce, added) {
 			if _, r := a.find(m, id); r != nil && added[id] == nil && len(added) < 100 {
 				added[id] = r.Task
 				add(&carried.Tasks, *r, r.OwnedBlobs())

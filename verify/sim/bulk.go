@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/verify/model"
 )
@@ -15,6 +16,7 @@ func (c *client) bulkCommand() *fsmpb.Command {
 		return &fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: c.randomRetryDead()}}
 	}
 	sweep := &fsmpb.Sweep{What: c.randomFilter(), Reason: []string{"", "swept"}[c.env.rng.IntN(2)]}
+	sweep.Kill = c.env.hasFeature(feature.Compensations) && c.env.chance(0.3)
 	return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}}
 }
 

@@ -25,6 +25,7 @@ func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint6
 					c := changes[key]
 					c.Order, c.Generation = i, max(c.Generation, e.Task.Generation)
 					c.Stopped = c.Stopped || e.Kind == fsm.TaskStopping || (e.Kind == fsm.TaskFinished && e.Task.Reason != fsm.ReasonParent)
+					c.Stopped = c.Stopped || isQueuedForCompensation(e)
 					c.Started = c.Started || e.Kind == fsm.TaskAssigned
 					c.Removed = c.Removed || e.Kind == fsm.TaskTrimmed
 					if e.Kind == fsm.TaskFinished {

@@ -36,6 +36,10 @@ func toModelTask(t *fsm.Task) model.Task {
 		ProgressFence: t.LastProgress().GetFence(), ProgressDone: t.LastProgress().GetDone(),
 	}
 	out.Supervised, out.HasDefaultTimeout = t.Supervised, fsm.HasDefaultTimeout(t)
+	out.Saga = []string{"", model.SagaOpen, model.SagaCancelled, model.SagaExpired}[t.Saga]
+	if t.AfterKill != 0 {
+		out.AfterKill = t.AfterKill.String()
+	}
 	out.FollowsAttempts = t.Defaults&fsm.UnsetMaxAttempts != 0
 	out.FollowsBackoffBase = t.Defaults&fsm.UnsetBackoffBase != 0
 	out.FollowsBackoffMax = t.Defaults&fsm.UnsetBackoffMax != 0

@@ -218,6 +218,8 @@ var mustReach = []string{
 	"schedule adopted", "schedule left its application", "revision replaced", "declared revision kept", "declared by another application", "set_schedule SCHEDULE_TAKEN",
 	"ran at its creation", "first run left out", "fired at its start", "schedule reached its end",
 	"succeeded after its timeout", "taken from a blocked worker", "key held in two scopes", "successor submitted", "signal KEY_AMBIGUOUS",
+	"compensation started", "compensation started after the deadline", "compensation waits for children", "saga killed", "child stopped by a kill",
+	"signal passed on", "retry STEPS_RECORDED",
 	"retry kept its start", "update NEVER_RUNS", "run took a later fire time", "run killed by the next",
 	"schedule stored under a longer name", "declared schedule edited", "set_schedule SCHEDULE_DECLARED",
 	"became poison", "ran alone", "expired unstarted", "timed out for good", "redeemed", "taken back",

@@ -156,6 +156,7 @@ func (w *worker) attach() {
 	w.addCapabilities(open)
 	w.addDeclarations(open)
 	open.Supervises = w.supervises()
+	open.Compensates = w.env.hasFeature(feature.Compensations) && (w.env.faultsOver || w.env.chance(0.8))
 	open.Blobs = w.env.hasBlobs() && (w.env.faultsOver || w.env.chance(0.8))
 	open.Steps = w.steps && w.env.atLevel2()
 	if w.env.atLevel2() {

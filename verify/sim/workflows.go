@@ -38,6 +38,10 @@ func (w *worker) runWorkflow(j *job, t *fsm.Task) {
 	if s.Len() >= maxHistory {
 		return
 	}
+	w.maybeSignalWithStart(t)
+	if env.hasFeature(feature.Compensations) && env.chance(0.4) {
+		w.openSaga(j)
+	}
 	if env.chance(0.6) {
 		w.runNextEffect(j, t)
 	}
@@ -59,6 +63,7 @@ func (w *worker) runWorkflow(j *job, t *fsm.Task) {
 				suspend.Cancel = append(suspend.Cancel, &fsmpb.Park{Kind: uint32(w.Kind), Name: w.Name, Index: w.Index})
 			}
 		}
+		env.addSagaWait(suspend)
 		if env.hasFeature(feature.HandlerReports) && env.chance(0.5) {
 			suspend.Handler = w.suspendHandler(j)
 		} else if env.hasFeature(feature.KeptHandlers) && env.chance(0.5) {
@@ -187,6 +192,8 @@ func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	}
 	t, _ := env.table.Task(s.Task)
 	switch {
+	case t != nil && t.Saga != fsm.NoSaga && env.chance(0.4):
+		return env.stopSaga(t)
 	case t != nil && env.cfg.workflowHeavy && env.chance(0.5):
 		return c.retryReplaceOrMoveWorkflow(t, s)
 	case t != nil && (t.State == fsm.Dead || t.State == fsm.Cancelled):
@@ -194,6 +201,7 @@ func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 		if done := t.Steps().Done; len(done) > 0 && env.chance(0.3) {
 			r.FromStep = done[env.rng.IntN(len(done))].Name
 		}
+		env.chooseSteps(r)
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: r}}
 	case env.chance(0.3):
 		return &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{s.Task}}}}
@@ -215,6 +223,7 @@ func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	if s.UniqueKey != "" && env.hasFeature(feature.PendingSignals) && env.chance(0.5) {
 		start := &fsmpb.TaskSpec{Queue: c.randomQueue(), Kind: "k", UniqueKey: s.UniqueKey}
 		c.addKeyScope(s, start)
+		start.UniqueUntilResolved = env.hasFeature(feature.PassedSignals) && env.chance(0.3)
 		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{start}, Signal: s}}}
 	}
 	c.addKeyScope(s, nil)
@@ -295,6 +304,7 @@ func (env *simEnv) checkInputs(e fsm.Event) {
 func (env *simEnv) observeWorkflow(e fsm.Event) {
 	env.checkInputs(e)
 	env.checkAnswers(e)
+	env.coverSagasAndSuccessors(e)
 	t, s := e.Task, e.Task.Steps()
 	if t.Extras == nil {
 		return

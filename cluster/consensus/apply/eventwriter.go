@@ -332,6 +332,8 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 		v.Queue = c.GetWhat().GetQueue()
 		if action := fsm.SweepAction(c.GetAction()); action != fsm.SweepCancel {
 			v.Detail = action.String()
+		} else if c.GetKill() {
+			v.Detail = "kill"
 		}
 	case fsm.DeadRetried:
 		v.Type = events.DeadRetried

@@ -24,9 +24,10 @@ func (t *Task) Expiry() int64 {
 	return base.Earliest(t.ExpiresAt, t.TimeLimitAt())
 }
 
-// TimeLimitAt returns the deadline of the whole task, over all of its attempts, or 0.
+// TimeLimitAt returns the deadline of the whole task, over all of its attempts, or 0. Compensations
+// have no deadline.
 func (t *Task) TimeLimitAt() int64 {
-	if t.Extras.IsPlain() {
+	if t.Extras.IsPlain() || t.MustCompensate() {
 		return 0
 	}
 	return t.Extras.TimeLimitAt

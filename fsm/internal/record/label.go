@@ -55,3 +55,11 @@ func (t *Task) Labels() []Label {
 	}
 	return t.Extras.Labels
 }
+
+// LabelsToProto is the inverse of LabelsFromProto.
+func LabelsToProto(in []Label) (out []*fsmpb.Label) {
+	for _, label := range in {
+		out = append(out, &fsmpb.Label{Key: label.Key, Value: label.Value})
+	}
+	return out
+}

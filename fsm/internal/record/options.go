@@ -38,6 +38,12 @@ type Options struct {
 	HasBlobs bool
 	// Defaults lists options that the submit has left unset. It requires feature level 8.
 	Defaults Defaults
+	// Saga requires feature level 8.
+	Saga SagaState
+	// AfterKill is the state in which the task finishes because it, or a workflow above it, was
+	// killed. Neither the task nor its child tasks then compensate. It is set only for a task that had
+	// an attempt or child tasks to stop. A manual retry resets it to 0. It requires feature level 8.
+	AfterKill State
 
 	// CompleteOutput tells workers not to drop any of the task's output. It requires feature level
 	// 4.
@@ -107,6 +113,8 @@ func (e *SnapshotEncoder) writeOptionsSinceLevel2(o *Options) {
 	e.Bool(114, o.QueueRetain)
 	e.Bool(116, o.CompleteOutput)
 	e.Number(117, uint64(o.Defaults))
+	e.Number(118, uint64(o.Saga))
+	e.Number(119, uint64(o.AfterKill))
 }
 
 // OptionsFromProto returns the options of a task in a snapshot.
@@ -115,7 +123,7 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 		Queue: queue, Kind: r.Kind, ContentType: r.ContentType, Priority: r.Priority,
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
-		Defaults: Defaults(r.Defaults),
+		Defaults: Defaults(r.Defaults), Saga: SagaState(r.Saga), AfterKill: State(r.AfterKill),
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
 		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, handlerNeedsBlob),
 	}
@@ -149,6 +157,8 @@ func (o *Options) AppendPacked(b []byte) []byte {
 	w.Bool(16, o.HasBlobs)
 	w.Number(17, uint64(o.ArchiveLimit))
 	w.Number(18, uint64(o.Defaults))
+	w.Number(19, uint64(o.Saga))
+	w.Number(20, uint64(o.AfterKill))
 	return w.Buf
 }
 
@@ -192,6 +202,10 @@ func UnpackOptions(b []byte) *Options {
 			o.ArchiveLimit = int64(f.Number())
 		case 18:
 			o.Defaults = Defaults(f.Number())
+		case 19:
+			o.Saga = SagaState(f.Number())
+		case 20:
+			o.AfterKill = State(f.Number())
 		default:
 			f.Fail()
 		}

@@ -31,7 +31,8 @@ func TestEveryOptionIsKept(t *testing.T) {
 			continue
 		}
 		task := &Task{Options: &o, Attempt: &NoAttempt, ResultFields: &NoResultFields}
-		if task.hashStableFields() == (&Task{Options: &bare}).hashStableFields() {
+		other := &Task{Options: &bare, Attempt: &NoAttempt, ResultFields: &NoResultFields}
+		if task.hashStableFields()+task.HashChanging() == other.hashStableFields()+other.HashChanging() {
 			t.Errorf("%s is not in the state hash", field.Name)
 		}
 		var e SnapshotEncoder

@@ -225,10 +225,12 @@ const (
 	KeyAmbiguous
 	// NeverRuns rejects a change that sets a start time at or after the task's expiry or deadline.
 	NeverRuns
+	// StepsRecorded rejects a retry that changes a workflow's payload without saying which steps to keep.
+	StepsRecorded
 )
 
 // LastOutcome is the highest Outcome that this version knows.
-const LastOutcome = NeverRuns
+const LastOutcome = StepsRecorded
 
 var outcomeNames = [...]string{
 	"NONE", "ACCEPTED", "DUPLICATE", "CONFLICT", "STALE_TIMED_OUT", "STALE_REASSIGNED",
@@ -246,6 +248,7 @@ var outcomeNames = [...]string{
 	"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL", "BACKLOG_TOO_LARGE", "SIGNAL_PENDING",
 	"NO_ISSUER", "ISSUER_CHANGED", "ISSUERS_FULL", "NO_BLOB", "BLOBS_FULL",
 	"RESULT_GONE", "KEY_HOLDER_DEAD", "SCHEDULE_TAKEN", "SCHEDULE_DECLARED", "KEY_AMBIGUOUS", "NEVER_RUNS",
+	"STEPS_RECORDED",
 }
 
 // String returns the outcome's name, as in "STALE_TIMED_OUT".

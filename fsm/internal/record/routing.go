@@ -16,6 +16,7 @@ type Class struct {
 	Kind, Program string
 	Steps         bool // the worker must support durable steps, because the task has recorded some
 	Blobs         bool // the worker must be able to download blobs
+	Compensation  bool // the worker must know that the task runs only to compensate
 }
 
 // String describes the class for users, as in "command ffmpeg with steps".
@@ -29,6 +30,9 @@ func (c Class) String() string {
 	}
 	if c.Blobs {
 		s += " with large values"
+	}
+	if c.Compensation {
+		s += " with compensations"
 	}
 	return s
 }
@@ -48,7 +52,9 @@ func DecodeClass(text string) Class {
 }
 
 // Class returns the capabilities that a worker needs to run a task with these options.
-func (o *Options) Class() Class { return Class{o.Kind, o.Program, o.HasSteps, o.HasBlobs} }
+func (o *Options) Class() Class {
+	return Class{Kind: o.Kind, Program: o.Program, Steps: o.HasSteps, Blobs: o.HasBlobs, Compensation: o.MustCompensate()}
+}
 
 // Amount is a quantity of a named resource, which a task requests or a worker offers.
 type Amount struct {

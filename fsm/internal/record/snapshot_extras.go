@@ -22,12 +22,8 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 		r.FanOut = f.Group
 		r.FanOutLimit = f.Limit
 	}
-	for _, label := range x.Require {
-		r.Require = append(r.Require, &fsmpb.Label{Key: label.Key, Value: label.Value})
-	}
-	for _, label := range x.Labels {
-		r.Labels = append(r.Labels, &fsmpb.Label{Key: label.Key, Value: label.Value})
-	}
+	r.Require = LabelsToProto(x.Require)
+	r.Labels = LabelsToProto(x.Labels)
 	if x.Trace != nil {
 		r.Traceparent = x.Trace.Parent
 		r.Tracestate = x.Trace.State

@@ -12,6 +12,7 @@ func (s *Steps) toProto() *fsmpb.TaskRecord {
 			At: d.At, Fence: d.Fence, Task: d.Task, Blob: d.Blob, Bundle: d.Bundle, BundleOffset: d.BundleOffset,
 			Index: d.Index, LastFence: d.LastFence, Sender: d.Sender, RequestId: d.RequestID, Omitted: d.Omitted,
 			Ends: d.Ends.toProto(), Unreceived: d.Unreceived, Ordinal: d.Ordinal, Answered: d.Answered, Verdict: uint32(d.Verdict),
+			PassesOn: d.PassesOn,
 		})
 	}
 	for w := range s.Open() {
@@ -53,7 +54,7 @@ func stepsFromProto(r *fsmpb.TaskRecord) *Steps {
 			StepKey: StepKey{StepKind(d.Kind), d.Index, d.Name}, Result: d.Result, ContentType: d.ContentType, Error: d.Error,
 			At: d.At, Fence: d.Fence, Task: d.Task, Blob: d.Blob, Bundle: d.Bundle, BundleOffset: d.BundleOffset,
 			LastFence: d.LastFence, Sender: d.Sender, RequestID: d.RequestId, Omitted: d.Omitted, Ends: waitFromProto(d.Ends),
-			Unreceived: d.Unreceived, Ordinal: d.Ordinal, Answered: d.Answered, Verdict: Verdict(d.Verdict),
+			Unreceived: d.Unreceived, Ordinal: d.Ordinal, Answered: d.Answered, Verdict: Verdict(d.Verdict), PassesOn: d.PassesOn,
 		})
 	}
 	var open []*Wait

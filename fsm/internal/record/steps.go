@@ -75,7 +75,7 @@ type Step struct {
 	// Fence is the fencing token of the attempt that recorded the step. It is 0 if no attempt did,
 	// as for a signal or the result of a child task.
 	Fence uint64
-	Task  uint64 // the child task of a call
+	Task  uint64 // the child task of a call, or the successor that a signal has passed to
 
 	// The following fields require feature level 4.
 	//
@@ -106,6 +106,9 @@ type Step struct {
 	// Unreceived marks a signal that the task had not received when it succeeded. It requires
 	// feature level 5.
 	Unreceived bool
+	// PassesOn marks a signal that passes to a successor if the task succeeds without receiving it. It
+	// requires feature level 8.
+	PassesOn bool
 	// Blob refers to the blob that holds a large result. The field Result is then empty. Blob
 	// requires feature level 5.
 	//
@@ -216,8 +219,10 @@ func (t *Task) EditSteps() *Steps {
 	return &s
 }
 
-// IsWorkflow reports whether a handler of t has recorded a step or started a wait.
-func (t *Task) IsWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len(t.Steps().Calls) > 0 }
+// IsWorkflow reports whether a handler of t has recorded a step, started a wait or entered a saga.
+func (t *Task) IsWorkflow() bool {
+	return t.HasSteps || t.Saga != NoSaga || len(t.Steps().Waits)+len(t.Steps().Calls) > 0
+}
 
 // Len returns the number of recorded steps plus the number of pending waits.
 func (s *Steps) Len() int { return len(s.Done) + len(s.Waits) + len(s.Calls) }
@@ -282,6 +287,9 @@ func (s *Steps) Add(step Step) {
 	if step.Unreceived {
 		s.historyHash = s.historyHash.Word(1)
 	}
+	if step.PassesOn {
+		s.historyHash = s.historyHash.Word(1 << 40)
+	}
 	if step.Ordinal != 0 || step.Answered {
 		s.historyHash = s.historyHash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
 	}
@@ -345,7 +353,8 @@ func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 //
 // The order can differ from the order in which the steps were recorded. A running attempt does not
 // see external steps, such as signals, that arrive meanwhile. Such a step is therefore yielded
-// after all steps of that attempt.
+// after all steps of that attempt. The exception is the signal CancellationKey, which stays ahead of
+// the steps that finished after the cancellation, so that their saga undoes them.
 //
 // If since is the fencing token of an attempt, InReplayOrder skips the steps that already existed
 // when that attempt started.
@@ -355,9 +364,10 @@ func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 		// An external step is one that no attempt has recorded, such as a signal. All external
 		// steps before the index nextExternal have been yielded.
 		nextExternal := 0
+		var cancellation, overtaking *Step // the latter is set once the former was yielded early
 		yieldArrivals := func(end int, seenBy uint64) bool {
 			for ; nextExternal < end && (done[nextExternal].Fence != 0 || done[nextExternal].LastFence < seenBy); nextExternal++ {
-				if done[nextExternal].Fence == 0 && !yield(&done[nextExternal]) {
+				if d := &done[nextExternal]; d.Fence == 0 && d != overtaking && !yield(d) {
 					return false
 				}
 			}
@@ -366,9 +376,21 @@ func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 		for i := range done {
 			d := &done[i]
 			if d.Fence == 0 {
+				if d.StepKey == CancellationKey {
+					cancellation = d
+				}
 				continue
 			}
-			if !yieldArrivals(i, d.Fence) || !yield(d) {
+			if !yieldArrivals(i, d.Fence) {
+				return
+			}
+			if cancellation != nil && overtaking == nil && d.Fence <= cancellation.LastFence {
+				overtaking = cancellation
+				if !yield(cancellation) {
+					return
+				}
+			}
+			if !yield(d) {
 				return
 			}
 		}
@@ -399,4 +421,17 @@ func (t *Task) Input() (payload []byte, contentType string) {
 func (t *Task) HasRestarted() bool {
 	done := t.Steps().Done
 	return len(done) > 0 && done[0].Kind == StepRestart
+}
+
+// SignalSuccessor returns the ID of the task that t's unreceived signals have passed to, or 0.
+func (t *Task) SignalSuccessor() uint64 {
+	if t.State != Succeeded {
+		return 0
+	}
+	for _, d := range slices.Backward(t.Steps().Done) {
+		if d.PassesOn && d.Task != 0 {
+			return d.Task
+		}
+	}
+	return 0
 }

@@ -50,7 +50,34 @@ func (p StartPoint) Follows(s *Steps, i int) bool {
 //     followed the step no longer bind the handler (VerdictReleased).
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
-	isDropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
+	return s.without(name, func(start StartPoint) bool { return first >= 0 && start.Follows(s, first) })
+}
+
+// Redo names the steps that a manual retry runs again although they have had their effects. The zero
+// value names none.
+type Redo struct {
+	From string // this step and the later ones
+	All  bool
+}
+
+// IsSet reports whether r names any steps.
+func (r Redo) IsSet() bool { return r != Redo{} }
+
+// Kept returns the steps, and the waits for child tasks, that remain of s. See Steps.Before.
+func (r Redo) Kept(s *Steps) (done []Step, calls []*Wait) {
+	switch {
+	case r.All:
+		return s.without("", func(StartPoint) bool { return true })
+	case r.From != "":
+		return s.Before(r.From)
+	}
+	return s.Done, s.Calls
+}
+
+// without implements Before. It drops the steps with this name, and those for whose start isLater
+// returns true.
+func (s *Steps) without(name string, isLater func(StartPoint) bool) (done []Step, calls []*Wait) {
+	isDropped := func(n string, start StartPoint) bool { return n == name || isLater(start) }
 	// firstStarts maps a step's name to when its function was first started. The step's failures,
 	// backoffs and final result all use that start, so they are kept or dropped together.
 	firstStarts := make(map[string]StartPoint)

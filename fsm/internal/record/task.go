@@ -101,8 +101,10 @@ func (t *Task) IsHeldBySession() bool {
 	return (t.State == Running || t.State == Stopping) && t.Session != 0
 }
 
-// Cancelling reports whether t is stopping because it was cancelled.
-func (t *Task) Cancelling() bool { return t.State == Stopping && t.StopCause == CauseCancelled }
+// Cancelling reports whether t was cancelled or killed, but has yet to stop or to compensate.
+func (t *Task) Cancelling() bool {
+	return (t.State == Stopping && t.StopCause == CauseCancelled) || t.IsCompensating()
+}
 
 // HasStarted reports whether t has started since its submit or its last manual retry. A broadcast
 // counts as started once the workers that should run it have been selected.

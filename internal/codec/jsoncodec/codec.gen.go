@@ -341,6 +341,10 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 		w.key(`"outcome_binding":`)
 		w.flag(m.OutcomeBinding)
 	}
+	if m.PassesOn {
+		w.key(`"passes_on":`)
+		w.flag(m.PassesOn)
+	}
 	w.close('}')
 }
 
@@ -777,6 +781,18 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 	if m.ErrorGroup != "" {
 		w.key(`"error_group":`)
 		w.text(m.ErrorGroup)
+	}
+	if m.Compensating {
+		w.key(`"compensating":`)
+		w.flag(m.Compensating)
+	}
+	if m.InSaga {
+		w.key(`"in_saga":`)
+		w.flag(m.InSaga)
+	}
+	if m.Successor != 0 {
+		w.key(`"successor":`)
+		w.uint64(m.Successor)
 	}
 	w.close('}')
 }
@@ -1698,6 +1714,9 @@ func (r *reader) messageRequestTaskRequest(m *taskraftv1.RequestTaskRequest) *ta
 		case "supervises":
 			r.once(&seen, 19)
 			m.Supervises = r.flag()
+		case "compensates":
+			r.once(&seen, 20)
+			m.Compensates = r.flag()
 		default:
 			r.fail()
 		}
@@ -1933,6 +1952,9 @@ func (r *reader) messageAttach(m *taskraftv1.Attach) *taskraftv1.Attach {
 		case "supervises":
 			r.once(&seen, 21)
 			m.Supervises = r.flag()
+		case "compensates":
+			r.once(&seen, 22)
+			m.Compensates = r.flag()
 		default:
 			r.fail()
 		}

@@ -17,6 +17,12 @@ type signalReplyKey struct{ name, id string }
 // addSignal adds a signal to the timeline. If the workflow was waiting for the signal, the entry
 // covers that wait. A wait that timed out without a signal is added in the same way.
 func (wb *workflowBuilder) addSignal(e Entry) {
+	if e.Name == cancellationSignal {
+		e.What, e.Name = "cancelled inside a saga, which compensates", ""
+		e.From = e.To
+		wb.Entries = append(wb.Entries, e)
+		return
+	}
 	e.What, e.Redo = signalTitle, e.Step.GetIndex() == 0
 	e.By = wb.senders[e.To.UnixNano()]
 	if sender := e.Step.GetSender(); sender != "" {
@@ -72,6 +78,10 @@ func (wb *workflowBuilder) setSignalStates() {
 			continue
 		}
 		switch {
+		case hasPassedOn(e.Step):
+			e.State = "passed on"
+			e.Why = "the workflow has finished, and its successor gets the signal"
+			e.Task = e.Step.GetTask()
 		case e.Step.GetUnreceived():
 			e.State = Unread
 			e.Why = "the workflow has finished without it"
@@ -140,10 +150,19 @@ func (r signalReceipts) isReceived(s *taskraftv1.Step) bool {
 // sees only what arrived before it started, so a signal that arrived after the start of the latest
 // attempt is unread.
 func (r signalReceipts) isUnread(s *taskraftv1.Step) bool {
+	if hasPassedOn(s) {
+		return false
+	}
 	return s.GetUnreceived() || (!r.isReceived(s) && r.lastStart.Before(s.GetTime().AsTime()))
 }
+
+// hasPassedOn reports whether s is a signal that a successor has got instead of its own task.
+func hasPassedOn(s *taskraftv1.Step) bool { return s.GetPassesOn() && s.GetTask() != 0 }
 
 // IsSignal reports whether kind denotes a signal, or a wait for a signal.
 func IsSignal(kind taskraftv1.StepKind) bool {
 	return kind == taskraftv1.StepKind_STEP_SIGNAL || kind == taskraftv1.StepKind_STEP_REPEATED_SIGNAL
 }
+
+// cancellationSignal is the signal with which the masters tell a saga to compensate.
+const cancellationSignal = "saga (cancelled)"

@@ -210,7 +210,7 @@ class StepRecord(Record):
     fence: Field[int] = Field(int, 0)
     """The fencing token of the attempt that recorded the step."""
     task: Field[int] = Field(int, 0)
-    """The called task."""
+    """The called task, or the successor that a signal has passed to."""
     index: Field[int] = Field(int, 0)
     """Counts the signals, or the failed tries, of one name from 0."""
     sender: Field[str] = Field(str, "")
@@ -241,6 +241,9 @@ class StepRecord(Record):
     """The outcome was recorded with StepDone.binding. A replay that disagrees with it must stop.
     A replay that disagrees with any other outcome only warns, because its history may have
     disagreed with itself before."""
+    passes_on: Field[bool] = Field(bool, False)
+    """The signal was sent with signal-with-start. If the task succeeds without receiving it, it
+    passes to a successor, which the field task then names."""
 
 
 class StepWait(Record):
@@ -368,6 +371,14 @@ class TaskRecord(Record):
     error_group: Field[str] = Field(str, "")
     """For a task that is DEAD or waits for a retry: the id of its error group, for the filter
     term error=. Only GetTask sets it."""
+    compensating: Field[bool] = Field(bool, False)
+    """The workflow was cancelled, or has passed its deadline, inside a saga. It runs its
+    compensations, and then becomes CANCELLED, or DEAD for a deadline."""
+    in_saga: Field[bool] = Field(bool, False)
+    """The workflow was last known to be inside a saga, so cancelling it runs compensations, even
+    if it is DEAD."""
+    successor: Field[int] = Field(int, 0)
+    """The task that has got the signals of signal-with-start which this task did not receive."""
 
 
 class SweepRecord(Record):
@@ -381,14 +392,14 @@ class SweepRecord(Record):
     matched: Field[int] = Field(int, 0)
     """Tasks that matched when the call was applied."""
     cancelled: Field[int] = Field(int, 0)
-    """Tasks cancelled so far, including running tasks that are being stopped."""
+    """Tasks cancelled or killed so far, including running tasks that are being stopped."""
     ended: Field[int] = Field(int, 0)
     """Tasks that were skipped: they finished before they could be cancelled, or could not be
     updated or retried."""
     left: Field[int] = Field(int, 0)
     """Tasks still to be handled. Those of a cancellation cannot start."""
     action: Field[str] = Field(str, "")
-    """One of cancel, update or retry."""
+    """One of cancel, kill, update or retry."""
     changed: Field[int] = Field(int, 0)
     """Tasks updated or retried so far."""
 

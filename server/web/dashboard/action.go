@@ -33,7 +33,8 @@ type action struct {
 var actions = map[string]action{
 	"queue.pause":      {path: "/v1/queues/%s:pause", doneText: "paused", undoVerb: "queue.resume"},
 	"queue.resume":     {path: "/v1/queues/%s:resume", doneText: "resumed", undoVerb: "queue.pause"},
-	"task.cancel":      {path: "/v1/tasks/%s:cancel", confirmPrompt: "Cancel %s? Running tasks are told to stop.", confirmButton: "Yes, cancel", doneText: "cancelled", undoVerb: "task.retry", states: unfinishedStates},
+	"task.cancel":      {path: "/v1/tasks/%s:cancel", confirmPrompt: "Cancel %s? Running tasks are told to stop, and open sagas compensate.", confirmButton: "Yes, cancel", doneText: "cancelled", undoVerb: "task.retry", states: unfinishedStates},
+	"task.kill":        {path: "/v1/tasks/%s:kill", confirmPrompt: "Stop %s without compensating? It becomes DEAD, and can be retried.", confirmButton: "Yes, stop", doneText: "stopped", states: unfinishedStates},
 	"task.retry":       {path: "/v1/tasks/%s:retry", confirmPrompt: "Retry %s?", confirmButton: "Retry", doneText: "retried", body: retryBody, states: retryableStates},
 	"task.now":         {path: "/v1/tasks/%s", method: http.MethodPatch, doneText: "ready to run", body: startNowBody},
 	"task.priority":    {path: "/v1/tasks/%s", method: http.MethodPatch, doneText: "priority changed", body: priorityBody},
@@ -41,8 +42,8 @@ var actions = map[string]action{
 	"filter.again":     {path: "/v1/tasks:retry", targetField: "filter", confirmPrompt: "Retry %s?", confirmButton: "Retry all", doneText: "retried", body: dependentsBody},
 	"filter.now":       {path: "/v1/tasks:update", targetField: "filter", confirmPrompt: "Run %s now? Tasks that wait for other tasks or for a step keep waiting.", confirmButton: "Run all now", doneText: "ready to run", body: bulkUpdateBody(startNowBody)},
 	"filter.priority":  {path: "/v1/tasks:update", targetField: "filter", confirmPrompt: "Change the priority of %s?", confirmButton: "Change all", doneText: "changed", body: bulkUpdateBody(priorityBody)},
-	"filter.cancel":    {path: "/v1/tasks:cancel", targetField: "filter", confirmPrompt: "Cancel %s? Running tasks are told to stop.", confirmButton: "Cancel all", doneText: "cancelled"},
-	"filter.purge":     {path: "/v1/tasks:cancel", targetField: "filter", confirmPrompt: "Purge %s from the queue? Running tasks are not affected.", confirmButton: "Purge", doneText: "purged"},
+	"filter.cancel":    {path: "/v1/tasks:cancel", targetField: "filter", confirmPrompt: "Cancel %s? Running tasks are told to stop, and open sagas compensate.", confirmButton: "Cancel all", doneText: "cancelled"},
+	"filter.purge":     {path: "/v1/tasks:cancel", targetField: "filter", confirmPrompt: "Purge %s from the queue? Running tasks are not affected. Open sagas compensate.", confirmButton: "Purge", doneText: "purged"},
 	"filter.retry":     {path: "/v1/dead:retry", targetField: "dead", confirmPrompt: "Retry %s?", confirmButton: "Retry all", doneText: "retried"},
 	"schedule.pause":   {path: "/v1/schedules/%s:pause", doneText: "paused", undoVerb: "schedule.resume"},
 	"schedule.resume":  {path: "/v1/schedules/%s:resume", doneText: "resumed", undoVerb: "schedule.pause"},
@@ -52,7 +53,7 @@ var actions = map[string]action{
 	"worker.drain":     {path: "/v1/workers/%s:drain", doneText: "receives no new tasks", undoVerb: "worker.undrain"},
 	"worker.undrain":   {path: "/v1/workers/%s:drain", body: constantBody("undo", true), doneText: "receives tasks again", undoVerb: "worker.drain"},
 	"worker.remove":    {path: "/v1/workers/%s", method: http.MethodDelete, confirmPrompt: "Remove %s? If its process is still running, it is rejected permanently.", confirmButton: "Remove", doneText: "removed"},
-	"batch.cancel":     {path: "/v1/batches/%s:cancel", confirmPrompt: "Cancel %s? Running tasks are told to stop.", confirmButton: "Cancel the batch", doneText: "cancelled"},
+	"batch.cancel":     {path: "/v1/batches/%s:cancel", confirmPrompt: "Cancel %s? Running tasks are told to stop, and open sagas compensate.", confirmButton: "Cancel the batch", doneText: "cancelled"},
 	"dead.retry":       {path: "/v1/dead:retry", targetField: "group", confirmPrompt: "Retry %s in this group?", confirmButton: "Retry all", doneText: "retried"},
 }
 

@@ -126,7 +126,8 @@ func (h *Handler) eligibleTasks(ctx context.Context, verb string, targets []stri
 	for _, t := range targets {
 		id, _ := strconv.ParseUint(t, 10, 64) // an invalid id yields 0, which matches no task
 		resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
-		if err == nil && slices.Contains(actions[verb].states, resp.GetTask().GetState().String()) {
+		cancelsDeadSaga := verb == "task.cancel" && resp.GetTask().GetInSaga()
+		if err == nil && (cancelsDeadSaga || slices.Contains(actions[verb].states, resp.GetTask().GetState().String())) {
 			out = append(out, resp.GetTask())
 		} else {
 			skipped++

@@ -4,8 +4,11 @@ import (
 	"crypto/rand"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
@@ -75,10 +78,20 @@ func (h *Handler) prepareUndo(r *http.Request, verb string, targets []string) un
 	case verb == "filter.cancel" || verb == "filter.purge":
 		// Cancelled tasks are retried one by one, so offer no undo for more than a page of them.
 		found, err := h.matchingTasks(r.Context(), verb, targets[0], pageSize+1)
-		if err != nil || len(found) > pageSize {
+		if err != nil || len(found) > pageSize || slices.ContainsFunc(found, compensatesIfCancelled) {
 			return undoAction{}
 		}
 		return undoAction{Verb: "task.retry", Targets: taskIDs(found)}
+	case verb == "task.cancel":
+		for _, target := range targets {
+			id, _ := strconv.ParseUint(target, 10, 64) // the action itself reports an invalid target
+			if t, err := h.getTask(r.Context(), id); err == nil && compensatesIfCancelled(t) {
+				return undoAction{}
+			}
+		}
 	}
 	return undoAction{Verb: actions[verb].undoVerb, Targets: targets}
 }
+
+// compensatesIfCancelled reports whether cancelling t has effects that a retry does not undo.
+func compensatesIfCancelled(t *taskraftv1.Task) bool { return t.GetInSaga() || t.GetCompensating() }

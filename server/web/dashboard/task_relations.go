@@ -175,7 +175,7 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 		}
 	}
 	for _, s := range t.GetSteps() {
-		if s.GetTask() != 0 {
+		if s.GetTask() != 0 && !s.GetPassesOn() {
 			called = append(called, s.GetTask())
 		}
 	}

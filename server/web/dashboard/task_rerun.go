@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -17,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -35,6 +37,25 @@ func (f *rerunForm) Copies() bool {
 // Opaque reports whether the payload cannot be edited in a text area. Such a payload stays
 // unchanged.
 func (f *rerunForm) Opaque() bool { return hasOpaquePayload(f.Task.GetSpec()) }
+
+// maxRerunSteps limits how many steps the form offers to run again from.
+const maxRerunSteps = 100
+
+// StepNames returns the first steps and child tasks of a workflow that a retry can run again from.
+func (f *rerunForm) StepNames() (names []string) {
+	for _, s := range f.Task.GetSteps() {
+		hasEffect := s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_CALL
+		if hasEffect && len(names) < maxRerunSteps {
+			names = append(names, s.GetName())
+		}
+	}
+	return names
+}
+
+// HasSteps reports whether the form asks which steps of a workflow to keep.
+func (f *rerunForm) HasSteps() bool {
+	return !f.Copies() && len(f.Task.GetSteps())+len(f.Task.GetWaits()) > 0
+}
 
 func (f *rerunForm) title() string { return fmt.Sprint("Edit and rerun task ", f.Task.GetId()) }
 
@@ -86,9 +107,13 @@ func (h *Handler) handleRerun(w http.ResponseWriter, r *http.Request) {
 	if resp == nil {
 		resp = h.callAPI(r, http.MethodPost, path, body)
 	}
-	var task struct{ ID string }
-	if resp.Status >= 300 || json.Unmarshal(resp.Body.Bytes(), &task) != nil {
+	var task struct{ ID, Reason string } // a task or an error
+	if json.Unmarshal(resp.Body.Bytes(), &task) != nil || resp.Status >= 300 {
 		f.setAPIError(resp)
+		if task.Reason == reason.StepsRecorded {
+			f.Why = ""
+			f.setError("steps", "The recorded steps have results of the old payload. Choose which of them to keep.")
+		}
 		h.redisplayForm(w, r, resp.Status, "rerun", f.title(), f)
 		return
 	}
@@ -123,6 +148,11 @@ func (f *rerunForm) buildRequest() (path string, body map[string]any) {
 	}
 	if !bytes.Equal(payload, spec.GetPayload()) {
 		body["payload"] = payload
+	}
+	if step, isFrom := strings.CutPrefix(f.Get("steps"), "from:"); isFrom {
+		body["from_step"] = step
+	} else if f.Get("steps") != "" {
+		body["keep_steps"] = f.Get("steps") == "keep"
 	}
 	return fmt.Sprintf("/v1/tasks/%d:retry", f.Task.GetId()), body
 }

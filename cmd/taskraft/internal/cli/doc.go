@@ -1,7 +1,7 @@
 // Package cli is the command tree of taskraft: flags, signals, wiring, output and exit codes.
 //
 // Each group of commands has a package, and each subcommand has a file. For example,
-// taskcmd/kill.go implements `taskraft task kill`. All commands are built on package app. The tests
+// taskcmd/retry.go implements `taskraft task retry`. All commands are built on package app. The tests
 // in this package run whole command lines.
 //
 // Data goes to stdout, and messages go to stderr. Commands get their streams and environment from

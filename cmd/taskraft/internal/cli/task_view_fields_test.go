@@ -137,6 +137,7 @@ func TestGetShowsEveryField(t *testing.T) {
 		"steps.index":           "of a signal",
 		"steps.sender":          "of a signal",
 		"steps.unreceived":      "of a signal",
+		"steps.passes_on":       "a signal that has passed on names its successor",
 		"steps.answered":        "of a signal",
 		"ended.progress":        "shown as the last progress unless the task is running again",
 		"steps.outcome":         "the signal's answer or rejection is a step of its own",

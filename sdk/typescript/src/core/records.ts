@@ -126,6 +126,15 @@ export interface TaskRecord {
    * GetTask sets it.
    */
   errorGroup: string;
+  /**
+   * The workflow was cancelled, or has passed its deadline, inside a saga. It runs its compensations, and then
+   * becomes CANCELLED, or DEAD for a deadline.
+   */
+  compensating: boolean;
+  /** The workflow was last known to be inside a saga, so cancelling it runs compensations, even if it is DEAD. */
+  inSaga: boolean;
+  /** The task that has got the signals of signal-with-start which this task did not receive. */
+  successor: number;
 }
 
 /** TaskSpec is a task with its options, as a producer submits it. */
@@ -422,7 +431,7 @@ export interface StepRecord {
   time: Date | undefined;
   /** The fencing token of the attempt that recorded the step. */
   fence: bigint;
-  /** The called task. */
+  /** The called task, or the successor that a signal has passed to. */
   task: number;
   /** Counts the signals, or the failed tries, of one name from 0. */
   index: number;
@@ -458,6 +467,11 @@ export interface StepRecord {
    * disagrees with any other outcome only warns, because its history may have disagreed with itself before.
    */
   outcomeBinding: boolean;
+  /**
+   * The signal was sent with signal-with-start. If the task succeeds without receiving it, it passes to a
+   * successor, which the field task then names.
+   */
+  passesOn: boolean;
 }
 
 /** StepWait is a step that a task is waiting for. */
@@ -520,13 +534,13 @@ export interface SweepRecord {
   finishTime: Date | undefined;
   /** Tasks that matched when the call was applied. */
   matched: number;
-  /** Tasks cancelled so far, including running tasks that are being stopped. */
+  /** Tasks cancelled or killed so far, including running tasks that are being stopped. */
   cancelled: number;
   /** Tasks that were skipped: they finished before they could be cancelled, or could not be updated or retried. */
   ended: number;
   /** Tasks still to be handled. Those of a cancellation cannot start. */
   left: number;
-  /** One of cancel, update or retry. */
+  /** One of cancel, kill, update or retry. */
   action: string;
   /** Tasks updated or retried so far. */
   changed: number;
@@ -1354,6 +1368,9 @@ export const FIELDS: Record<string, Record<string, string>> = {
     running_steps: "RunningStep[]",
     scheduled_for: "string",
     error_group: "string",
+    compensating: "boolean",
+    in_saga: "boolean",
+    successor: "number",
   },
   TaskSpec: {
     queue: "string",
@@ -1472,6 +1489,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     answered: "boolean",
     outcome: "string?",
     outcome_binding: "boolean",
+    passes_on: "boolean",
   },
   StepWait: {
     kind: "string?",

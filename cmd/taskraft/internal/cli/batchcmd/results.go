@@ -191,7 +191,6 @@ func batchRetryCommand(a *app.App) *cobra.Command {
 		Args:    batchIDArg(&ids, "batch retry"),
 		Run: func(ctx context.Context, _ []string) error {
 			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
-				o.Dependents = true
 				all := parts.Sum()
 				count, err := RetryParts(ctx, a, c, parts, o)
 				if err != nil {

@@ -113,6 +113,7 @@ var ReasonExits = map[string]struct {
 	reason.Outdated:          {Conflict, "taskraft task get {arg}\nthat command names the newer task"},
 	reason.KeyAmbiguous:      {Conflict, "add --queue or --kind"},
 	reason.NeverRuns:         {Conflict, "taskraft task get {arg}"},
+	reason.StepsRecorded:     {Conflict, "taskraft task get {arg}\nthat command lists the steps; then add --from STEP, --from-start or --keep-steps"},
 	reason.NotChangeable:     {Conflict, "taskraft task get {arg}"},
 	reason.RequestRejected:   {Conflict, ""},
 	reason.NoAnswer:          {Conflict, "taskraft task get {arg}"},

@@ -27,7 +27,7 @@ func taskAskCommand(a *app.App) *cobra.Command {
 		Long: `Send a signal to a task, wait until its handler answers, and print the answer. A repeated
 --request-id gets the same answer. The exit code is 6 if the handler rejects the request, or if
 the task finishes without answering it.`,
-		Example: "  " + example + "\n  taskraft task ask --unique ada add --payload 17 \\\n    --start '{\"kind\": \"cart\", \"unique_key\": \"ada\", \"unique_until\": \"resolved\"}'",
+		Example: "  " + example + "\n  taskraft task ask --unique ada add --payload 17 \\\n    --start '{\"kind\": \"cart\", \"unique_key\": \"ada\"}'",
 		Rows:    slices.Concat(signalRows(&signal, &payload), settings.Table{app.WaitRow(&waitTimeout), a.RawRow()}, a.DataRows()),
 		Args:    idAndNameArgs(&signal.Task, &signal.Name, example),
 		Run: func(ctx context.Context, _ []string) error {

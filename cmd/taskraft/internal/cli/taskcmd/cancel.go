@@ -20,7 +20,42 @@ import (
 // unfinishedStates are the states in which a task can be cancelled.
 var unfinishedStates = taskStates[:4]
 
+// stopVerb holds what differs between `task cancel` and `task kill`.
+type stopVerb struct {
+	verb, pastVerb string
+	byID           func(c *client.Client, ctx context.Context, id uint64, reason string) (taskraftv1.Outcome, *taskraftv1.Task, error)
+	byFilter       func(c *client.Client, ctx context.Context, filter, reason string) (sweep, count uint64, err error)
+}
+
 func taskCancelCommand(a *app.App) *cobra.Command {
+	return stopCommand(a, stopVerb{"cancel", "cancelled", (*client.Client).Cancel, (*client.Client).CancelAll}, app.Spec{
+		Use: "cancel ID… | FLAGS", Short: "Cancel tasks by id or by filter, including running ones",
+		Long: `Cancel the tasks with the given ids, or all unfinished tasks that match the flags. Running
+tasks are asked to stop. The number of matches is shown first, and on a terminal you are
+asked to confirm. Only the tasks that match at that moment are cancelled, and none of them
+starts afterwards. The number of cancelled tasks is printed.
+
+A workflow that is inside a saga runs once more, only to compensate. So does a DEAD one
+that you cancel by its id. To stop without compensating, use taskraft task kill.`,
+		Example: "  taskraft task cancel 1042 --reason 'wrong input'\n  taskraft task cancel --queue mail --label tenant=7 \\\n    --state scheduled,ready --yes",
+	})
+}
+
+func taskKillCommand(a *app.App) *cobra.Command {
+	return stopCommand(a, stopVerb{"kill", "killed", (*client.Client).Kill, (*client.Client).KillAll}, app.Spec{
+		Use: "kill ID… | FLAGS", Short: "Move tasks to the dead-letter queue, without compensating",
+		Long: `Move the tasks with the given ids, or all unfinished tasks that match the flags, to the
+dead-letter queue. They do not run unless they are retried. Running tasks are asked to stop.
+With flags, the number of matches is shown first, and on a terminal you are asked to confirm.
+
+Neither a killed workflow nor its child tasks compensate. If a workflow was cancelled but has
+not begun to compensate, killing and then retrying it undoes the cancellation.`,
+		Example: "  taskraft task kill 1042 --reason 'the address is wrong'\n  taskraft task kill --queue shop --kind order --yes\n  taskraft dead list",
+	})
+}
+
+// stopCommand completes the spec of a command that stops tasks by id or by filter.
+func stopCommand(a *app.App, v stopVerb, spec app.Spec) *cobra.Command {
 	var ids []uint64
 	var reason string
 	var all, skipConfirm bool
@@ -30,44 +65,37 @@ func taskCancelCommand(a *app.App) *cobra.Command {
 		{Flag: "all", Value: settings.Switch(&all), Doc: "all unfinished tasks in the cluster"},
 		{Flag: "yes", Short: "y", Value: settings.Switch(&skipConfirm), Doc: "do not ask for confirmation"},
 	}
-	return a.Command(app.Spec{
-		Use: "cancel ID… | FLAGS", Short: "Cancel tasks by id or by filter, including running ones",
-		Long: `Cancel the tasks with the given ids, or all unfinished tasks that match the flags. Running
-tasks are asked to stop. The number of matches is shown first, and on a terminal you are
-asked to confirm. Only the tasks that match at that moment are cancelled, and none of them
-starts afterwards. The number of cancelled tasks is printed.`,
-		Example: "  taskraft task cancel 1042 --reason 'wrong input'\n  taskraft task cancel --queue mail --label tenant=7 \\\n    --state scheduled,ready --yes",
-		Rows:    slices.Concat(f.rows(unfinishedStates), rows, a.DataRows()),
-		Args: func(_ *cobra.Command, args []string) (bad []settings.Problem) {
-			ids, bad = parseIDsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft task cancel 1042 (or select tasks with --queue, --label, … or --all)")
-			return bad
-		},
-		Check: f.check,
-		Run: func(ctx context.Context, _ []string) error {
-			if len(ids) > 0 {
-				return cancelEach(ctx, a, ids, reason)
-			}
-			filter := f.String()
-			if filter == "" {
-				filter = "id>=1"
-			}
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return runBulkOperation(ctx, a, c, bulkOperation{
-					noun: "matching task", verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm, waitingFilter: filter,
-					count: func(ctx context.Context) (uint64, error) { return c.CountLive(ctx, filter) },
-					start: func(ctx context.Context) (uint64, uint64, error) { return c.CancelAll(ctx, filter, reason) },
-				})
+	spec.Rows = slices.Concat(f.rows(unfinishedStates), rows, a.DataRows())
+	spec.Args = func(_ *cobra.Command, args []string) (bad []settings.Problem) {
+		ids, bad = parseIDsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft task "+v.verb+" 1042 (or select tasks with --queue, --label, … or --all)")
+		return bad
+	}
+	spec.Check = f.check
+	spec.Run = func(ctx context.Context, _ []string) error {
+		if len(ids) > 0 {
+			return stopEach(ctx, a, v, ids, reason)
+		}
+		filter := f.String()
+		if filter == "" {
+			filter = "id>=1"
+		}
+		return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+			return runBulkOperation(ctx, a, c, bulkOperation{
+				noun: "matching task", verb: v.verb, pastVerb: v.pastVerb, skipConfirm: skipConfirm, waitingFilter: filter,
+				count: func(ctx context.Context) (uint64, error) { return c.CountLive(ctx, filter) },
+				start: func(ctx context.Context) (uint64, uint64, error) { return v.byFilter(c, ctx, filter, reason) },
 			})
-		},
-	})
+		})
+	}
+	return a.Command(spec)
 }
 
-// cancelEach cancels tasks by id, and prints them.
-func cancelEach(ctx context.Context, a *app.App, ids []uint64, reason string) error {
+// stopEach cancels or kills tasks by id, and prints them.
+func stopEach(ctx context.Context, a *app.App, v stopVerb, ids []uint64, reason string) error {
 	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
-		outcome, t, err := c.Cancel(ctx, id, reason)
+		outcome, t, err := v.byID(c, ctx, id, reason)
 		if err == nil && outcome == taskraftv1.Outcome_ALREADY_TERMINAL {
 			err = exit.With(exit.Conflict, fmt.Sprintf("taskraft task get %d", id), "task %d has already finished: %s", id, t.GetState())
 		}
@@ -88,7 +116,10 @@ func QueuePurgeCommand(a *app.App) *cobra.Command {
 		Long: `Cancel all waiting tasks in a queue, with the reason "purged". The number of tasks is shown
 first, and on a terminal you are asked to confirm. Only the tasks that are waiting at that
 moment are cancelled, and none of them starts afterwards. Tasks submitted later are not
-affected. The number of cancelled tasks is printed.`,
+affected. The number of cancelled tasks is printed.
+
+A workflow that is inside a saga runs once more, only to compensate. To stop without
+compensating, use taskraft task kill --queue QUEUE.`,
 		Example: "  taskraft queue purge mail\n  taskraft queue purge mail --running --yes",
 		Rows:    slices.Concat(rows, a.Config.ClientRows()),
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
@@ -164,7 +195,7 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	switch {
 	case sweep.GetEnded() == 0:
 	case s.verb == "cancel":
-		a.Info("%s had already finished", s.formatCount(sweep.GetEnded()))
+		a.Info("%s had already finished, or been cancelled", s.formatCount(sweep.GetEnded()))
 	case s.verb == "update": // do not suggest an update by id, which could move a task out of order
 		a.Info("%s skipped: a match is updated unless %s", s.formatCount(sweep.GetEnded()), s.skipCondition)
 	default:

@@ -22,11 +22,12 @@ import (
 // retryFlags are the flags that control what a retry includes.
 type retryFlags struct {
 	skipDependents, atOnce bool
+	fromStart, keepSteps bool
 	fromStep               string
 }
 
 func (f *retryFlags) options() client.RetryOptions {
-	return client.RetryOptions{Dependents: !f.skipDependents, AtOnce: f.atOnce, FromStep: f.fromStep}
+	return client.RetryOptions{Alone: f.skipDependents, AtOnce: f.atOnce, FromStep: f.fromStep, FromStart: f.fromStart, KeepSteps: f.keepSteps}
 }
 
 // skipDependentsRow returns the setting for --alone, which excludes dependent tasks from the retry.
@@ -106,6 +107,8 @@ func taskRetryCommand(a *app.App) *cobra.Command {
 	single := settings.Table{
 		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps"},
 		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.fromStep, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},
+		{Flag: "from-start", Value: settings.Switch(&f.fromStart), Doc: "redo all steps of a workflow, under new step keys"},
+		{Flag: "keep-steps", Value: settings.Switch(&f.keepSteps), Doc: "keep all recorded steps of a workflow, although it gets a new payload"},
 	}
 	return a.Command(app.Spec{
 		Use: "retry ID… | FLAGS [-- COMMAND]", Short: "Retry DEAD or CANCELLED tasks, optionally with changes",
@@ -122,6 +125,8 @@ A workflow resumes with its recorded steps and its child tasks, and repeats none
 Use --from to redo a step. With the name of a signal, it drops all signals of that name
 and their answers, and the workflow waits for new ones. If a saga has compensated, --from
 needs --at-once if it keeps earlier or parallel steps, because they may have been undone.
+Recorded steps hold results of the old payload, so a new payload for such a workflow needs
+--from, --from-start or --keep-steps.
 
 An archived task is retried by its id only, without its archived dependents.`,
 		Example: `  taskraft task retry 1042
@@ -138,7 +143,10 @@ An archived task is retried by its id only, without its archived dependents.`,
 				return bad
 			}
 			if len(ids) == 0 && single.AnySetByFlag() {
-				bad = append(bad, settings.Problem{Where: "--at-once, --from", Problem: "given together with filter flags", Want: "task ids", Do: "name the tasks"})
+				bad = append(bad, settings.Problem{Where: "--at-once, --from, --from-start, --keep-steps", Problem: "given together with filter flags", Want: "task ids", Do: "name the tasks"})
+			}
+			if (f.fromStart && f.keepSteps) || (f.fromStep != "" && (f.fromStart || f.keepSteps)) {
+				bad = append(bad, settings.Problem{Where: "--from, --from-start, --keep-steps", Problem: "more than one is given", Want: "one of them", Do: "choose one"})
 			}
 			return append(bad, payload.check(ids)...)
 		},
@@ -187,6 +195,9 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 		}
 		if err == nil && t.GetId() != id {
 			a.Info("task %d is archived: task %d is a copy of it", id, t.GetId())
+		}
+		if t.GetCompensating() {
+			a.Info("task %d was cancelled and has begun to compensate, so it only finishes that: to run it again, add --from-start", id)
 		}
 		retried = retried || err == nil
 		return t, err

@@ -81,7 +81,23 @@ func reasonCell(t *taskraftv1.Task) string {
 		return "replaced by task " + phrase.NonZero(t.GetReplacedBy()) + ": " + cmp.Or(t.GetError(), t.GetReason())
 	}
 	waiting, _ := ExplainWaiting(t)
-	return cmp.Or(waiting, t.GetError(), t.GetReason())
+	text := cmp.Or(waiting, t.GetError(), t.GetReason())
+	if t.GetCompensating() {
+		return strings.TrimSuffix("compensating: "+text, ": ")
+	}
+	return text
+}
+
+// describeSaga says what a cancellation does to a workflow that is inside a saga.
+func describeSaga(t *taskraftv1.Task) string {
+	var parts []string
+	if t.GetCompensating() {
+		parts = append(parts, "compensating; task kill stops that")
+	}
+	if t.GetInSaga() {
+		parts = append(parts, "open; task cancel compensates, task kill does not")
+	}
+	return strings.Join(parts, ", ")
 }
 
 // summaryCell returns a task's command line or payload, truncated to the width of a column unless
@@ -155,10 +171,12 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 	if err := show.Fields(w, slices.Concat([]string{
 		"task", FormatID(t) + generation,
 		"state", t.GetState().String(),
+		"saga", describeSaga(t),
 		"scheduled for", t.GetScheduledFor(),
 		"archived", archivedText(t),
 		"waits behind", describeBlockingTask(t),
 		"replaced by", describeReplacement(t),
+		"successor", phrase.NonZero(t.GetSuccessor()),
 		"waits for a worker", show.Clean(t.GetWaitsForWorker()),
 		"held by", t.GetHeldBy(),
 		"upload held by", t.GetUploadHeldBy(),

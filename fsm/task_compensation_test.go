@@ -1,0 +1,218 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// newSagaTest is newWorkflowTest with a worker that compensates.
+func newSagaTest(t *testing.T) workflowTest {
+	w := newWorkflowTest(t)
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Slots: MaxSlots}))
+	return w
+}
+
+func sagaWait() *fsmpb.Park { return signalWait(CancellationKey.Name, 0) }
+
+// suspendInSaga lets a task charge a card inside a saga, and then wait.
+func (w workflowTest) suspendInSaga(id uint64, waits ...*fsmpb.Park) {
+	w.t.Helper()
+	w.recordStep(id, "charge")
+	w.suspend(id, append(waits, sagaWait())...)
+}
+
+func (w workflowTest) wantEnd(id uint64, state State, reason string) {
+	w.t.Helper()
+	if t := w.task(id); t.State != state || t.Reason != reason {
+		w.t.Fatalf("task %d is %v (%s), want %v (%s)", id, t.State, t.Reason, state, reason)
+	}
+}
+
+func TestEveryCancellationLetsASagaCompensate(t *testing.T) {
+	for name, tt := range map[string]struct {
+		stop   func(w workflowTest, id uint64)
+		state  State
+		reason string
+	}{
+		"by id":     {func(w workflowTest, id uint64) { w.do(cancelCmd("enough", id)) }, Cancelled, "enough"},
+		"by filter": {func(w workflowTest, _ uint64) { w.do(sweepCmd(&fsmpb.Sweep{What: new(fsmpb.TaskFilter)})) }, Cancelled, ReasonCancelled},
+		"deadline":  {func(w workflowTest, _ uint64) { w.advance(Minute) }, Dead, ReasonDeadline},
+		"while it runs": {func(w workflowTest, id uint64) {
+			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"}))
+			fence := w.startAttempt(id)
+			w.do(cancelCmd("enough", id))
+			w.wantState(id, Stopping)
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: fence, Error: "stopped"}))
+		}, Cancelled, "enough"},
+		"when it is dead": {func(w workflowTest, id uint64) {
+			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"}))
+			w.failPermanently(id)
+			w.do(cancelCmd("enough", id))
+		}, Cancelled, "enough"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newSagaTest(t)
+			id := w.submit(&fsmpb.TaskSpec{Deadline: Minute})
+			w.suspendInSaga(id, signalWait("approve", 0))
+			tt.stop(w, id)
+			w.wantState(id, Ready)
+			if r := w.do(cancelCmd("again", id)); r.Outcomes[0] != Duplicate {
+				t.Errorf("a second cancellation: got %v, want DUPLICATE", r.Outcomes)
+			}
+			if r := w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"})); r.Outcome != AlreadyTerminal {
+				t.Errorf("a signal: got %v, want ALREADY_TERMINAL", r.Outcome)
+			}
+			w.advance(2 * Minute) // compensations have no deadline
+			w.recordStep(id, "refund")
+			w.succeed(id, "ignored")
+			w.wantEnd(id, tt.state, tt.reason)
+			if result := w.task(id).Result; result != nil {
+				t.Errorf("the task has the result %q", result)
+			}
+		})
+	}
+}
+
+func TestOnlyAWorkerThatCompensatesGetsACancelledSaga(t *testing.T) {
+	w := newWorkflowTest(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.suspendInSaga(id, signalWait("approve", 0))
+	w.do(cancelCmd("", id))
+	w.do(assignCmd(1, MaxSlots))
+	w.wantState(id, Ready)
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Slots: MaxSlots}))
+	w.startAttempt(id)
+}
+
+func TestAClosedSagaIsCancelledAtOnce(t *testing.T) {
+	w := newSagaTest(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.suspendInSaga(id) // the saga alone keeps no task suspended
+	closing := &fsmpb.Suspend{Start: []*fsmpb.Park{signalWait("review", 0)}, Cancel: []*fsmpb.Park{sagaWait()}}
+	w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.startAttempt(id), Suspend: closing}))
+	w.do(cancelCmd("", id))
+	w.wantState(id, Cancelled)
+}
+
+// The worker reports a saga together with its first step, so the cancellation can come before both.
+func TestASagaThatIsReportedAfterTheCancellationCompensates(t *testing.T) {
+	w := newSagaTest(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	fence := w.startAttempt(id)
+	w.do(cancelCmd("", id))
+	w.do(stepCmd("w01",
+		&fsmpb.StepDone{Task: id, Fence: fence, Start: []*fsmpb.Park{sagaWait()}},
+		&fsmpb.StepDone{Task: id, Fence: fence, Name: "charge"}))
+	w.do(completeCmd("w01", &fsmpb.Completion{Task: id, Fence: fence}))
+	w.wantState(id, Ready)
+	w.wantHistory(id, "saga (cancelled) charge")
+}
+
+func TestChildrenCompensateFirst(t *testing.T) {
+	w := newSagaTest(t)
+	parent := w.submit(&fsmpb.TaskSpec{})
+	w.suspendInSaga(parent, callWait("hotel"), callWait("mail"), sleepWait("limit", Hour))
+	hotel, mail := parent+1, parent+2
+	w.suspendInSaga(hotel, signalWait("confirm", 0))
+	w.suspend(mail, signalWait("sent", 0))
+	w.do(cancelCmd("", parent))
+	w.wantState(mail, Cancelled)
+	w.wantState(parent, Scheduled)
+	w.recordStep(hotel, "release")
+	w.succeed(hotel, "")
+	w.wantEnd(hotel, Cancelled, ReasonCaller)
+	w.wantState(parent, Ready)
+	w.wantHistory(parent, "charge saga (cancelled) mail! hotel!")
+}
+
+func TestAKillRunsNoCompensation(t *testing.T) {
+	for name, kill := range map[string]*fsmpb.Command{
+		"by id":     killCmd("", 1),
+		"by filter": sweepCmd(&fsmpb.Sweep{What: &fsmpb.TaskFilter{Kind: "trip"}, Kill: true}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newSagaTest(t)
+			parent := w.submit(&fsmpb.TaskSpec{Kind: "trip"})
+			w.suspendInSaga(parent, callWait("hotel"), sleepWait("pause", Second))
+			hotel := parent + 1
+			w.suspendInSaga(hotel, signalWait("confirm", 0))
+			w.advance(Second)
+			fence := w.startAttempt(parent)
+			w.do(kill)
+			w.wantState(parent, Stopping)
+			w.do(failCmd("w01", &fsmpb.Failure{Task: parent, Fence: fence, Error: "stopped"}))
+			w.wantEnd(parent, Dead, ReasonKilled)
+			w.wantEnd(hotel, Cancelled, ReasonCaller)
+
+			w.do(retryCmd(parent))
+			w.startAttempt(parent)
+			w.wantState(hotel, Ready)
+			w.wantHistory(hotel, "charge")
+		})
+	}
+}
+
+func TestARetryResumesOnlyBeforeTheFirstCompensation(t *testing.T) {
+	for name, tt := range map[string]struct {
+		run         func(w workflowTest, id uint64)
+		retry       *fsmpb.Retry
+		history     string
+		compensates bool
+	}{
+		"killed before it ran":   {func(w workflowTest, id uint64) { w.do(killCmd("", id)) }, &fsmpb.Retry{}, "charge", false},
+		"with nothing to undo":   {func(w workflowTest, id uint64) { w.succeed(id, "") }, &fsmpb.Retry{}, "charge", false},
+		"failed before it began": {workflowTest.failPermanently, &fsmpb.Retry{}, "charge saga (cancelled)", true},
+		"refunded":               {refund, &fsmpb.Retry{}, "charge saga (cancelled) refund", true},
+		"refunded, from a step":  {refund, &fsmpb.Retry{FromStep: "charge"}, "", false},
+		"refunded, from start":   {refund, &fsmpb.Retry{KeepSteps: new(false)}, "", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newSagaTest(t)
+			id := w.submit(&fsmpb.TaskSpec{})
+			w.suspendInSaga(id, signalWait("approve", 0))
+			w.do(cancelCmd("", id))
+			tt.run(w, id)
+			tt.retry.Tasks = []uint64{id}
+			w.do(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: tt.retry}})
+			w.wantState(id, Ready)
+			w.wantHistory(id, tt.history)
+			if got := w.task(id).IsCompensating(); got != tt.compensates {
+				t.Errorf("the retried task compensates: %t, want %t", got, tt.compensates)
+			}
+		})
+	}
+}
+
+func refund(w workflowTest, id uint64) {
+	w.recordStep(id, "refund")
+	w.succeed(id, "")
+}
+
+func TestANewPayloadMustChooseItsSteps(t *testing.T) {
+	for name, tt := range map[string]struct {
+		retry   *fsmpb.Retry
+		payload string
+		want    Outcome
+		history string
+	}{
+		"no choice":        {&fsmpb.Retry{}, "new", StepsRecorded, "label weigh"},
+		"the same payload": {&fsmpb.Retry{}, "old", Accepted, "label weigh"},
+		"all":              {&fsmpb.Retry{KeepSteps: new(true)}, "new", Accepted, "label weigh"},
+		"none":             {&fsmpb.Retry{KeepSteps: new(false)}, "new", Accepted, ""},
+		"some":             {&fsmpb.Retry{FromStep: "weigh"}, "new", Accepted, "label"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorkflowTest(t)
+			id := w.submit(&fsmpb.TaskSpec{Payload: []byte("old")})
+			w.recordStep(id, "label")
+			w.recordStep(id, "weigh")
+			w.failPermanently(id)
+			tt.retry.Tasks, tt.retry.Change = []uint64{id}, &fsmpb.Change{Payload: []byte(tt.payload)}
+			if r := w.do(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: tt.retry}}); r.Outcomes[0] != tt.want {
+				t.Errorf("got %v, want %v", r.Outcomes, tt.want)
+			}
+			w.wantHistory(id, tt.history)
+		})
+	}
+}

@@ -1,0 +1,179 @@
+package model
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// This file models the cancellation of a workflow that is inside a saga, from feature level 8 on (S58,
+// docs/reference/workflows.md).
+
+// The values of Task.Saga, besides "".
+const (
+	SagaOpen      = "open"
+	SagaCancelled = "cancelled"
+	SagaExpired   = "expired"
+)
+
+// sagaSignal is the signal for which a handler waits while it is inside a saga.
+var sagaSignal = stepKey{kind: stepKindSignal, name: "saga (cancelled)"}
+
+// onlyCompensates reports whether the task's history says that it has to undo its work.
+func (t *Task) onlyCompensates() bool { return t.Saga == SagaCancelled || t.Saga == SagaExpired }
+
+func (m *Machine) isSagaWait(p *fsmpb.Park) bool {
+	return m.level >= 8 && sagaSignal == stepKey{p.GetKind(), p.GetIndex(), p.GetName()}
+}
+
+// noteSaga updates t.Saga from the waits that an attempt starts and cancels, and reports whether it
+// has changed.
+func (m *Machine) noteSaga(t *Task, start, cancel []*fsmpb.Park) bool {
+	before := t.Saga
+	if t.onlyCompensates() || t.Of != 0 {
+		return false
+	}
+	if slices.ContainsFunc(cancel, m.isSagaWait) {
+		t.Saga = ""
+	}
+	if slices.ContainsFunc(start, m.isSagaWait) {
+		t.Saga = SagaOpen
+	}
+	m.touch(t)
+	return t.Saga != before
+}
+
+// noteSagaWhileStopping lets a saga compensate that its worker reports only after the cancellation or
+// the deadline.
+func (m *Machine) noteSagaWhileStopping(t *Task, start []*fsmpb.Park) {
+	switch {
+	case !m.noteSaga(t, start, nil):
+	case t.Stop == "cancelled":
+		m.interruptSaga(t, SagaCancelled, t.Reason)
+	case m.interruptLateSaga(t):
+		t.Stop = "cancelled"
+	}
+}
+
+// interruptSaga tells an open saga to compensate, and reports whether t has one. Of t's waits, only
+// those for its children remain, and these children are cancelled.
+func (m *Machine) interruptSaga(t *Task, saga, reason string) bool {
+	if t.Saga != SagaOpen || t.AfterKill != "" {
+		return false
+	}
+	m.touch(t)
+	t.Saga = saga
+	t.waits = t.calls()
+	t.suspended, t.wakeAt = false, 0
+	t.handler = suspendedHandler{}
+	t.deferral = nil
+	signal := step{stepKey: sagaSignal, result: reason, at: m.now, fenceAtArrival: m.lastFence, wait: &wait{stepKey: sagaSignal, since: m.now}}
+	t.steps = append(slices.Clip(t.steps), signal)
+	for _, w := range t.waits {
+		m.scheduleReconcile(w.task, t.ID)
+	}
+	return true
+}
+
+// interruptLateSaga calls interruptSaga for a task that has passed its deadline.
+func (m *Machine) interruptLateSaga(t *Task) bool {
+	return t.deadline() != 0 && t.deadline() <= m.now && m.interruptSaga(t, SagaExpired, "deadline")
+}
+
+// deadline returns when the task's deadline passes, or 0. It does not limit compensations.
+func (t *Task) deadline() int64 {
+	if t.onlyCompensates() {
+		return 0
+	}
+	return t.LimitAt
+}
+
+// precedesCancellation reports whether t compensates, and has started w before it was cancelled.
+func (t *Task) precedesCancellation(w *wait) bool {
+	return t.onlyCompensates() && w.fence <= t.findStep(sagaSignal).fenceAtArrival
+}
+
+// awaitCompensation queues a task without an attempt for its compensating run. That run waits for the
+// children that were cancelled with the task.
+func (m *Machine) awaitCompensation(t *Task) {
+	m.touch(t)
+	t.clearAttempt()
+	t.pendingParents, t.heldBack = nil, false
+	t.Eligible, t.Expires = min(t.Eligible, m.now), 0
+	t.Failures = 0
+	t.Result, t.ResultBlob = nil, ""
+	t.Error, t.Reason = "", ""
+	t.State = Ready
+	if slices.ContainsFunc(t.calls(), t.precedesCancellation) {
+		t.State, t.suspended = Scheduled, true
+	}
+}
+
+// finishCompensating finishes a task whose worker reports that nothing is left to undo.
+func (m *Machine) finishCompensating(t *Task, verb string, digest uint64) {
+	state, reason := Cancelled, t.findStep(sagaSignal).result
+	if t.Saga == SagaExpired {
+		state = Dead
+	}
+	t.endAttempt(m.now, "cancelled", verb, digest)
+	t.Result, t.ResultBlob, t.Error = nil, "", ""
+	t.reopenSagaIfUntouched()
+	m.finish(t, state, reason)
+}
+
+// reopenSagaIfUntouched forgets the cancellation of a saga that has not begun to compensate, so that a
+// retry resumes the workflow.
+func (t *Task) reopenSagaIfUntouched() {
+	i := slices.IndexFunc(t.steps, func(s step) bool { return s.stepKey == sagaSignal })
+	if !t.onlyCompensates() || (i >= 0 && t.wasHandled(i)) {
+		return
+	}
+	t.Saga = SagaOpen
+	if i >= 0 {
+		t.steps = slices.Delete(slices.Clone(t.steps), i, i+1)
+		t.waits = t.calls()
+		t.handler = suspendedHandler{}
+	}
+}
+
+// stop makes a running task STOPPING, with the cause "cancelled".
+func (m *Machine) stop(t *Task, reason string) {
+	m.touch(t)
+	t.State = Stopping
+	t.Stop = "cancelled"
+	t.Reason = reason
+	t.Deadline = m.now + m.stopGrace(t)
+}
+
+// stopWithoutCompensating ends a task in the given state, because it or its parent workflow was killed.
+func (m *Machine) stopWithoutCompensating(t *Task, state, reason string) {
+	if m.level >= 8 && (t.isHeld() || t.onlyCompensates() || len(t.calls()) > 0) {
+		t.AfterKill = state
+		t.reopenSagaIfUntouched()
+	}
+	if t.isHeld() {
+		m.stop(t, reason)
+	} else {
+		m.finish(t, state, reason)
+	}
+}
+
+// inheritsKill reports whether t is an unfinished child that its killed parent was waiting for, and
+// that gets no cancel signal instead.
+func (m *Machine) inheritsKill(t *Task) bool {
+	if t == nil || t.Terminal() || t.AfterKill != "" || t.cancelSignal != "" {
+		return false
+	}
+	parent := m.tasks[t.Follows]
+	return parent != nil && parent.AfterKill != "" && slices.ContainsFunc(parent.waits, func(w *wait) bool { return w.task == t.ID })
+}
+
+// reviveForCompensation retries a dead workflow that is inside a saga, so that it can be cancelled. It
+// reports whether it has done so.
+func (m *Machine) reviveForCompensation(t *Task) bool {
+	if t == nil || t.State != Dead || t.Saga == "" {
+		return false
+	}
+	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
+	return outcome == "ACCEPTED"
+}
