@@ -159,7 +159,7 @@ async def invoiced() -> str:
 
 
 @define
-async def account(balance: int) -> int:
+async def piggy_bank(balance: int) -> int:
     for number in range(3):
         request = await taskraft.next_request("deposit", int)
         await taskraft.step(f"book {number}", effects.append, request.value)
@@ -221,7 +221,7 @@ WORKFLOWS = {
     "best effort": (best_effort, [], decline_twice),
     **{f"{fate} saga": (open_saga, [], None) for fate in ("confirmed", "failing", "cancelled")},
     "fallback": (invoiced, [], None),
-    "entity": (account, [0], deposit_four_times),
+    "entity": (piggy_bank, [0], deposit_four_times),
     **{f"lost {form}": (released_by_hand, [form], None) for form in ("wait_any", "by hand")},
 }
 
