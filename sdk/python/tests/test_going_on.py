@@ -212,7 +212,7 @@ TIMEOUTS = {
 
 
 @define
-async def impatient(form: str, on_thread: bool) -> None:
+async def times_out_by_hand(form: str, on_thread: bool) -> None:
     work = taskraft.step("charge", charge_slowly_on_thread if on_thread else charge_slowly)
     if form == "corrected":
         return await work
@@ -226,7 +226,7 @@ async def impatient(form: str, on_thread: bool) -> None:
 @pytest.mark.parametrize("form", [form for form in TIMEOUTS if form.startswith("wait_for") or hasattr(asyncio, "timeout")])
 def test_an_asyncio_timeout_around_a_step_stops_the_task(taskraft_inline, form, on_thread):
     with pytest.raises(taskraft.TaskDead, match="step 'charge' was cancelled by an asyncio or anyio timeout") as dead:
-        impatient.submit_sync(form, on_thread)
+        times_out_by_hand.submit_sync(form, on_thread)
     assert (dead.value.record.attempts, effects) == (1, ["card"])
 
 
