@@ -143,9 +143,7 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	t, ok := m.tasks.Get(id)
 	if ok && t.Unfinished() && m.mustStopWithKilledCaller(t) {
 		m.killTask(m.queueStates[t.Queue], t, Cancelled, ReasonCaller)
-		return true
-	}
-	if !ok || t.State.Terminal() || t.Cancelling() {
+	} else if !ok || t.State.Terminal() || t.Cancelling() {
 		switch caller, w := m.findWaitingCaller(retryingCallerID, id); {
 		case w == nil:
 		case hasCancelledCall(caller, w):

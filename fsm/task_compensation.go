@@ -79,16 +79,36 @@ func (m *Machine) beginCompensation(q *queueState, t *Task, s SagaState, reason 
 		return false
 	}
 	q.setSagaState(t, s)
-	steps := t.ReplaceSteps(t.Steps().Done, t.Steps().Calls) // also forgets a kept handler
-	steps.Add(Step{
+	signal := Step{
 		StepKey: record.CancellationKey, Result: []byte(reason), At: m.now, LastFence: m.lastFence,
 		Ends: &Wait{StepKey: record.CancellationKey, Since: m.now},
-	})
+	}
+	// The signal overtakes what no attempt has seen. Otherwise an approval that came just before it
+	// would complete the saga of a task that is cancelled.
+	seen, unseen := splitUnseenSteps(t)
+	steps := t.ReplaceSteps(slices.Concat(seen, []Step{signal}, unseen), t.Steps().Calls) // also forgets a kept handler
 	t.ClearDeferral()
 	for _, w := range steps.Calls {
 		m.childTasks.enqueueChildReconciliation(w.Task, t.ID)
 	}
 	return true
+}
+
+// splitUnseenSteps divides t's history. unseen has the signals, timers and outcomes of child tasks that
+// have arrived since t's latest attempt started.
+func splitUnseenSteps(t *Task) (seen, unseen []Step) {
+	latestFence := t.Fence
+	if latestFence == 0 && len(t.Ended) > 0 {
+		latestFence = t.Ended[len(t.Ended)-1].Fence
+	}
+	for _, d := range t.Steps().Done {
+		if d.Fence == 0 && d.LastFence >= latestFence {
+			unseen = append(unseen, d)
+		} else {
+			seen = append(seen, d)
+		}
+	}
+	return seen, unseen
 }
 
 // beginCompensationAtDeadline calls beginCompensation if t has passed its deadline.

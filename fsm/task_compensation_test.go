@@ -109,6 +109,16 @@ func TestASagaThatIsReportedAfterTheCancellationCompensates(t *testing.T) {
 	w.wantHistory(id, "saga (cancelled) charge")
 }
 
+func TestACancellationOvertakesWhatNoAttemptHasSeen(t *testing.T) {
+	w := newSagaTest(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "early"}))
+	w.suspendInSaga(id, signalWait("approve", 0))
+	w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"}))
+	w.do(cancelCmd("", id))
+	w.wantHistory(id, "early charge saga (cancelled) approve")
+}
+
 func TestChildrenCompensateFirst(t *testing.T) {
 	w := newSagaTest(t)
 	parent := w.submit(&fsmpb.TaskSpec{})

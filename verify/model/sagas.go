@@ -68,7 +68,13 @@ func (m *Machine) interruptSaga(t *Task, saga, reason string) bool {
 	t.handler = suspendedHandler{}
 	t.deferral = nil
 	signal := step{stepKey: sagaSignal, result: reason, at: m.now, fenceAtArrival: m.lastFence, wait: &wait{stepKey: sagaSignal, since: m.now}}
-	t.steps = append(slices.Clip(t.steps), signal)
+	lastAttempt := t.Fence
+	for _, a := range t.pastAttempts {
+		lastAttempt = max(lastAttempt, a.fence)
+	}
+	isUnseen := func(s step) bool { return s.fence == 0 && s.fenceAtArrival >= lastAttempt }
+	isSeen := func(s step) bool { return !isUnseen(s) }
+	t.steps = slices.Concat(slices.DeleteFunc(slices.Clone(t.steps), isUnseen), []step{signal}, slices.DeleteFunc(slices.Clone(t.steps), isSeen))
 	for _, w := range t.waits {
 		m.scheduleReconcile(w.task, t.ID)
 	}
