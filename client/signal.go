@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -81,6 +82,9 @@ func sendSignal[Resp positionedResponse](
 	}
 	if bad := checkInline(nil, "payload", "signal", value.Data); bad != nil {
 		return resp, invalidArgument(op, bad...)
+	}
+	if s.Start != nil && s.Start.ContentType == blobcall.SealedType && s.Value != nil && value.ContentType != blobcall.SealedType {
+		return resp, invalidArgument(op, fieldError("payload", "is not encrypted, although the task to start is: use SealSignal or AskSealed, which encrypt both"))
 	}
 	if s.UniqueKey+s.RequestID != "" {
 		ctx = withRequiredLevel(ctx, feature.Workflows)

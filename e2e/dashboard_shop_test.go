@@ -39,7 +39,7 @@ func newStore(t *testing.T) *store {
 	cfg.ID = "media-1"
 	cfg.Slots = 40
 	cfg.Queues = []worker.Queue{{Name: "thumbnails"}, {Name: "imports"}, {Name: "orders"}}
-	cfg.Handlers = map[string]worker.Handler{"resize": s.resize, "import": s.importRow, "fulfil": handleFulfil, "pack": handlePack}
+	cfg.Handlers = map[string]worker.Handler{"resize": s.resize, "import": s.importRow, "fulfil": worker.Workflow(handleFulfil), "pack": worker.Workflow(handlePack)}
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(t.Context(), cfg) }()
 	t.Cleanup(func() { must(t, <-done) })

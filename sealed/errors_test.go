@@ -31,8 +31,8 @@ func TestErrorsDoNotQuoteDecryptedValues(t *testing.T) {
 		return task.Workflow(task.Define[int, int](kind), func(ctx context.Context, _ int) (int, error) { return 0, run(ctx) })
 	}
 	routes := []task.Route{
-		task.Handle(task.Define[int8, int]("payload"), func(context.Context, int8) (int, error) { return 0, nil }),
-		task.Handle(task.Define[int, unencodable]("result"), func(context.Context, int) (unencodable, error) { return unencodable{}, nil }),
+		task.Workflow(task.Define[int8, int]("payload"), func(context.Context, int8) (int, error) { return 0, nil }),
+		task.Workflow(task.Define[int, unencodable]("result"), func(context.Context, int) (unencodable, error) { return unencodable{}, nil }),
 		workflow("step-encoding", func(ctx context.Context) error {
 			_, err := worker.Step(ctx, "card", func(context.Context) (unencodable, error) { return unencodable{}, nil })
 			return err
@@ -66,7 +66,7 @@ func TestErrorsDoNotQuoteDecryptedValues(t *testing.T) {
 		}),
 	}
 	handlers := task.Handlers(routes...)
-	handlers["card"] = task.Handle(card, func(context.Context, int) (int, error) { return cardNumber, nil }).Handler
+	handlers["card"] = task.Workflow(card, func(context.Context, int) (int, error) { return cardNumber, nil }).Handler
 	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Handlers: handlers})
 	submit := func(kind string, after ...uint64) uint64 {
 		sealed, err := keys.Seal(client.Task{Kind: kind, Payload: fmt.Append(nil, cardNumber), After: after})

@@ -20,7 +20,7 @@ func TestStepsAreSealed(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{
 		Slots: 2, Middleware: []worker.Middleware{keys.Handler},
-		Default: func(ctx context.Context, w *worker.Task) (worker.Result, error) {
+		Default: worker.Workflow(func(ctx context.Context, w *worker.Task) (worker.Result, error) {
 			if w.Kind == "child" {
 				return worker.Result{Data: append(w.Payload, " answer"...)}, nil
 			}
@@ -36,7 +36,7 @@ func TestStepsAreSealed(t *testing.T) {
 				return worker.Result{}, err
 			}
 			return worker.Result{Data: []byte(word + ", " + string(res.Data))}, nil
-		},
+		}),
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -74,7 +74,7 @@ func TestInputsAndRestartsAreSealed(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{
 		Middleware: []worker.Middleware{keys.Handler},
-		Default: func(ctx context.Context, w *worker.Task) (worker.Result, error) {
+		Default: worker.Workflow(func(ctx context.Context, w *worker.Task) (worker.Result, error) {
 			if len(w.Payload) > 0 {
 				return worker.Result{Data: append(w.Payload, '!')}, nil
 			}
@@ -86,7 +86,7 @@ func TestInputsAndRestartsAreSealed(t *testing.T) {
 				text = append(in.Payload, in.Result.Data...)
 			}
 			return worker.Result{}, worker.Restart(ctx, text, "text/plain")
-		},
+		}),
 	})
 	var tasks []client.Task
 	for _, plain := range []client.Task{{Kind: "first", Payload: []byte("secret")}, {Kind: "second", AfterItems: []uint32{0}}} {
@@ -114,7 +114,7 @@ func TestInputsAndRestartsAreSealed(t *testing.T) {
 func TestReplayOfNestedSteps(t *testing.T) {
 	_, keys := newKeys(t)
 	handler := func(outer string) worker.Handler {
-		return keys.Handler(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		return keys.Handler(worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			_, err := worker.Step(ctx, outer, func(ctx context.Context) (int, error) {
 				return worker.Step(ctx, "inner", func(context.Context) (int, error) { return 1, nil })
 			})
@@ -123,7 +123,7 @@ func TestReplayOfNestedSteps(t *testing.T) {
 			}
 			_, err = worker.WaitSignal[any](ctx, "go", 0)
 			return worker.Result{}, err
-		})
+		}))
 	}
 	m, ctx := tasktest.Start(t), t.Context()
 	m.Work(worker.Config{Default: handler("outer")})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -17,7 +18,7 @@ func TestValuesAndRequestsAreSealed(t *testing.T) {
 	_, keys := newKeys(t)
 	m, ctx := tasktest.Start(t), t.Context()
 	c := m.Client()
-	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Default: func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Default: worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 		for {
 			request, err := worker.NextRequest[string, string](ctx, "echo", 0).Get(ctx)
 			if err == nil {
@@ -27,7 +28,7 @@ func TestValuesAndRequestsAreSealed(t *testing.T) {
 				return worker.Result{}, err
 			}
 		}
-	}})
+	})})
 	open := func(v client.Value, err error) (text string) {
 		t.Helper()
 		if err == nil {
@@ -49,6 +50,11 @@ func TestValuesAndRequestsAreSealed(t *testing.T) {
 		t.Errorf("the answers are %q and %q, and the value is %q", answer, plain, last)
 	}
 
+	halfSealed := client.Signal{UniqueKey: "k", Name: "echo", Value: "secret", Start: request.Start}
+	if _, err := c.Ask(ctx, halfSealed); err == nil || !strings.Contains(err.Error(), "is not encrypted") {
+		t.Errorf("a plain request with an encrypted task: got %v, want it to be rejected", err)
+	}
+
 	misdirected, err := keys.SealSignal(client.Signal{UniqueKey: "k", Name: "other", Value: "secret"})
 	misdirected.Name = "echo"
 	if _, rejected := c.Ask(ctx, misdirected); err != nil || !errors.Is(rejected, client.ErrRejected) {
@@ -66,10 +72,10 @@ func TestRequestWithUnknownKeyFailsTheAttempt(t *testing.T) {
 	_, keys := newKeys(t)
 	_, foreign := newKeys(t)
 	m, ctx := tasktest.Start(t), t.Context()
-	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Default: func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Default: worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 		_, err := worker.NextRequest[string, string](ctx, "echo", 0).Get(ctx)
 		return worker.Result{}, err
-	}})
+	})})
 	start, err := keys.Seal(client.Task{Kind: "echo", MaxAttempts: 1})
 	if err != nil {
 		t.Fatal(err)

@@ -13,8 +13,7 @@ import (
 // identifies the call among the calling task's steps.
 //
 // If the child does not succeed, the error is a *worker.CallError, which the handler may deal with
-// itself. The handler must return every other error, including worker.ErrParked. See
-// worker.CallTask.
+// itself. See worker.CallTask.
 func (d *Definition[In, Out]) Call(ctx context.Context, name string, in In, opts ...Option) (Out, error) {
 	return d.Start(ctx, name, in, opts...).Get(ctx)
 }
@@ -57,8 +56,8 @@ func (d *Definition[In, Out]) decodeFuture(name string, f *worker.Future[worker.
 	})
 }
 
-// Restart returns an error that, when the handler returns it, runs the handler again with a new
-// input and an empty history (continue-as-new). d must be the handler's own Definition. See
+// Restart runs the handler again with a new input and an empty history (continue-as-new). It returns
+// only if it fails. d must be the handler's own Definition. See
 // worker.Restart.
 func (d *Definition[In, Out]) Restart(ctx context.Context, in In) error {
 	if t := worker.TaskOf(ctx); t != nil && t.Kind != d.kind {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-var Account = task.Define[int, int]("account", func(t *client.Task) { t.UniqueUntilResolved = true })
+var Account = task.Define[int, int]("account")
 
 const (
 	Deposit  = task.Request[int, int]("deposit")

@@ -15,7 +15,8 @@ type Route struct {
 }
 
 // Handle creates the handler for a Definition from a typed function. An error from h is treated
-// like the error of any handler, and the task then has no result.
+// like the error of any handler, and the task then has no result. A handler with steps or waits
+// needs [Workflow] instead.
 func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in In) (Out, error)) Route {
 	handlerinfo.RegisterQueue(d.kind, d.defaultQueue)
 	return Route{Kind: d.kind, Handler: func(ctx context.Context, t *worker.Task) (worker.Result, error) {
@@ -35,8 +36,7 @@ func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in 
 	}}
 }
 
-// Workflow is like [Handle], for a handler with steps and waits. A suspension is not an error for
-// it, and its branches take turns. See worker.Workflow.
+// Workflow is like [Handle], for a handler with steps and waits. See worker.Workflow.
 func Workflow[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in In) (Out, error)) Route {
 	route := Handle(d, h)
 	route.Handler = worker.Workflow(route.Handler)

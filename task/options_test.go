@@ -206,7 +206,7 @@ func TestTypicalValuesOfTask(t *testing.T) {
 	optionsTest[client.Task]{
 		base: func(field string) client.Task {
 			switch field {
-			case "UniqueUntilStart", "UniqueUntilResolved":
+			case "UniqueUntilStart", "UniqueUntilResolved", "UniqueUntilTerminal":
 				return client.Task{UniqueKey: name()}
 			case "Tracestate":
 				return client.Task{Traceparent: traceparent}
@@ -238,6 +238,9 @@ func TestTypicalValuesOfTask(t *testing.T) {
 			},
 			"UniqueUntilStart": func(_ client.Task, shown proto.Message) bool {
 				return shown.(*taskraftv1.TaskSpec).GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+			},
+			"UniqueUntilTerminal": func(_ client.Task, shown proto.Message) bool {
+				return shown.(*taskraftv1.TaskSpec).GetUniqueUntil() <= taskraftv1.UniqueUntil_UNIQUE_UNTIL_TERMINAL
 			},
 			"UniqueUntilResolved": func(_ client.Task, shown proto.Message) bool {
 				return shown.(*taskraftv1.TaskSpec).GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED

@@ -237,7 +237,7 @@ func TestWaitsAndCancellationsAreNotLoggedAsFailures(t *testing.T) {
 	var log logRecorder
 	started := make(chan uint64, 1)
 	job := task.Define[int, int]("wait", func(t *client.Task) { t.MaxAttempts = 1 })
-	m.Work(worker.Config{Logger: log.logger(), Handlers: task.Handlers(task.Handle(job, func(ctx context.Context, _ int) (int, error) {
+	m.Work(worker.Config{Logger: log.logger(), Handlers: task.Handlers(task.Workflow(job, func(ctx context.Context, _ int) (int, error) {
 		if worker.TaskOf(ctx).Attempt == 1 {
 			return 0, worker.Snooze(0)
 		}

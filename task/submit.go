@@ -50,8 +50,8 @@ func (d *Definition[In, Out]) Submit(ctx context.Context, c *client.Client, in I
 // task, it atomically submits one with this input and key, and sends the signal to it. It returns
 // the id of the task that receives the signal.
 //
-// Set UniqueUntilResolved in the Definition's options. Otherwise a DEAD task frees its key, and the
-// next signal starts a new task without its state.
+// If the task succeeds without having received the signal, a new task with the same input gets it. If
+// the task is DEAD, it keeps its key, and the call fails until the task is retried or deleted.
 func (d *Definition[In, Out]) SignalWithStart(ctx context.Context, c *client.Client, s client.Signal, in In, opts ...Option) (uint64, error) {
 	t, err := d.Task(in, opts...)
 	if err != nil {

@@ -40,7 +40,7 @@ func TestAdvanceFiresTimersAcrossRestart(t *testing.T) {
 	c := m.Client()
 	var reports atomic.Int32
 	report := task.Define[any, any]("report")
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(trial, runTrial), task.Handle(report, func(context.Context, any) (any, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(trial, runTrial), task.Handle(report, func(context.Context, any) (any, error) {
 		reports.Add(1)
 		return nil, nil
 	}))})
@@ -83,7 +83,7 @@ func TestAdvanceFiresTimersAcrossRestart(t *testing.T) {
 func TestAdvanceExpiresWaitsOfExactlyItsDuration(t *testing.T) {
 	m, ctx := tasktest.Start(t), t.Context()
 	chain := task.Define[[]time.Duration, any]("chain")
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(chain, func(ctx context.Context, timeouts []time.Duration) (any, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(chain, func(ctx context.Context, timeouts []time.Duration) (any, error) {
 		for i, timeout := range timeouts {
 			if _, err := worker.WaitSignal[any](ctx, "approve", timeout); !errors.Is(err, worker.ErrNotInTime) {
 				return nil, err
@@ -120,7 +120,7 @@ func TestSkipWaitsStopsForSignals(t *testing.T) {
 	m, ctx := tasktest.Start(t), t.Context()
 	c := m.Client()
 	m.SkipWaits()
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(trial, runTrial))})
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(trial, runTrial))})
 	receipt, err := trial.Submit(ctx, c, 3, func(t *client.Task) { t.Delay = 30 * day })
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/taskraft/taskraft/client"
@@ -44,7 +43,7 @@ func runPurchase(ctx context.Context, size int) (int, error) {
 // the length of its invoice.
 func suspendedPurchase(t *testing.T, size int) (*client.Client, uint64) {
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(purchase, runPurchase), task.Handle(invoice, func(_ context.Context, n int) (string, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(purchase, runPurchase), task.Handle(invoice, func(_ context.Context, n int) (string, error) {
 		return strings.Repeat("x", n), nil
 	}))})
 	receipt, err := purchase.Submit(t.Context(), m.Client(), size)
@@ -86,7 +85,7 @@ func TestReplayReportsHandlerChanges(t *testing.T) {
 			worker.ReplayReport{Outcome: worker.ReplayPending, WouldRun: []string{"pay"}, Unused: []string{"charge", "invoice"}},
 		},
 		"new branches": {func(ctx context.Context, size int) (int, error) {
-			g, ctx := errgroup.WithContext(ctx)
+			g, ctx := worker.NewGroup(ctx)
 			g.Go(func() error { _, err := worker.StepWith(ctx, "audit", worker.StepPolicy{}, never); return err })
 			g.Go(func() error { _, err := runPurchase(ctx, size); return err })
 			g.Go(func() error { return errors.Join(reminders.Publish(ctx, 1), worker.Sleep(ctx, "nap", time.Hour)) })
@@ -106,7 +105,7 @@ func TestReplayReportsHandlerChanges(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := worker.Replay(t.Context(), task.Handle(purchase, v.handler).Handler, history)
+			got, err := worker.Replay(t.Context(), task.Workflow(purchase, v.handler).Handler, history)
 			if strings.Contains(got.Error, v.want.Error) && v.want.Error != "" {
 				got.Error = v.want.Error
 			}
@@ -150,7 +149,7 @@ func nestedStepsHandler(outer string) func(context.Context, int) (int, error) {
 
 func TestReplayOfNestedStepsFailuresAndSleeps(t *testing.T) {
 	m, ctx := tasktest.Start(t), t.Context()
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(purchase, nestedStepsHandler("outer")))})
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(purchase, nestedStepsHandler("outer")))})
 	receipt, err := purchase.Submit(ctx, m.Client(), 0)
 	if err := errors.Join(err, m.Advance(ctx, time.Second)); err != nil {
 		t.Fatal(err)
@@ -160,7 +159,7 @@ func TestReplayOfNestedStepsFailuresAndSleeps(t *testing.T) {
 		"outer":   {Outcome: worker.ReplayPending},
 		"renamed": {Outcome: worker.ReplayPending, WouldRun: []string{"renamed"}, Unused: []string{"outer", "failure", "nap", "deadline"}},
 	} {
-		got, err := worker.Replay(ctx, task.Handle(purchase, nestedStepsHandler(outer)).Handler, history)
+		got, err := worker.Replay(ctx, task.Workflow(purchase, nestedStepsHandler(outer)).Handler, history)
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("as %s: %v (-want +got):\n%s", outer, err, diff)
 		}
@@ -227,18 +226,18 @@ func TestReplayOfSignalsAndValues(t *testing.T) {
 			}
 		}
 		send(v.early)
-		m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, waitSequenceHandler(v.old)))})
+		m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(flow, waitSequenceHandler(v.old)))})
 		err = errors.Join(err, m.Advance(ctx, 0))
 		send(v.late)
 		if err := errors.Join(err, m.Advance(ctx, 0)); err != nil {
 			t.Fatal(err)
 		}
 		history := exportHistory(t, c, receipt.ID)
-		got, err := worker.Replay(ctx, task.Handle(flow, waitSequenceHandler(v.old)).Handler, history)
+		got, err := worker.Replay(ctx, task.Workflow(flow, waitSequenceHandler(v.old)).Handler, history)
 		if diff := cmp.Diff(worker.ReplayReport{Outcome: worker.ReplayPending}, got); err != nil || diff != "" {
 			t.Errorf("%q unchanged: %v (-want +got):\n%s", v.old, err, diff)
 		}
-		got, err = worker.Replay(ctx, task.Handle(flow, waitSequenceHandler(v.changed)).Handler, history)
+		got, err = worker.Replay(ctx, task.Workflow(flow, waitSequenceHandler(v.changed)).Handler, history)
 		if err != nil || !cmp.Equal(got.Unused, v.unused) {
 			t.Errorf("%q as %q: unused %q, want %q: %v", v.old, v.changed, got.Unused, v.unused, err)
 		}
@@ -247,7 +246,7 @@ func TestReplayOfSignalsAndValues(t *testing.T) {
 
 func TestReplayNeedsTheWholeHistory(t *testing.T) {
 	c, id := suspendedPurchase(t, 500_000)
-	ctx, handler := t.Context(), task.Handle(purchase, runPurchase).Handler
+	ctx, handler := t.Context(), task.Workflow(purchase, runPurchase).Handler
 	if _, err := worker.Replay(ctx, handler, exportHistory(t, c, id)); err == nil || !strings.Contains(err.Error(), "LoadHistory") {
 		t.Errorf("a file without a large result: %v", err)
 	}

@@ -157,8 +157,8 @@ func TestLargeWorkflow(t *testing.T) {
 				return "", agent.Restart(ctx, first+strings.Join(rest, ""))
 			}
 			m := tasktest.Start(t)
-			m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Handle(agent, run),
-				task.Handle(child, func(ctx context.Context, in string) (string, error) {
+			m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Workflow(agent, run),
+				task.Workflow(child, func(ctx context.Context, in string) (string, error) {
 					earlier, err := agent.Results(ctx)
 					return in + strings.Join(earlier, ""), err
 				}))})
@@ -181,12 +181,12 @@ func TestStepOverSizeLimitIsNotStarted(t *testing.T) {
 	}
 	m := tasktest.Start(t)
 	var effects atomic.Int64
-	m.Work(worker.Config{Default: func(ctx context.Context, _ *worker.Task) (_ worker.Result, err error) {
+	m.Work(worker.Config{Default: worker.Workflow(func(ctx context.Context, _ *worker.Task) (_ worker.Result, err error) {
 		for i := 0; err == nil; i++ {
 			_, err = worker.Step(ctx, fmt.Sprint(i), func(context.Context) (string, error) { effects.Add(1); return string(patternBytes(15 << 20)), nil })
 		}
 		return worker.Result{}, err
-	}})
+	})})
 	_, err := m.Client().SubmitAsync(t.Context(), client.Task{}).Result()
 	if effects.Load() != 5 || !strings.Contains(fmt.Sprint(err), `step "5" was not started: a task can have 64 MiB`) {
 		t.Errorf("got %d effects and %v, want 5 and the limit", effects.Load(), err)

@@ -55,7 +55,7 @@ func TestBlockedUploadsOutlastAttemptTimeout(t *testing.T) {
 		return shortTimeoutStream{stream}, err
 	}
 	m := tasktest.Start(t)
-	m.Work(worker.Config{DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}, Default: func(ctx context.Context, t *worker.Task) (worker.Result, error) {
+	m.Work(worker.Config{DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}, Default: worker.Workflow(func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 		if t.Kind == "result" {
 			return worker.Result{Data: patternBytes(minLargeBytes)}, nil
 		}
@@ -64,7 +64,7 @@ func TestBlockedUploadsOutlastAttemptTimeout(t *testing.T) {
 			return worker.Result{}, err
 		}
 		return worker.Result{Data: data}, ctx.Err()
-	}})
+	})})
 	for _, h := range []*client.Handle{
 		m.Client().SubmitAsync(t.Context(), client.Task{Kind: "result", MaxAttempts: 1}),
 		m.Client().SubmitAsync(t.Context(), client.Task{Kind: "step", MaxAttempts: 1}),

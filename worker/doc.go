@@ -22,7 +22,6 @@
 //	Snooze(d)           the task runs again after d, without using an attempt
 //	HoldQueue(d)        like Snooze, and no other task of the queue starts meanwhile
 //	HoldKey(d)          like Snooze, and no other task of its concurrency key starts meanwhile
-//	ErrParked           the task is suspended until one of its waits has finished
 //	CannotRun(err)      the task is released to another worker
 //	Outage(err)         the task is released, and this worker pauses because a service that
 //	                    all tasks need is down

@@ -105,9 +105,9 @@ func TestFollowUpsAndChildrenStayInTheirCluster(t *testing.T) {
 			"follow": func(_ context.Context, t *worker.Task) (worker.Result, error) {
 				return worker.Result{FollowUp: []*taskraftv1.TaskSpec{{Queue: string(t.Payload)}}}, nil
 			},
-			"call": func(ctx context.Context, t *worker.Task) (worker.Result, error) {
+			"call": worker.Workflow(func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 				return worker.CallTask(ctx, "c", &taskraftv1.TaskSpec{Queue: string(t.Payload)})
-			},
+			}),
 		},
 	})
 	for _, kind := range []string{"follow", "call"} {

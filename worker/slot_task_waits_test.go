@@ -30,7 +30,8 @@ func TestWorkerWarnsWhenAllSlotsWaitForTasks(t *testing.T) {
 			awaited, err := unserved.Submit(t.Context(), c, 0)
 			r.must(err)
 			r.config.Slots = 2
-			r.deploy(handleForm, func(ctx context.Context, _ int) (int, error) {
+			r.usesHandle = true
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
 				r.record("waiting")
 				wait(ctx, c, awaited.ID)
 				return 0, nil

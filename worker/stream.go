@@ -161,7 +161,7 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		Held: w.table.prepareAttach(), ExitWhenDone: w.cfg.ExitWhenDone,
 		Host: w.host, Pid: uint32(os.Getpid()), Version: w.cfg.Version,
 		Stuck: w.table.stuckFences(), Steps: true, Has: w.cfg.Has, Withheld: uint32(withheld),
-		App: w.cfg.App, Declarations: w.declarer.declarations, Supervises: true,
+		App: w.cfg.App, Declarations: w.declarer.declarations, Supervises: true, Compensates: true,
 	}
 	if w.cfg.App != "" { // for masters below feature level 8
 		a.Schedules = w.declarer.revisions

@@ -21,8 +21,8 @@ func (e *CallError) Error() string { return fmt.Sprintf("task %d is %s", e.Task,
 
 // CallTask submits a child task and waits for its result without occupying a slot. The child is
 // submitted exactly once, even across crashes, and is cancelled if the calling task finishes first.
-// If the child does not succeed, the error is a [*CallError]. The handler must return any other
-// error, including [ErrParked]. Definition.Call in package task is the typed form.
+// If the child does not succeed, the error is a [*CallError].
+// Definition.Call in package task is the typed form.
 func CallTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) (Result, error) {
 	return StartTask(ctx, name, t).Get(ctx)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxCallsInWarning limits how many calls the warning about unawaited child tasks lists.
-const maxCallsInWarning = 5
+// maxCallsInError limits how many calls the error about unawaited child tasks lists.
+const maxCallsInError = 5
 
 // childTaskChecks is the part of a history that detects child tasks whose inputs are mixed up in a
 // replay, and child tasks that the handler never waits for. It is guarded by history.mu.
@@ -67,8 +67,7 @@ func unorderedDigest(input []byte) (digest uint64) {
 //
 // One case is an error. A loop that names its children by their positions may visit its items in
 // another order in a replay. It would then start a recorded item again under a new name, and skip
-// another item. The handler then gets ErrParked, and the attempt fails permanently, as with
-// checkStepType.
+// another item. The run then stops, as with checkStepType.
 func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	warn, err := h.compareInput(p, input)
 	if warn {
@@ -102,7 +101,7 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 	}
 	first, repeated := h.changedInputs[recordedInputKey{nameStem(name), digest}]
 	if repeated && first.contentDigest != unorderedDigest(input) {
-		h.mismatchErr = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
+		h.stopErr = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
 			"name calls after their items instead of their positions, or fix the order in a step", name, first.name))
 		return false, &parkError{name: name}
 	}
@@ -118,17 +117,24 @@ func (h *history) markCallAwaited(id stepID) {
 	}
 }
 
-// warnAboutUnawaitedCalls warns, in the task's output and in the log, of child tasks that the
-// handler has not waited for. The success of the parent cancels them.
-func (h *history) warnAboutUnawaitedCalls(ctx context.Context) {
+// markCasesAwaited records that the handler waits for the futures of a Select, which may be a race.
+func (h *history) markCasesAwaited(cases []selectCase) {
 	h.mu.Lock()
-	names := slices.Sorted(maps.Keys(h.unawaited))
-	h.mu.Unlock()
-	if len(names) == 0 {
-		return
+	defer h.mu.Unlock()
+	for _, c := range cases {
+		for _, p := range c.parts {
+			h.markCallAwaited(parkID(p.park))
+		}
 	}
-	t, first := TaskOf(ctx), names[:min(len(names), maxCallsInWarning)]
-	fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without waiting for %d of its child tasks, which are cancelled or never start: %q; "+
-		"to start a task that outlives its parent, submit it inside a step\n", len(names), first)
-	recorderFrom(ctx).w.log.WarnContext(ctx, "handler returned without waiting for its child tasks", "worker", t.Worker, "task", t.ID, "calls", first)
+}
+
+// unawaitedCallsError returns the error of a handler that finishes or restarts without having waited for
+// all its child tasks, or nil. The success of the parent would cancel them. The caller must hold h.mu.
+func (h *history) unawaitedCallsError() error {
+	if len(h.unawaited) == 0 {
+		return nil
+	}
+	names := slices.Sorted(maps.Keys(h.unawaited))
+	return Permanent(fmt.Errorf("the handler has not waited for %d of its child tasks, which would be cancelled: %q; "+
+		"call Get or Cancel on their futures, or submit a task that outlives its parent inside a step", len(names), names[:min(len(names), maxCallsInError)]))
 }

@@ -67,13 +67,13 @@ func TestCallsMatchChangedInputs(t *testing.T) {
 			var started []string
 			m := tasktest.Start(t)
 			m.Work(worker.Config{Handlers: task.Handlers(
-				task.Handle(echoChild, func(_ context.Context, in string) (string, error) {
+				task.Workflow(echoChild, func(_ context.Context, in string) (string, error) {
 					mu.Lock()
 					defer mu.Unlock()
 					started = append(started, in)
 					return in, nil
 				}),
-				task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+				task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 					run := tt.runs[min(worker.TaskOf(ctx).Attempt, len(tt.runs))-1]
 					results, err := tt.form(ctx, strings.Fields(run))
 					return strings.Join(results, " "), err
@@ -101,7 +101,7 @@ func TestRetriedFanOutMatchesReorderedInputs(t *testing.T) {
 	runs := map[string]int{}
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Handlers: task.Handlers(
-		task.Handle(echoChild, func(_ context.Context, in string) (string, error) {
+		task.Workflow(echoChild, func(_ context.Context, in string) (string, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			runs[in[:1]]++
@@ -110,7 +110,7 @@ func TestRetriedFanOutMatchesReorderedInputs(t *testing.T) {
 			}
 			return in, nil
 		}),
-		task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+		task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 			mu.Lock()
 			inputs = slices.Concat(inputs[1:], inputs[:1])
 			own := inputs
@@ -137,4 +137,19 @@ func TestRetriedFanOutMatchesReorderedInputs(t *testing.T) {
 	if got, want := fmt.Sprint(runs), "map[a:2 b:1 c:1]"; got != want {
 		t.Errorf("got the runs %s, want %s", got, want)
 	}
+}
+
+func TestNumberedCallsInAnotherOrderStop(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
+		invoices := []string{"one", "two"}
+		if worker.TaskOf(ctx).Attempt > 1 {
+			slices.Reverse(invoices)
+		}
+		for i := 0; i < len(invoices) && err == nil; i++ {
+			_, err = rigChild.Call(ctx, fmt.Sprint("pay ", i), invoices[i])
+		}
+		return 0, err
+	})
+	r.wantEnd("DEAD", `this replay passes call "pay 1" the input that is recorded for call "pay 0"`, "")
 }

@@ -34,7 +34,6 @@ type futurePart struct {
 	position  int
 	cancelled bool
 	consumed  bool // the wait has been counted for ShouldRestart
-	awaited   bool // a goroutine is blocked on this wait
 }
 
 // FailedFuture returns a Future that could not be started. Get and [Select] return err.
@@ -55,8 +54,7 @@ func (h *history) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
 
 func (f *Future[T]) partsOrError() ([]*futurePart, error) { return f.parts, f.err }
 
-// Get returns the result of the wait. If the wait has not finished, Get either blocks or returns
-// [ErrParked], which the handler must return. Get can be called repeatedly.
+// Get waits until the wait has finished, and returns its result. It can be called repeatedly.
 func (f *Future[T]) Get(ctx context.Context) (value T, err error) {
 	if _, waitErr := selectAndRead(ctx, []Waitable{f}, func(ctx context.Context) { value, err = f.read(ctx) }); waitErr != nil {
 		return value, waitErr
@@ -67,8 +65,8 @@ func (f *Future[T]) Get(ctx context.Context) (value T, err error) {
 // Cancel abandons a wait whose result the handler has not received. Get then returns
 // context.Canceled.
 //
-// A child task is cancelled before the handler's next step runs. This takes a brief suspension, so
-// that step returns [ErrParked] once. If no step follows, the child is cancelled when the calling
+// A child task is cancelled before the handler's next step runs. This takes a brief suspension.
+// If no step follows, the child is cancelled when the calling
 // task is next suspended or finishes.
 func (f *Future[T]) Cancel() {
 	for _, p := range f.parts {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,7 +23,6 @@ import (
 // SDKs share.
 func TestFutures(t *testing.T) {
 	priority := task.Define[int, int32]("priority")
-	var blips atomic.Int32
 	m := tasktest.Start(t)
 	cases := map[string]struct {
 		handler func(context.Context) (any, error)
@@ -60,20 +58,6 @@ func TestFutures(t *testing.T) {
 			}
 			return nil, err
 		}, "timed out"},
-		"a suspension does not hide the failure of another branch": {func(ctx context.Context) (any, error) {
-			if blips.Load() > 0 {
-				return "retried", nil
-			}
-			_, parked := worker.WaitSignal[int](ctx, "never", 0)
-			if !errors.Is(parked, worker.ErrParked) {
-				return nil, parked
-			}
-			_, _ = worker.Step(ctx, "blip", func(context.Context) (int, error) {
-				blips.Add(1)
-				return 0, worker.RetryAfter(errors.New("reset"), time.Millisecond)
-			})
-			return nil, parked
-		}, "retried"},
 		"a child runs beside a step": {func(ctx context.Context) (any, error) {
 			child := priority.Start(ctx, "a", 0)
 			if _, err := worker.Step(ctx, "long", func(ctx context.Context) (bool, error) {
@@ -90,11 +74,11 @@ func TestFutures(t *testing.T) {
 	}
 	run := task.Define[string, string]("case", func(t *client.Task) { t.Priority = new(int32(7)) })
 	m.Work(worker.Config{Handlers: task.Handlers(
-		task.Handle(run, func(ctx context.Context, name string) (string, error) {
+		task.Workflow(run, func(ctx context.Context, name string) (string, error) {
 			got, err := cases[name].handler(ctx)
 			return fmt.Sprint(got), err
 		}),
-		task.Handle(priority, func(ctx context.Context, n int) (int32, error) {
+		task.Workflow(priority, func(ctx context.Context, n int) (int32, error) {
 			if n < 0 {
 				return 0, worker.Permanent(errors.New("negative"))
 			}
@@ -124,7 +108,7 @@ func TestSagaNeedsItsLevelBeforeAnyStep(t *testing.T) {
 		return err
 	})
 	trip := task.Define[string, string]("trip")
-	m.Work(worker.Config{DialOptions: []grpc.DialOption{unfinalized}, Handlers: task.Handlers(task.Handle(trip, func(ctx context.Context, _ string) (_ string, err error) {
+	m.Work(worker.Config{DialOptions: []grpc.DialOption{unfinalized}, Handlers: task.Handlers(task.Workflow(trip, func(ctx context.Context, _ string) (_ string, err error) {
 		ctx, saga := worker.NewSaga(ctx, "trip")
 		defer func() { err = saga.Finish(err) }()
 		return worker.Step(ctx, "charge", func(context.Context) (string, error) { t.Error("the card was charged"); return "", nil })
@@ -142,7 +126,7 @@ func TestSagaIgnoresShutdown(t *testing.T) {
 	began := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(began) })
 	trip := task.Define[string, string]("trip")
-	handlers := task.Handlers(task.Handle(trip, func(ctx context.Context, city string) (_ string, err error) {
+	handlers := task.Handlers(task.Workflow(trip, func(ctx context.Context, city string) (_ string, err error) {
 		ctx, saga := worker.NewSaga(ctx, "trip")
 		defer func() { err = saga.Finish(err) }()
 		saga.OnFailure("refund", func(context.Context) error { did.record("refund"); return nil })
@@ -179,13 +163,13 @@ func TestWorkflowOnPushWorker(t *testing.T) {
 	double := task.Define[int, int]("double")
 	sum := task.Define[[]int, []int]("sum")
 	m.Work(worker.Config{Push: &worker.Push{Listener: listener}, Handlers: task.Handlers(
-		task.Handle(double, func(ctx context.Context, n int) (int, error) {
+		task.Workflow(double, func(ctx context.Context, n int) (int, error) {
 			if err := worker.Sleep(ctx, "nap", time.Millisecond); err != nil {
 				return 0, err
 			}
 			return worker.Step(ctx, "double", func(context.Context) (int, error) { return 2 * n, nil })
 		}),
-		task.Handle(sum, func(ctx context.Context, all []int) ([]int, error) {
+		task.Workflow(sum, func(ctx context.Context, all []int) ([]int, error) {
 			return double.FanOut(ctx, "double", all, 2).Get(ctx)
 		}),
 	)})

@@ -30,9 +30,9 @@ type handlerNode struct {
 }
 
 func generateNode(r *rand.Rand, name string, depth int) handlerNode {
-	kinds := []string{"step", "child", "sleep", "signal", "race", "abandoned"}
+	kinds := []string{"step", "child", "sleep", "signal", "race", "cancelled"}
 	if depth > 0 {
-		kinds = []string{"sequence", "errgroup", "limiter", "channel", "defer", "ignore", "wrap", "late"}
+		kinds = []string{"sequence", "group", "limiter", "defer", "ignore"}
 	}
 	f := handlerNode{kind: kinds[r.IntN(len(kinds))], name: name}
 	for i := 0; depth > 0 && i < 3; i++ {
@@ -53,12 +53,11 @@ func (f handlerNode) killPoints() []string {
 type runMode struct {
 	name    string
 	maxKept int
-	helpers bool // every node is called in a goroutine of its own
 }
 
 // In the mode "evicted", only two handlers can be kept, so those of concurrent tasks evict each
 // other at random.
-var runModes = []runMode{{name: "replayed", maxKept: -1}, {name: "kept", maxKept: 1000}, {name: "evicted", maxKept: 2}, {name: "helpers", maxKept: 1000, helpers: true}}
+var runModes = []runMode{{name: "replayed", maxKept: -1}, {name: "kept", maxKept: 1000}, {name: "evicted", maxKept: 2}}
 
 // generatedTask is one task that runs a generated handler. If killAt is set, the handler fails once
 // at that point.
@@ -92,7 +91,7 @@ func (p *generatedTask) checkKillPoint(point string) error {
 }
 
 func (p *generatedTask) handle(ctx context.Context) (string, error) {
-	if p.mode.maxKept > 0 && !p.mode.helpers {
+	if p.mode.maxKept > 0 {
 		if err := lengthenHistory(ctx); err != nil {
 			return "", err
 		}
@@ -111,15 +110,7 @@ func (p *generatedTask) runNode(ctx context.Context, f handlerNode) (string, err
 	if err := p.checkKillPoint("before " + f.name); err != nil {
 		return "", err
 	}
-	var got any
-	var err error
-	if p.mode.helpers {
-		var helper sync.WaitGroup
-		helper.Go(func() { got, err = p.execNode(ctx, f) })
-		helper.Wait()
-	} else {
-		got, err = p.execNode(ctx, f)
-	}
+	got, err := p.execNode(ctx, f)
 	if err == nil {
 		err = p.checkKillPoint("after " + f.name)
 	}
@@ -153,8 +144,8 @@ func (p *generatedTask) execNode(ctx context.Context, f handlerNode) (any, error
 			limit.Cancel()
 		}
 		return winner, err
-	case "abandoned":
-		child.Start(ctx, f.name, 1)
+	case "cancelled":
+		child.Start(ctx, f.name, 1).Cancel()
 		return nil, nil
 	}
 	return p.runChildren(ctx, f)
@@ -162,42 +153,37 @@ func (p *generatedTask) execNode(ctx context.Context, f handlerNode) (any, error
 
 func (p *generatedTask) runChildren(ctx context.Context, f handlerNode) (_ []string, err error) {
 	got := make([]string, len(f.children))
-	failures := make(chan error, len(f.children))
+	hasReturned := false
 	defer func() {
-		switch {
-		case err == nil || p.checkKillPoint("unwinding") != nil:
-		case f.kind == "defer" && p.undisturbed:
+		if f.kind == "defer" && p.undisturbed && !hasReturned {
 			_, _ = p.execNode(ctx, handlerNode{kind: "step", name: f.name + " refund"})
-		case f.kind == "wrap":
-			err = fmt.Errorf("%s: %v", f.name, err)
 		}
 	}()
-	g, inGroup := errgroup.WithContext(ctx)
-	if f.kind == "limiter" {
-		g.SetLimit(2)
-	}
+	g, inGroup := worker.NewGroup(ctx)
+	running := 0
 	for i, part := range f.children {
 		run := func() (err error) { got[i], err = p.runNode(inGroup, part); return err }
 		switch {
-		case f.kind == "channel":
-			go func() { failures <- run() }()
 		case f.kind == "ignore" && p.undisturbed:
 			_ = run()
-		case f.kind == "late":
+		case f.kind == "group":
+			g.Go(run)
+		case f.kind == "limiter":
 			g.Go(func() error {
-				<-time.After(time.Duration(i) * 3 * time.Millisecond)
+				if err := worker.Await(inGroup, func() bool { return running < 2 }); err != nil {
+					return err
+				}
+				running++
+				defer func() { running-- }()
 				return run()
 			})
-		case f.kind == "errgroup" || f.kind == "limiter":
-			g.Go(run)
 		case err == nil:
 			err = run()
 		}
 	}
-	for i := 0; f.kind == "channel" && i < len(f.children); i++ {
-		err = errors.Join(err, <-failures)
-	}
-	return got, errors.Join(err, g.Wait())
+	err = errors.Join(err, g.Wait())
+	hasReturned = true
+	return got, err
 }
 
 // startGeneratedRunner starts a master and the workers. The returned function runs a generatedTask,
@@ -206,7 +192,7 @@ func startGeneratedRunner(t *testing.T) func(*generatedTask) string {
 	m := tasktest.Start(t)
 	var plays sync.Map
 	var count atomic.Int64
-	handlers := task.Handlers(doubleChildRoute, task.Handle(flow, func(ctx context.Context, n int) (string, error) {
+	handlers := task.Handlers(doubleChildRoute, task.Workflow(flow, func(ctx context.Context, n int) (string, error) {
 		p, _ := plays.Load(n)
 		return p.(*generatedTask).handle(ctx)
 	}))
@@ -239,7 +225,7 @@ func (f handlerNode) expected() (result string, effects []string) {
 		got = 2 * len(f.name)
 	case "race":
 		got = 2
-	case "sleep", "abandoned":
+	case "sleep", "cancelled":
 	default:
 		var results []string
 		for _, part := range f.children {

@@ -52,66 +52,63 @@ func TestChatRestartsInTime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	forEachForm(t, func(r *workflowRig, form handlerForm) {
-		r.deploy(form, r.chat(true))
-		r.say(1, 60)
-		if got := fmt.Sprint(r.recorded()); got != "[18 36 54]" || r.countInLog("three quarters") > 0 {
-			r.Errorf("it restarted after the messages %s, with %d warnings", got, r.countInLog("three quarters"))
-		}
-	})
+	r := newWorkflowRig(t)
+	r.deploy(r.chat(true))
+	r.say(1, 60)
+	if got := fmt.Sprint(r.recorded()); got != "[18 36 54]" || r.countInLog("three quarters") > 0 {
+		r.Errorf("it restarted after the messages %s, with %d warnings", got, r.countInLog("three quarters"))
+	}
 }
 
 func TestNearlyFullHistoryGetsOneWarning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	forEachForm(t, func(r *workflowRig, form handlerForm) {
-		r.deploy(form, r.chat(false))
-		r.say(1, 26)
-		before := r.countInLog("worker.ShouldRestart")
-		r.say(27, 30)
-		if after := r.countInLog("worker.ShouldRestart"); before != 0 || after != 1 {
-			r.Errorf("got %d warnings below the threshold and %d above it, want 0 and 1", before, after)
-		}
-	})
+	r := newWorkflowRig(t)
+	r.deploy(r.chat(false))
+	r.say(1, 26)
+	before := r.countInLog("worker.ShouldRestart")
+	r.say(27, 30)
+	if after := r.countInLog("worker.ShouldRestart"); before != 0 || after != 1 {
+		r.Errorf("got %d warnings below the threshold and %d above it, want 0 and 1", before, after)
+	}
 }
 
 // The handler consumes all kinds of entries. ShouldRestart must turn true at the same point of each
 // run, although later runs have a longer history and skip the nested steps.
 func TestShouldRestartIsTheSameInEveryReplay(t *testing.T) {
-	forEachForm(t, func(r *workflowRig, form handlerForm) {
-		fail := func(context.Context) (int, error) { return 0, errors.New(strings.Repeat("x", 4000)) }
-		var log moveLog
-		r.deploy(form, func(ctx context.Context, _ int) (int, error) {
-			for range 17 {
-				if _, err := worker.WaitSignal[string](ctx, "say", 0); err != nil {
-					return 0, err
-				}
-			}
-			for i := range 6 {
-				err := runStep(ctx, fmt.Sprint("outer ", i), func(ctx context.Context) error {
-					_, _ = worker.StepWith(ctx, fmt.Sprint("inner ", i), worker.StepPolicy{MaxAttempts: 1}, fail)
-					return nil
-				})
-				if err != nil {
-					return 0, err
-				}
-				_, err = worker.StepWith(ctx, fmt.Sprint("try ", i), worker.StepPolicy{MaxAttempts: 2, BackoffBase: time.Millisecond}, fail)
-				if _, failed := errors.AsType[*worker.StepError](err); !failed {
-					return 0, err
-				}
-				log.compare(r.T, i, fmt.Sprint(worker.ShouldRestart(ctx)))
-			}
-			return 0, nil
-		})
+	r := newWorkflowRig(t)
+	fail := func(context.Context) (int, error) { return 0, errors.New(strings.Repeat("x", 4000)) }
+	var log moveLog
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
 		for range 17 {
-			r.must(r.master.Client().Signal(r.Context(), r.id, "say", strings.Repeat("x", 60_000)))
+			if _, err := worker.WaitSignal[string](ctx, "say", 0); err != nil {
+				return 0, err
+			}
 		}
-		r.wantEnd("SUCCEEDED", "", "")
-		if got := fmt.Sprint(log.moves); got != "[false false false true true true]" {
-			r.Errorf("got %s", got)
+		for i := range 6 {
+			err := runStep(ctx, fmt.Sprint("outer ", i), func(ctx context.Context) error {
+				_, _ = worker.StepWith(ctx, fmt.Sprint("inner ", i), worker.StepPolicy{MaxAttempts: 1}, fail)
+				return nil
+			})
+			if err != nil {
+				return 0, err
+			}
+			_, err = worker.StepWith(ctx, fmt.Sprint("try ", i), worker.StepPolicy{MaxAttempts: 2, BackoffBase: time.Millisecond}, fail)
+			if _, failed := errors.AsType[*worker.StepError](err); !failed {
+				return 0, err
+			}
+			log.compare(r.T, i, fmt.Sprint(worker.ShouldRestart(ctx)))
 		}
+		return 0, nil
 	})
+	for range 17 {
+		r.must(r.master.Client().Signal(r.Context(), r.id, "say", strings.Repeat("x", 60_000)))
+	}
+	r.wantEnd("SUCCEEDED", "", "")
+	if got := fmt.Sprint(log.moves); got != "[false false false true true true]" {
+		r.Errorf("got %s", got)
+	}
 }
 
 func TestShouldRestartCountsEntriesAndResults(t *testing.T) {
@@ -124,7 +121,7 @@ func TestShouldRestartCountsEntriesAndResults(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)
-			r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
 				started, finished := 0, 0
 				g, ctx := worker.NewGroup(ctx)
 				for range c.branches {

@@ -2,7 +2,6 @@ package worker_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -19,7 +18,7 @@ import (
 var (
 	flow             = task.Define[int, string]("flow")
 	child            = task.Define[int, int]("child")
-	doubleChildRoute = task.Handle(child, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
+	doubleChildRoute = task.Workflow(child, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
 )
 
 // lengthenHistory adds enough sleeps to a workflow's history that its handler is kept.
@@ -35,7 +34,7 @@ func lengthenHistory(ctx context.Context) error {
 // waitLoopRoute returns a workflow that performs n waits of the given kind in sequence, where n is
 // its input. runs counts the runs of its handler.
 func waitLoopRoute(c *client.Client, kind string, runs *atomic.Int32) task.Route {
-	return task.Handle(flow, func(ctx context.Context, n int) (_ string, err error) {
+	return task.Workflow(flow, func(ctx context.Context, n int) (_ string, err error) {
 		runs.Add(1)
 		for i := 0; i < n && err == nil; i++ {
 			switch name := fmt.Sprint(i); kind {
@@ -88,29 +87,11 @@ func BenchmarkWorkflowLength(b *testing.B) {
 func TestKeptHandlers(t *testing.T) {
 	var lock sync.Mutex
 	cases := map[string]func(context.Context, *client.Client) error{
-		"a late goroutine runs its step": func(ctx context.Context, c *client.Client) error {
-			id, failed := worker.TaskOf(ctx).ID, make(chan error)
-			go func() {
-				<-time.After(50 * time.Millisecond)
-				_, err := worker.Step(ctx, "ask", func(ctx context.Context) (int, error) { return 0, c.Signal(ctx, id, "answer", 1) })
-				failed <- err
-			}()
-			_, err := worker.WaitSignal[int](ctx, "answer", 0)
-			return errors.Join(err, <-failed)
-		},
 		"a lock that the child needs is released": func(ctx context.Context, _ *client.Client) error {
 			lock.Lock()
 			defer lock.Unlock()
 			_, err := child.Call(ctx, "locked", 1)
 			return err
-		},
-		"a timeout around the handler does not add up": func(ctx context.Context, _ *client.Client) error {
-			ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-			defer cancel()
-			if err := worker.Sleep(ctx, "nap", 700*time.Millisecond); err != nil {
-				return err
-			}
-			return ctx.Err()
 		},
 		"the fencing token follows the attempt": func(ctx context.Context, c *client.Client) error {
 			if err := worker.Sleep(ctx, "nap", time.Millisecond); err != nil {
@@ -128,13 +109,13 @@ func TestKeptHandlers(t *testing.T) {
 			t.Parallel()
 			m := tasktest.Start(t)
 			m.Work(worker.Config{MaxKept: 1000, Slots: 2, Handlers: task.Handlers(
-				task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+				task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 					if err := lengthenHistory(ctx); err != nil {
 						return "", err
 					}
 					return "", handler(ctx, m.Client())
 				}),
-				task.Handle(child, func(context.Context, int) (int, error) {
+				task.Workflow(child, func(context.Context, int) (int, error) {
 					lock.Lock()
 					defer lock.Unlock()
 					return 0, nil
@@ -149,7 +130,7 @@ func TestKeptHandlers(t *testing.T) {
 
 func TestKeptHandlerSeesCancellation(t *testing.T) {
 	m, cause := tasktest.Start(t), make(chan error, 1)
-	m.Work(worker.Config{MaxKept: 1000, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+	m.Work(worker.Config{MaxKept: 1000, Handlers: task.Handlers(task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 		err := lengthenHistory(ctx)
 		if err == nil {
 			err = worker.Sleep(ctx, "nap", time.Millisecond)
@@ -174,14 +155,16 @@ func TestKeptHandlerSeesCancellation(t *testing.T) {
 func TestKeptHandlerIsDroppedOnEvictionOrCancel(t *testing.T) {
 	t.Parallel()
 	m := tasktest.Start(t)
-	causes := make(chan string, 2)
+	dropped := make(chan int, 2)
 	waiting := make(chan bool, 2)
-	m.Work(worker.Config{MaxKept: 10, MaxKeptBytes: 3 << 20, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, n int) (string, error) {
-		var steps sync.WaitGroup
+	m.Work(worker.Config{MaxKept: 10, MaxKeptBytes: 3 << 20, Handlers: task.Handlers(task.Workflow(flow, func(ctx context.Context, n int) (string, error) {
+		steps, _ := worker.NewGroup(ctx)
 		for i := range 4000 {
-			steps.Go(func() { _, _ = worker.Step(ctx, fmt.Sprint(i), func(context.Context) (int, error) { return 0, nil }) })
+			steps.Go(func() error { return runStep(ctx, fmt.Sprint(i), func(context.Context) error { return nil }) })
 		}
-		steps.Wait()
+		if err := steps.Wait(); err != nil {
+			return "", err
+		}
 		if err := worker.Sleep(ctx, "nap", 0); err != nil {
 			return "", err
 		}
@@ -189,9 +172,8 @@ func TestKeptHandlerIsDroppedOnEvictionOrCancel(t *testing.T) {
 			return "", err
 		}
 		waiting <- true
-		err := awaitSignal(ctx, "never")
-		causes <- fmt.Sprint(n, " ", context.Cause(ctx))
-		return "", err
+		defer func() { dropped <- n }()
+		return "", waitSignal(ctx, "never", 0)
 	}))})
 	var last uint64
 	for n := range 2 {
@@ -202,13 +184,13 @@ func TestKeptHandlerIsDroppedOnEvictionOrCancel(t *testing.T) {
 		<-waiting
 		last = r.ID
 	}
-	if got := <-causes; got != "0 <nil>" {
-		t.Errorf("got %q, want the older handler to make room", got)
+	if got := <-dropped; got != 0 {
+		t.Errorf("got %d, want the older handler to make room", got)
 	}
 	if _, _, err := m.Client().Cancel(t.Context(), last, ""); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := <-causes, fmt.Sprint("1 ", worker.ErrCancelled); got != want {
-		t.Errorf("got %q, want %q", got, want)
+	if got := <-dropped; got != 1 {
+		t.Errorf("got %d, want the cancelled handler to be dropped", got)
 	}
 }

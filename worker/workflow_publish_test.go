@@ -71,7 +71,7 @@ func TestAsk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m, ctx := tasktest.Start(t), t.Context()
 			c := m.Client()
-			w := m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+			w := m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Workflow(basket, fillBasket))})
 			ask := func(requestID, item string, want int, wantErr error) {
 				t.Helper()
 				got, err := addItem.Ask(ctx, c, basketSignal(t, "ada", requestID), item)
@@ -111,7 +111,7 @@ func TestAsk(t *testing.T) {
 				t.Errorf("after the replays: version %d of task %d is %s, %v; want each value once", got.Version, got.Task, got.Data, err)
 			}
 
-			m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+			m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(basket, fillBasket))})
 			ask("", "milk", 1, nil)
 			ask("r6", "tea", 6, nil)
 			ask("", "leave", 0, client.ErrNoAnswer)
@@ -125,7 +125,7 @@ func TestRepeatedRequestOfAnArchivedTask(t *testing.T) {
 	if _, err := c.UpdateQueue(ctx, "default", client.QueueSettings{RetainCount: new(uint64(0)), Archive: client.ArchiveAll}); err != nil {
 		t.Fatal(err)
 	}
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(basket, fillBasket))})
 	pay := basketSignal(t, "ada", "payment")
 	pay.Name, pay.Value = "add", "pay"
 	first, err := c.Ask(ctx, pay)
@@ -155,7 +155,7 @@ func TestLargeAnswerOfARemovedTask(t *testing.T) {
 	if _, err := c.UpdateQueue(ctx, "default", client.QueueSettings{RetainCount: new(uint64(0)), Archive: client.ArchiveNone}); err != nil {
 		t.Fatal(err)
 	}
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(basket, fillBasket))})
 	start, err := basket.Task([]string{strings.Repeat("x", 300_000)})
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func TestLargeAnswerOfARemovedTask(t *testing.T) {
 
 func TestUnreceivedRequestGetsNoAnswer(t *testing.T) {
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(basket, fillBasket))})
 	misspelled := basketSignal(t, "ada", "r1")
 	misspelled.Name = "ad"
 	id, err := m.Client().SendSignal(t.Context(), misspelled)
@@ -193,7 +193,7 @@ func TestUnreceivedRequestGetsNoAnswer(t *testing.T) {
 
 func TestConcurrentAsksGetTheirOwnAnswers(t *testing.T) {
 	m := tasktest.Start(t)
-	m.Work(worker.Config{MaxKept: 10, Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	m.Work(worker.Config{MaxKept: 10, Handlers: task.Handlers(task.Workflow(basket, fillBasket))})
 	var g errgroup.Group
 	for n := range 50 {
 		to := basketSignal(t, "ada", "")
@@ -217,7 +217,7 @@ func publishAll(t *testing.T, handler func(ctx context.Context, attempt int) err
 	t.Helper()
 	m := tasktest.Start(t)
 	flow := task.Define[int, int]("flow")
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (int, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(flow, func(ctx context.Context, _ int) (int, error) {
 		return 0, handler(ctx, worker.TaskOf(ctx).Attempt)
 	}))})
 	_, err := m.Client().UpdateQueue(t.Context(), "default", client.QueueSettings{KeepSteps: new(true)})
@@ -305,7 +305,7 @@ func TestWatchLargeValues(t *testing.T) {
 		t.Errorf("before the start: %v", err)
 	}
 	sizes := []int{1, 300_000, 2, 1 << 20}
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (int, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(flow, func(ctx context.Context, _ int) (int, error) {
 		for _, size := range sizes {
 			if err := stage.Publish(ctx, strings.Repeat("x", size)); err != nil {
 				return 0, err

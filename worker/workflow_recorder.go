@@ -72,15 +72,16 @@ func (r *stepRecorder) enqueue(step *taskraftv1.StepDone) *pendingStep {
 }
 
 // wait blocks until the step is on the disks of a quorum, or until the attempt becomes invalid.
-// Completed work should be recorded, so wait ignores ErrDraining, and any deadline or cancellation
-// that the handler has added to ctx.
+// Completed work must be recorded before the attempt's report ends it, so that a retry does not repeat
+// that work and a saga can undo it. wait therefore ignores every stop but the loss of the attempt, and
+// any deadline or cancellation that the handler has added to ctx.
 func (p *pendingStep) wait(ctx context.Context) error {
 	handlerCtx := handlerContext(ctx)
 	select {
 	case err := <-p.done:
 		return err
 	case <-handlerCtx.Done():
-		if cause := context.Cause(handlerCtx); !errors.Is(cause, ErrDraining) {
+		if cause := context.Cause(handlerCtx); !errors.Is(cause, ErrDraining) && !errors.Is(cause, ErrCancelled) && !errors.Is(cause, ErrTimedOut) {
 			return cause
 		}
 		return <-p.done

@@ -53,6 +53,8 @@ const (
 	ReplayReturned  ReplayOutcome = "returned"
 	ReplayRestarted ReplayOutcome = "restarted"
 	ReplayFailed    ReplayOutcome = "failed"
+	// ReplayCompensated means that the task was cancelled, and has no compensation left to run.
+	ReplayCompensated ReplayOutcome = "compensated"
 )
 
 // Replay runs handler against the history of a workflow, so that you can test new code before you
@@ -86,7 +88,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	}()
 	select {
 	case r := <-done:
-		return masters.buildReplayReport(r), nil
+		return masters.buildReplayReport(r, a.history.Load()), nil
 	case <-ctx.Done():
 		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), context.Cause(ctx))
 	}

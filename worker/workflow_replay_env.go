@@ -132,8 +132,8 @@ func (r *replayEnv) recordUnused(h *history) {
 	r.unused = unused
 }
 
-// buildReplayReport builds the result of a replay from the report of its attempt.
-func (r *replayEnv) buildReplayReport(last report) ReplayReport {
+// buildReplayReport builds the result of a replay from the report of its attempt. h may be nil.
+func (r *replayEnv) buildReplayReport(last report, h *history) ReplayReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := ReplayReport{Outcome: ReplayPending, WouldPublish: r.published, Unused: r.unused, Disagreements: r.disagreements}
@@ -145,6 +145,8 @@ func (r *replayEnv) buildReplayReport(last report) ReplayReport {
 		}
 	}
 	switch {
+	case last.complete != nil && h != nil && h.isCancelled():
+		out.Outcome = ReplayCompensated
 	case last.complete != nil:
 		out.Outcome = ReplayReturned
 		out.Result = Result{Data: last.complete.GetResult(), ContentType: last.complete.GetContentType(), FollowUp: last.complete.GetFollowUp()}

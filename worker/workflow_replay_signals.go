@@ -12,7 +12,7 @@ func (h *history) unusedSignals() (names []string) {
 	received := h.receivedSignalCounts()
 	for _, s := range h.steps {
 		name := s.GetName()
-		unused := isSignal(s.GetKind()) && h.examinedSignals[name] <= s.GetIndex() && s.GetIndex() < received[name]
+		unused := isSignal(s.GetKind()) && s != h.cancellation && h.examinedSignals[name] <= s.GetIndex() && s.GetIndex() < received[name]
 		if unused && !slices.Contains(names, name) {
 			names = append(names, name)
 		}

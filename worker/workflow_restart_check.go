@@ -18,9 +18,6 @@ func (h *history) checkLeftBehind(ctx context.Context) error {
 	left := h.unreceivedSignals()
 	request := findAnswered(left)
 	signal, certain := h.findHandled(left, sealerFrom(ctx))
-	// Neither of these exists below feature level 7, where a program may have relied on idempotent
-	// steps.
-	binding := certain && (h.isScheduled() || h.askedToRestart)
 	h.mu.Unlock()
 	if request != nil {
 		reason := disagreement(request, "answered", "restarts before it", restoreRemedy)
@@ -36,7 +33,7 @@ func (h *history) checkLeftBehind(ctx context.Context) error {
 		was = "was"
 	}
 	reason := fmt.Errorf("signal %q number %d %s handled, but this replay restarts before it: %s", signal.GetName(), signal.GetIndex()+1, was, restoreRemedy)
-	return h.disagree(ctx, signal, binding, reason)
+	return h.disagree(ctx, signal, true, reason)
 }
 
 // unreceivedSignals returns the signals that a restart would carry over. It ignores the names that

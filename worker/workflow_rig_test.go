@@ -20,8 +20,6 @@ import (
 type (
 	rigHandler = func(context.Context, int) (int, error)
 	rigRequest = worker.Request[int, int]
-	// handlerForm is a way to register a workflow.
-	handlerForm = func(*task.Definition[int, int], rigHandler) task.Route
 )
 
 const (
@@ -30,10 +28,6 @@ const (
 )
 
 var (
-	handleForm   handlerForm = task.Handle[int, int]
-	workflowForm handlerForm = task.Workflow[int, int]
-	handlerForms             = map[string]handlerForm{"Handle": handleForm, "Workflow": workflowForm}
-
 	rigFlow = task.Define[int, int]("rig", func(t *client.Task) {
 		t.MaxAttempts = 2
 		t.BackoffBase = time.Millisecond
@@ -52,6 +46,7 @@ type workflowRig struct {
 	worker  *tasktest.Worker
 	config  worker.Config // for the next deployments
 	timeout time.Duration // of the workflow's attempts; 0 means the default
+	usesHandle bool // the next deployments register the handler with task.Handle
 
 	mu      sync.Mutex
 	effects []string
@@ -77,10 +72,14 @@ func (r *workflowRig) countInLog(text string) int {
 }
 
 // addWorker starts a worker beside the deployed one.
-func (r *workflowRig) addWorker(form handlerForm, handler rigHandler) *tasktest.Worker {
+func (r *workflowRig) addWorker(handler rigHandler) *tasktest.Worker {
 	cfg := r.config
+	register := task.Workflow[int, int]
+	if r.usesHandle {
+		register = task.Handle[int, int]
+	}
 	cfg.Logger = slog.New(slog.NewTextHandler(r, nil))
-	cfg.Handlers = task.Handlers(form(rigFlow, handler), task.Handle(rigChild, func(ctx context.Context, command string) (int, error) {
+	cfg.Handlers = task.Handlers(register(rigFlow, handler), task.Handle(rigChild, func(ctx context.Context, command string) (int, error) {
 		switch command {
 		case "hang":
 			<-ctx.Done()
@@ -93,10 +92,10 @@ func (r *workflowRig) addWorker(form handlerForm, handler rigHandler) *tasktest.
 }
 
 // deploy replaces the worker, and submits the workflow if there is none.
-func (r *workflowRig) deploy(form handlerForm, handler rigHandler) {
+func (r *workflowRig) deploy(handler rigHandler) {
 	r.Helper()
 	r.stopWorker()
-	r.worker = r.addWorker(form, handler)
+	r.worker = r.addWorker(handler)
 	if r.id == 0 {
 		receipt, err := rigFlow.Submit(r.Context(), r.master.Client(), 0, func(t *client.Task) { t.Timeout = r.timeout })
 		r.must(err)
@@ -176,9 +175,9 @@ func (r *workflowRig) history() worker.History {
 	return history
 }
 
-func (r *workflowRig) replay(form handlerForm, handler rigHandler, history worker.History) worker.ReplayReport {
+func (r *workflowRig) replay(handler rigHandler, history worker.History) worker.ReplayReport {
 	r.Helper()
-	report, err := worker.Replay(r.Context(), form(rigFlow, handler).Handler, history)
+	report, err := worker.Replay(r.Context(), task.Workflow(rigFlow, handler).Handler, history)
 	r.must(err)
 	return report
 }
@@ -222,9 +221,3 @@ func fillHistory(ctx context.Context) error {
 
 func nap(ctx context.Context, name string) error { return worker.Sleep(ctx, name, 10*time.Millisecond) }
 
-// forEachForm runs a test for each way to register a workflow.
-func forEachForm(t *testing.T, test func(*workflowRig, handlerForm)) {
-	for name, form := range handlerForms {
-		t.Run(name, func(t *testing.T) { test(newWorkflowRig(t), form) })
-	}
-}

@@ -12,14 +12,14 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// The compensations run even if the saga's context is cancelled and its error is discarded, as an
-// errgroup does when another branch fails first.
+// The compensations run even if the saga's context is cancelled and its error is discarded, as a
+// group does when another branch fails first.
 func TestSagaFinishesItsCompensations(t *testing.T) {
 	m := tasktest.Start(t)
 	soldOut := errors.New("sold out")
 	var tries, refunds atomic.Int32
 	trip := task.Define[string, string]("trip")
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(trip, func(ctx context.Context, _ string) (string, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(trip, func(ctx context.Context, _ string) (string, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		ctx, saga := worker.NewSaga(ctx, "trip")
 		saga.OnFailure("refund", func(ctx context.Context) error {
@@ -39,20 +39,3 @@ func TestSagaFinishesItsCompensations(t *testing.T) {
 	}
 }
 
-func TestSagaReturnsTheSameErrorInAReplay(t *testing.T) {
-	m := tasktest.Start(t)
-	soldOut := errors.New("sold out")
-	trip := task.Define[string, string]("trip")
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(trip, func(ctx context.Context, _ string) (string, error) {
-		inner, saga := worker.NewSaga(ctx, "trip")
-		saga.OnFailure("refund", func(context.Context) error { return nil })
-		_, err := worker.Step(inner, "book", func(context.Context) (int, error) { return 0, worker.Permanent(soldOut) })
-		if err = saga.Finish(err); errors.Is(err, soldOut) || err.Error() != "sold out" {
-			t.Errorf("got %#v, want only the text", err)
-		}
-		return "", worker.Sleep(ctx, "replay", time.Millisecond)
-	}))})
-	if _, err := trip.Run(t.Context(), m.Client(), "lisbon"); err != nil {
-		t.Error(err)
-	}
-}

@@ -26,6 +26,7 @@ import (
 //  6. An error that a replay might not get stops the run, and so does a suspension unless the
 //     handler is kept. Once its steps have ended, the branches get the turn one last time, the
 //     youngest first, to run their deferred calls with runtime.Goexit.
+//  7. A run that winds down starts only compensations (workflow_saga_cancel.go).
 //
 // Only the branch with the turn evaluates conditions, and it does so without history.mu.
 
@@ -62,6 +63,9 @@ type scheduler struct {
 	turns    int  // number of turns given
 	idle     bool // only the masters can let a branch continue
 
+	isWindingDown bool // the task was cancelled, or the handler has returned beside open sagas
+	isClosing     bool // the last branch, which compensates those sagas, has been added
+
 	phase runPhase
 	err   error // the result of the run, once it is stopping
 }
@@ -91,8 +95,8 @@ func (s *scheduler) stop(err error) {
 // stopIfInterrupted stops the run if its attempt has ended, or its task is being suspended.
 func (s *scheduler) stopIfInterrupted() {
 	switch h := s.history; {
-	case h.mismatchErr != nil:
-		s.stop(h.mismatchErr)
+	case h.stopErr != nil:
+		s.stop(h.stopErr)
 	case s.outerCtx.Err() != nil:
 		s.stop(context.Cause(s.outerCtx))
 	case h.dropped:
@@ -166,9 +170,13 @@ func (s *scheduler) updatePositions() {
 // becomeIdle suspends the task (rule 5), or stops the run if a suspension would be wrong.
 func (s *scheduler) becomeIdle() {
 	h := s.history
+	if s.isWindingDown && len(h.blocked) == 0 {
+		s.startClosingBranch()
+		return
+	}
 	var waits []*branchWait
 	for _, b := range s.queue {
-		if b.wait == nil {
+		if b.wait == nil || s.isWindingDown {
 			continue
 		}
 		h.positionOf(b.wait) // finds the signals that are missing now

@@ -138,7 +138,7 @@ func TestEveryRunOfAWorkflowMakesTheSameMoves(t *testing.T) {
 		r.id = receipt.ID
 		for n := 0; err == nil; n++ {
 			if n%15 == 0 {
-				r.deploy(workflowForm, handler)
+				r.deploy(handler)
 			}
 			<-time.After(rand.N(10 * time.Millisecond))
 			name := []string{"x", "y", fmt.Sprint("signal ", rand.N(branches))}[rand.N(3)]
@@ -221,7 +221,7 @@ func TestEffectsAgreeWithAnswersAcrossDeployments(t *testing.T) {
 			} else {
 				code.perRound += dice.IntN(5)
 			}
-			r.deploy(workflowForm, code.handler(r))
+			r.deploy(code.handler(r))
 			var callers sync.WaitGroup
 			for range 5 {
 				callers.Go(func() {

@@ -9,7 +9,7 @@ import (
 )
 
 // step runs a step of a branch, and returns in the turn of the step's outcome. call replays or runs
-// the step, as outside a Workflow.
+// the step.
 func (b *branch) step(ctx context.Context, name string, call func(context.Context) error) error {
 	s, h := b.scheduler, b.scheduler.history
 	h.mu.Lock()
@@ -32,6 +32,7 @@ func (b *branch) step(ctx context.Context, name string, call func(context.Contex
 		b.yield(closing, nil)
 		return errSagaClosed(name)
 	}
+	b.blockIfWindingDown(ctx)
 	return b.runNewStep(ctx, name, call)
 }
 
@@ -150,8 +151,6 @@ func (h *history) recordPermanentError(ctx context.Context, name string, err err
 	index := h.nextTryIndex[name]
 	if unrecorded {
 		delete(h.permanentErrors, name)
-		delete(h.maskedStepErrors, name)
-		h.unrecordedFailures = nil
 	}
 	h.mu.Unlock()
 	if !unrecorded {

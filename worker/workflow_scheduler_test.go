@@ -63,7 +63,7 @@ func runWorkflowCases(t *testing.T, cases map[string]workflowCase) {
 				if mode == "kept" {
 					r.keepHandlers()
 				}
-				r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+				r.deploy(func(ctx context.Context, _ int) (int, error) {
 					if mode == "kept" {
 						r.check(fillHistory(ctx))
 					}
@@ -210,17 +210,6 @@ func TestBranches(t *testing.T) {
 				return errors.Join(g.Wait(), worker.Publish(ctx, "value", 1), nap(ctx, "nap"))
 			})
 		}, "SUCCEEDED", "", "inner"},
-		"late goroutine inside a step": {func(ctx context.Context, r *workflowRig) error {
-			return runStep(ctx, "outer", func(ctx context.Context) error {
-				var g errgroup.Group
-				g.Go(func() error { return waitSignal(ctx, "reply", 0) })
-				<-time.After(10 * time.Millisecond)
-				err := runStep(ctx, "send", func(ctx context.Context) error {
-					return r.master.Client().Signal(ctx, worker.TaskOf(ctx).ID, "reply", 1)
-				})
-				return errors.Join(err, g.Wait())
-			})
-		}, "SUCCEEDED", "", ""},
 		"Workflow as a function": {func(ctx context.Context, r *workflowRig) error {
 			inner := worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 				return worker.Result{}, nap(ctx, "nap")
@@ -240,6 +229,22 @@ func TestWorkflowMisuseIsExplained(t *testing.T) {
 				return g.Wait()
 			})
 		}, "DEAD", "use worker.NewGroup", "withdraw"},
+		"wait in a goroutine of a step": {func(ctx context.Context, _ *workflowRig) error {
+			return runStep(ctx, "outer", func(ctx context.Context) error {
+				var g errgroup.Group
+				g.Go(func() error { return nap(ctx, "nap") })
+				return g.Wait()
+			})
+		}, "DEAD", "a goroutine of its own", ""},
+		"child that is never awaited": {func(ctx context.Context, _ *workflowRig) error {
+			rigChild.Start(ctx, "forgotten", "hang")
+			rigChild.Start(ctx, "cancelled", "hang").Cancel()
+			return nil
+		}, "DEAD", `which would be cancelled: ["forgotten"]`, ""},
+		"restart without a child": {func(ctx context.Context, _ *workflowRig) error {
+			rigChild.Start(ctx, "forgotten", "hang")
+			return rigFlow.Restart(ctx, 1)
+		}, "DEAD", `which would be cancelled: ["forgotten"]`, ""},
 		"outer context in a step": {func(ctx context.Context, r *workflowRig) error {
 			return runStep(ctx, "outer", func(context.Context) error { return r.step(ctx, "stray") })
 		}, "DEAD", "the outer context", ""},
@@ -293,7 +298,7 @@ func TestMutexAcrossAStepFailsTheAttempt(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	r := newWorkflowRig(t)
-	r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
 		var mu sync.Mutex
 		g, ctx := worker.NewGroup(ctx)
 		for _, name := range []string{"a", "b"} {
@@ -307,16 +312,6 @@ func TestMutexAcrossAStepFailsTheAttempt(t *testing.T) {
 		return 0, g.Wait()
 	})
 	r.wantEnd("DEAD", "replace mutexes", "a")
-}
-
-func TestGroupsNeedAWorkflow(t *testing.T) {
-	r := newWorkflowRig(t)
-	r.deploy(handleForm, func(ctx context.Context, _ int) (int, error) {
-		g, ctx := worker.NewGroup(ctx)
-		g.Go(func() error { return r.step(ctx, "branch") })
-		return 0, g.Wait()
-	})
-	r.wantEnd("DEAD", "registered with Workflow", "")
 }
 
 func TestSagasWithBranches(t *testing.T) {
@@ -381,7 +376,7 @@ func TestSagasWithBranches(t *testing.T) {
 
 func TestDeferredCallsRunWhileUnwinding(t *testing.T) {
 	r := newWorkflowRig(t)
-	r.deploy(workflowForm, func(ctx context.Context, _ int) (_ int, err error) {
+	r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
 		defer func() { r.record("root ", err, " ", ctx.Err() != nil) }()
 		defer func() { r.check(r.step(ctx, "release")) }()
 		g, _ := worker.NewGroup(ctx)
@@ -407,14 +402,14 @@ func TestMiddlewareAroundAWorkflow(t *testing.T) {
 			return res, err
 		}
 	}}
-	r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) { return 0, nap(ctx, "nap") })
+	r.deploy(func(ctx context.Context, _ int) (int, error) { return 0, nap(ctx, "nap") })
 	r.wantEnd("SUCCEEDED", "", "before, parked true, parked false, after")
 }
 
 func TestInterruptedWorkflowDoesNotRefund(t *testing.T) {
 	r := newWorkflowRig(t)
 	r.config.DrainTimeout = time.Millisecond
-	r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
 		return 0, r.transfer(ctx, func() error {
 			return runStep(ctx, "deposit", func(ctx context.Context) error {
 				r.record("hang")
@@ -424,7 +419,7 @@ func TestInterruptedWorkflowDoesNotRefund(t *testing.T) {
 		})
 	})
 	r.eventually("the step", func() bool { return len(r.recorded()) == 2 })
-	r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) { return 0, r.step(ctx, "deposit") })
+	r.deploy(func(ctx context.Context, _ int) (int, error) { return 0, r.step(ctx, "deposit") })
 	r.wantEnd("SUCCEEDED", "", "withdraw, hang, deposit")
 }
 
@@ -438,7 +433,7 @@ func TestKeptWorkflow(t *testing.T) {
 		r.check(fillHistory(ctx))
 		return r.account(func(rigRequest) bool { return false })(ctx, 0)
 	}
-	r.deploy(workflowForm, handler)
+	r.deploy(handler)
 	r.wantAnswer(depositRequest, 10, "10")
 	r.awaitWait("deposit")
 	_, err := r.master.Client().Ask(r.Context(), client.Signal{Task: r.id, Name: "deposit", Value: "text"})
@@ -449,7 +444,7 @@ func TestKeptWorkflow(t *testing.T) {
 	if running.Load() != 0 {
 		t.Error("the worker has stopped without unwinding its kept handler")
 	}
-	r.deploy(workflowForm, handler)
+	r.deploy(handler)
 	r.wantAnswer(depositRequest, 0, "10")
 	r.wantEnd("SUCCEEDED", "", "")
 }
@@ -514,28 +509,6 @@ func (r *workflowRig) selectingAccount(ctx context.Context, balance int) (int, e
 	}
 }
 
-func TestSwitchingFormsKeepsTheHistory(t *testing.T) {
-	r := newWorkflowRig(t)
-	branches := r.account(func(rigRequest) bool { return false })
-	round := func() {
-		r.wantAnswer(withdrawRequest, 10, "rejected")
-		r.wantAnswer(depositRequest, 10, "10")
-		r.wantAnswer(withdrawRequest, 10, "0")
-	}
-	for range 2 {
-		r.deploy(handleForm, r.selectingAccount)
-		round()
-		r.deploy(workflowForm, branches)
-		round()
-	}
-	report := r.replay(workflowForm, branches, r.history())
-	if report.Outcome != worker.ReplayPending || len(report.Unused)+len(report.WouldRun)+len(report.Disagreements) > 0 {
-		t.Errorf("the replay test reports %+v", report)
-	}
-	r.wantAnswer(depositRequest, 0, "0")
-	r.wantEnd("SUCCEEDED", "", "pay 1, pay 3, pay 5, pay 7")
-}
-
 // A new step has its result at the end of the history, so other branches overtake its branch.
 func TestNewStepInABranch(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -547,11 +520,11 @@ func TestNewStepInABranch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)
-			r.deploy(workflowForm, r.account(func(rigRequest) bool { return false }))
+			r.deploy(r.account(func(rigRequest) bool { return false }))
 			r.wantAnswer(depositRequest, 10, "10")
 			r.wantAnswer(withdrawRequest, 10, "0")
 			deployed := r.history().Task.GetSteps()[0].GetTime().AsTime()
-			r.deploy(workflowForm, r.account(func(request rigRequest) bool { return !c.onlyNewRequests || request.Time.After(deployed) }))
+			r.deploy(r.account(func(request rigRequest) bool { return !c.onlyNewRequests || request.Time.After(deployed) }))
 			r.ask(depositRequest, 0)
 			_, err := r.master.Client().Wait(r.Context(), r.id)
 			r.must(err)
@@ -577,9 +550,9 @@ func TestWorkflowBeginsNothingForARejectedRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)
-			r.deploy(workflowForm, shopCode{}.handler(r))
+			r.deploy(shopCode{}.handler(r))
 			r.wantAnswer(depositRequest, 1, "rejected")
-			r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
 				_, err := depositRequest.Next(ctx, 0).Get(ctx)
 				return 0, errors.Join(err, act(ctx, r))
 			})
@@ -595,7 +568,7 @@ func TestWorkflowBeginsNothingForARejectedRequest(t *testing.T) {
 // Signals reach a handler only between attempts.
 func TestRunningStepDelaysRequests(t *testing.T) {
 	r := newWorkflowRig(t)
-	r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
 		g, _ := worker.NewGroup(ctx)
 		g.Go(func() error {
 			return runStep(ctx, "slow", func(ctx context.Context) error {
@@ -608,18 +581,3 @@ func TestRunningStepDelaysRequests(t *testing.T) {
 	r.wantEnd("SUCCEEDED", "", "slow, pong")
 }
 
-func TestSwitchingAHandlerThatIgnoresAStepError(t *testing.T) {
-	r := newWorkflowRig(t)
-	handler := func(ctx context.Context, _ int) (int, error) {
-		_ = runStep(ctx, "optional", func(context.Context) error { return errDeclined })
-		return 0, waitSignal(ctx, "finish", 0)
-	}
-	r.deploy(handleForm, handler)
-	r.awaitWait("finish")
-	if report := r.replay(workflowForm, handler, r.history()); fmt.Sprint(report.WouldRun) != "[optional]" {
-		t.Errorf("the replay test reports %+v", report)
-	}
-	r.deploy(workflowForm, handler)
-	r.must(r.master.Client().Signal(r.Context(), r.id, "finish", 1))
-	r.wantEnd("DEAD", "declined", "")
-}

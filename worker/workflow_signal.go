@@ -32,8 +32,7 @@ type Signal[T any] struct {
 // /v1/tasks/{id}:signal, even before the handler waits for them. A signal that cannot be decoded is
 // skipped, with a line in the task's output.
 //
-// If timeout is not 0 and expires first, WaitSignal returns [ErrNotInTime]. The handler must return
-// any other error, including [ErrParked].
+// If timeout is not 0 and expires first, WaitSignal returns [ErrNotInTime].
 func WaitSignal[T any](ctx context.Context, name string, timeout time.Duration) (T, error) {
 	s, err := NextSignal[T](ctx, name, timeout).Get(ctx)
 	return s.Value, err

@@ -35,7 +35,7 @@ func MayFinish(ctx context.Context, name string) (bool, error) {
 }
 
 // addReceivedSignalCounts adds to a completion how many signals of each name the handler has received, and
-// warns about any that it has not.
+// warns about any that it has not, unless they pass to a successor.
 func (h *history) addReceivedSignalCounts(ctx context.Context, c *taskraftv1.Completion) {
 	h.mu.Lock()
 	names := slices.AppendSeq(slices.Collect(maps.Keys(h.nextSignalIndex)), maps.Keys(h.noPendingSignal))
@@ -43,7 +43,7 @@ func (h *history) addReceivedSignalCounts(ctx context.Context, c *taskraftv1.Com
 	var unreceived []string
 	for _, name := range slices.Compact(names) {
 		c.Signals = append(c.Signals, &taskraftv1.ReceivedSignals{Name: name, Count: h.received[name], NonePending: h.noPendingSignal[name]})
-		if h.nextSignalIndex[name] > h.received[name] && !h.noPendingSignal[name] {
+		if h.hasLostSignal(name) && !h.noPendingSignal[name] {
 			unreceived = append(unreceived, name)
 		}
 	}
@@ -53,4 +53,16 @@ func (h *history) addReceivedSignalCounts(ctx context.Context, c *taskraftv1.Com
 		fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without receiving the signals %q\n", unreceived)
 		recorderFrom(ctx).w.log.WarnContext(ctx, "handler returned without receiving all signals", "worker", t.Worker, "task", t.ID, "signals", unreceived)
 	}
+}
+
+// hasLostSignal reports whether the handler has left a signal with this name that no successor gets. The
+// caller must hold h.mu.
+func (h *history) hasLostSignal(name string) bool {
+	for index := h.received[name]; index < h.nextSignalIndex[name]; index++ {
+		s, _ := h.find(stepID{taskraftv1.StepKind_STEP_SIGNAL, name, index})
+		if s != nil && s.GetError() == "" && !s.GetPassesOn() {
+			return true
+		}
+	}
+	return false
 }

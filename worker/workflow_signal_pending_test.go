@@ -21,7 +21,7 @@ import (
 
 func TestNoSignalIsLostNearAnIdleTimeout(t *testing.T) {
 	m, chat := tasktest.Start(t), task.Define[int, []int]("chat")
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(chat, func(ctx context.Context, _ int) (got []int, _ error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(chat, func(ctx context.Context, _ int) (got []int, _ error) {
 		for {
 			switch n, err := worker.WaitSignal[int](ctx, "say", time.Millisecond); {
 			case err == nil:
@@ -64,7 +64,7 @@ func TestUnreceivedSignalsStayInTheRecord(t *testing.T) {
 	if err = errors.Join(err, c.Signal(t.Context(), id, "a", 2)); err != nil {
 		t.Fatal(err)
 	}
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 		_, err := worker.WaitSignal[int](ctx, "a", 0)
 		return "", errors.Join(err, c.Signal(ctx, id, "late", 3))
 	}))})
@@ -82,11 +82,11 @@ func TestChildCompensatesWhenParentIsCancelled(t *testing.T) {
 	m, booked := tasktest.Start(t), make(chan uint64, 1)
 	var refunds atomic.Int32
 	m.Work(worker.Config{Handlers: task.Handlers(
-		task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+		task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 			_, err := child.Call(worker.WithCancelSignal(ctx, "undo"), "hotel", 0)
 			return "", err
 		}),
-		task.Handle(child, func(ctx context.Context, _ int) (_ int, err error) {
+		task.Workflow(child, func(ctx context.Context, _ int) (_ int, err error) {
 			ctx, saga := worker.NewSaga(ctx, "hotel")
 			defer func() { err = saga.Finish(err) }()
 			if _, err := worker.Step(ctx, "book", func(ctx context.Context) (int, error) { booked <- worker.TaskOf(ctx).ID; return 0, nil }); err != nil {
@@ -114,7 +114,7 @@ func TestChildCompensatesWhenParentIsCancelled(t *testing.T) {
 
 func TestStepThatBecameChildIsNotRepeated(t *testing.T) {
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Handlers: task.Handlers(doubleChildRoute, task.Handle(flow, func(ctx context.Context, both int) (string, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(doubleChildRoute, task.Workflow(flow, func(ctx context.Context, both int) (string, error) {
 		if both == 1 || worker.TaskOf(ctx).Attempt == 1 {
 			if _, err := worker.Step(ctx, "charge", func(context.Context) (int, error) { return 0, nil }); err != nil {
 				return "", err
@@ -138,7 +138,7 @@ func TestIsLastAttempt(t *testing.T) {
 	m := tasktest.Start(t)
 	var mu sync.Mutex
 	got := ""
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(task.Workflow(flow, func(ctx context.Context, _ int) (string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		me := worker.TaskOf(ctx)

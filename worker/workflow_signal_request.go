@@ -83,6 +83,7 @@ func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.Req
 	if !awaitsAnswer(request) {
 		return b.exitUnlessRepeatable(h.checkReply(ctx, request, outcome))
 	}
+	b.blockIfWindingDown(ctx)
 	b.exitIfRejectionIsOwed()
 	answer := &taskraftv1.StepDone{Name: request.GetName(), Answers: request.GetRequestId()}
 	if err := fill(answer); err != nil {

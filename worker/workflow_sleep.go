@@ -15,8 +15,7 @@ const (
 	maxSleep            = 100 * maxSleepBelowLevel4
 )
 
-// Sleep is a durable timer: it waits for d, up to 100 years, without occupying a slot. The handler
-// must return any error from it, including [ErrParked].
+// Sleep is a durable timer: it waits for d, up to 100 years, without occupying a slot.
 func Sleep(ctx context.Context, name string, d time.Duration) error {
 	_, err := StartSleep(ctx, name, d).Get(ctx)
 	return err

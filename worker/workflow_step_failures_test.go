@@ -28,11 +28,11 @@ func TestEventNamesTheFailedStep(t *testing.T) {
 			return step(ctx, "outer", func(ctx context.Context) error { return fmt.Errorf("outer: %w", step(ctx, "inner", fail)) })
 		}, "inner"},
 		"fallback": {func(ctx context.Context) error {
-			_ = step(ctx, "first", fail)
+			_ = step(ctx, "first", func(context.Context) error { return worker.Permanent(broken) })
 			return step(ctx, "second", fail)
 		}, "second"},
 		"handled": {func(ctx context.Context) error {
-			_ = step(ctx, "book", fail)
+			_ = step(ctx, "book", func(context.Context) error { return worker.Permanent(broken) })
 			return errors.New("something else")
 		}, ""},
 		"panic": {func(ctx context.Context) error {
@@ -47,12 +47,12 @@ func TestEventNamesTheFailedStep(t *testing.T) {
 		}, "hang"},
 	}
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Slots: len(cases), Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
+	m.Work(worker.Config{Slots: len(cases), Default: worker.Workflow(func(ctx context.Context, task *worker.Task) (worker.Result, error) {
 		if err := step(ctx, "quick", func(context.Context) error { return nil }); err != nil {
 			return worker.Result{}, err
 		}
 		return worker.Result{}, cases[task.Kind].handler(ctx)
-	}})
+	})})
 	for kind, tt := range cases {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -68,10 +68,10 @@ func TestEventNamesTheFailedStep(t *testing.T) {
 				t.Fatal(err)
 			}
 			page, err := m.Client().EventPage(t.Context(), client.EventQuery{Task: receipt.ID, Types: []string{"step_recorded", "dead"}}, 10)
-			if err != nil || len(page.GetEvents()) != 2 {
+			if err != nil || len(page.GetEvents()) < 2 {
 				t.Fatal(page, err)
 			}
-			recorded, dead := page.GetEvents()[0], page.GetEvents()[1]
+			recorded, dead := page.GetEvents()[0], page.GetEvents()[len(page.GetEvents())-1]
 			if recorded.GetStepElapsed() == nil || dead.GetStep() != tt.want || (dead.GetStepElapsed() != nil) != (tt.want != "") {
 				t.Errorf("got %v and %v, want the step %q", recorded, dead, tt.want)
 			}

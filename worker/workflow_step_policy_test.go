@@ -38,7 +38,7 @@ func TestOutageIsNoFailedTry(t *testing.T) {
 				_, err := worker.StepWith(ctx, "book", worker.StepPolicy{MaxAttempts: 1}, book)
 				return worker.Result{}, err
 			}
-			m.Work(worker.Config{Slots: 1, Default: handler})
+			m.Work(worker.Config{Slots: 1, Default: worker.Workflow(handler)})
 			receipt, err := m.Client().Submit(t.Context(), client.Task{MaxAttempts: 1})
 			if err != nil {
 				t.Fatal(err)

@@ -19,7 +19,7 @@ func TestRunningStepIsVisible(t *testing.T) {
 			defer cancel()
 			order := task.Define[int, int]("order")
 			charged := make(chan struct{})
-			cfg := worker.Config{Handlers: task.Handlers(task.Handle(order, func(ctx context.Context, _ int) (int, error) {
+			cfg := worker.Config{Handlers: task.Handlers(task.Workflow(order, func(ctx context.Context, _ int) (int, error) {
 				return worker.Step(ctx, "charge", func(ctx context.Context) (int, error) {
 					select {
 					case <-charged:

@@ -18,7 +18,7 @@ const stepConflictTimeout = 5 * time.Second
 // of the recorded one. There is no conflict if the handler uses both, so checkStepType waits up to
 // timeout for it to use the recorded one.
 //
-// On a conflict the handler gets ErrParked, so that it neither falls back nor compensates, and its
+// On a conflict the run stops, so that the handler neither falls back nor compensates, and its
 // task fails permanently.
 func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Duration) error {
 	other := stepID{kind: taskraftv1.StepKind_STEP_CALL, name: id.name}
@@ -29,12 +29,12 @@ func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Dur
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for deadline := time.Now().Add(timeout); h.mismatchErr == nil; {
+	for deadline := time.Now().Add(timeout); h.stopErr == nil; {
 		if !h.isRecordedButUnclaimed(other) {
 			return nil
 		}
 		if !time.Now().Before(deadline) {
-			h.mismatchErr = Permanent(fmt.Errorf("%q is recorded as a %s, but the handler now uses it for a %s: "+
+			h.stopErr = Permanent(fmt.Errorf("%q is recorded as a %s, but the handler now uses it for a %s: "+
 				"restore the old code for this task, or use another name to do it again", id.name, was, is))
 			break
 		}

@@ -88,7 +88,7 @@ func TestSteps(t *testing.T) {
 		}
 		return strings.Repeat(yes.By+" ", pages) + string(rune('0'+paid%10)), nil
 	}
-	m.Work(worker.Config{Slots: 1, Handlers: task.Handlers(task.Handle(ship, handler), task.Handle(print, func(_ context.Context, text string) (int, error) {
+	m.Work(worker.Config{Slots: 1, Handlers: task.Handlers(task.Workflow(ship, handler), task.Handle(print, func(_ context.Context, text string) (int, error) {
 		did.record("print " + text)
 		if text == "" {
 			return 0, worker.Permanent(errors.New("an empty page"))
@@ -140,34 +140,34 @@ func TestInvalidStepsFailPermanently(t *testing.T) {
 	defer m.Close()
 	once := func(context.Context) (int, error) { return 1, nil }
 	m.Work(worker.Config{Slots: 4, Handlers: map[string]worker.Handler{
-		"twice": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		"twice": worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			if _, err := worker.Step(ctx, "a", once); err != nil {
 				return worker.Result{}, err
 			}
 			_, err := worker.Step(ctx, "a", once)
 			return worker.Result{}, err
-		},
-		"no name": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		}),
+		"no name": worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			return worker.Result{}, worker.Sleep(ctx, "", time.Second)
-		},
-		"bad name": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		}),
+		"bad name": worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			return worker.Result{}, worker.Sleep(ctx, "mail\n1", time.Second)
-		},
+		}),
 		"bad call": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			return worker.CallTask(ctx, "a", &taskraftv1.TaskSpec{Kind: "M\xfcller"})
 		},
-		"large": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		"large": worker.Workflow(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			_, err := worker.Step(ctx, "a", func(context.Context) (string, error) { return strings.Repeat("x", 16<<20), nil })
 			return worker.Result{}, err
-		},
-		"other type": func(ctx context.Context, t *worker.Task) (worker.Result, error) {
+		}),
+		"other type": worker.Workflow(func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 			if t.Attempt == 1 {
 				_, _ = worker.Step(ctx, "a", once)
 				return worker.Result{}, worker.RetryAfter(errors.New("again"), time.Millisecond)
 			}
 			_, err := worker.Step(ctx, "a", func(context.Context) ([]string, error) { return nil, nil })
 			return worker.Result{}, err
-		},
+		}),
 	}})
 	if _, err := worker.Step(t.Context(), "a", once); err == nil {
 		t.Error("a step outside of a handler")
@@ -201,7 +201,7 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 	var under sync.WaitGroup
 	under.Add(n)
 	pay := task.Define[int, int]("pay")
-	handlers := task.Handlers(task.Handle(pay, func(ctx context.Context, i int) (int, error) {
+	handlers := task.Handlers(task.Workflow(pay, func(ctx context.Context, i int) (int, error) {
 		first := worker.TaskOf(ctx).Attempt == 1
 		patient, cancel := context.WithCancel(ctx)
 		defer cancel()

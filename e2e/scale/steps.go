@@ -96,7 +96,7 @@ func (b *bench) withWorker(ctx context.Context, c *localcluster.Cluster, n int, 
 	cfg.ID = "steps"
 	cfg.Slots = min(n, stepSlots)
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	cfg.Default = handler
+	cfg.Default = worker.Workflow(handler)
 	cfg.DrainTimeout = time.Millisecond
 	workerCtx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -97,7 +97,7 @@ func (r *caseRun) startLastRelayWorker(keys *sealed.Keys) <-chan uint64 {
 	cfg.Masters = r.env.Addrs()
 	cfg.Queues = []worker.Queue{{Name: "relay.go"}}
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	cfg.Handlers = task.Handlers(task.Handle(task.Define[string, string]("plain"), func(ctx context.Context, text string) (string, error) {
+	cfg.Handlers = task.Handlers(task.Workflow(task.Define[string, string]("plain"), func(ctx context.Context, text string) (string, error) {
 		kept, err := worker.Step(ctx, "keep", func(context.Context) (string, error) { return text[1:] + "g", nil })
 		if err == nil {
 			arrived <- worker.TaskOf(ctx).ID

@@ -16,10 +16,7 @@ var catalogue = []string{"tea", "cake", "milk"}
 
 // Cart defines the workflow of one cart. This definition, and the requests and values below, are
 // shared by the pages and the workflow.
-var Cart = task.Define[struct{}, string]("cart", func(t *client.Task) {
-	t.Queue = "shop"
-	t.UniqueUntilResolved = true // so that no empty cart replaces a DEAD one before it is retried
-})
+var Cart = task.Define[struct{}, string]("cart", func(t *client.Task) { t.Queue = "shop" })
 
 const (
 	Add      = task.Request[string, int]("add")           // answers with the number of items

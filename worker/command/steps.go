@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/command/stepport"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -46,7 +47,7 @@ func (r *runner) startStepServer(ctx context.Context, runID string) *stepServer 
 		r.log.Debug("failed to open the socket for steps, so the command cannot record any", "err", err)
 		return nil
 	}
-	s := &stepServer{ctx: ctx, listener: socket, conns: make(map[net.Conn]struct{}), running: make(map[string]context.Context)}
+	s := &stepServer{ctx: handlerinfo.WithPlainSteps(ctx, true), listener: socket, conns: make(map[net.Conn]struct{}), running: make(map[string]context.Context)}
 	s.wg.Go(s.acceptLoop)
 	return s
 }

@@ -71,3 +71,17 @@ func RegisteredQueue(kind string) string {
 	}
 	return queue.(func() string)()
 }
+
+type plainStepsKey struct{}
+
+// WithPlainSteps returns a context that does or does not allow steps outside a workflow. Middleware
+// and commands may use them.
+func WithPlainSteps(ctx context.Context, allowed bool) context.Context {
+	return context.WithValue(ctx, plainStepsKey{}, allowed)
+}
+
+// AllowsPlainSteps reports whether WithPlainSteps has allowed steps in ctx.
+func AllowsPlainSteps(ctx context.Context) bool {
+	allowed, _ := ctx.Value(plainStepsKey{}).(bool)
+	return allowed
+}

@@ -99,7 +99,7 @@ func work(masters []string) error {
 	cfg.Queues = []worker.Queue{{Name: "go"}, {Name: "relay"}}
 	handleGreet := func(_ context.Context, name string) (string, error) { return "Hello, " + name, nil }
 	cfg.Handlers = task.Handlers(task.Handle(goSend, handleSend), task.Handle(goGreet, handleGreet),
-		task.Handle(goAsk, handleAsk), task.Handle(relay, handleRelay))
+		task.Workflow(goAsk, handleAsk), task.Workflow(relay, handleRelay))
 	return worker.Run(ctx, cfg)
 }
 

@@ -13,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/task"
 	"github.com/taskraft/taskraft/worker"
@@ -39,7 +37,7 @@ var (
 )
 
 func route[In, Out any](kind string, h func(context.Context, In) (Out, error)) task.Route {
-	return task.Handle(task.Define[In, Out](kind), h)
+	return task.Workflow(task.Define[In, Out](kind), h)
 }
 
 func main() {
@@ -105,7 +103,7 @@ func handlePad(_ context.Context, size int) (string, error) {
 
 func handleAll(ctx context.Context, _ none) ([]string, error) {
 	got := make([]string, 4)
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := worker.NewGroup(ctx)
 	g.Go(func() (err error) { got[0], err = gateTask.Call(ctx, "a", none{}); return err })
 	g.Go(func() (err error) { got[1], err = gateTask.Call(ctx, "b", none{}); return err })
 	g.Go(func() (err error) { got[2], err = worker.WaitSignal[string](ctx, "go", 0); return err })
@@ -174,7 +172,7 @@ func handlePatience(ctx context.Context, _ none) (got []string, err error) {
 
 func handleFan(ctx context.Context, in fanOutInput) (_ int, err error) {
 	texts, sizes := make([]string, in.N), make([]int, in.N)
-	var g errgroup.Group
+	g, _ := worker.NewGroup(ctx)
 	for i := range sizes {
 		sizes[i] = in.Size
 		if in.Native {
@@ -282,7 +280,7 @@ func handleLost(ctx context.Context, mode string) (_ string, err error) {
 		default:
 			_, err = worker.StepWith(ctx, "ship", worker.StepPolicy{MaxAttempts: 1}, flakyEffect("ship", 1))
 		}
-		if err == nil || errors.Is(err, worker.ErrParked) {
+		if err == nil {
 			return "ship", err
 		}
 		return worker.Step(ctx, "refund", flakyEffect("refund", 1))
@@ -321,10 +319,7 @@ func handleFallback(ctx context.Context, _ none) (string, error) {
 	if got, err := worker.Step(ctx, "card", flakyEffect("card", 100)); err == nil {
 		return got, nil
 	}
-	return worker.Step(ctx, "invoice", func(ctx context.Context) (string, error) {
-		<-ctx.Done()
-		return "", ctx.Err()
-	})
+	return worker.Step(ctx, "invoice", effectStep("invoice"))
 }
 
 func handleAfterwards(ctx context.Context, _ none) (string, error) {
@@ -346,7 +341,7 @@ func handleBranches(ctx context.Context, _ none) (_ none, err error) {
 	defer func() { err = undo.Finish(err) }()
 	undo.OnFailure("refund", compensation("refund", 0))
 	courier := gateTask.Start(ctx, "courier", none{})
-	var g errgroup.Group
+	g, _ := worker.NewGroup(ctx)
 	g.Go(func() error { _, err := courier.Get(ctx); return err })
 	g.Go(func() error {
 		if _, err := worker.Step(ctx, "pack", func(ctx context.Context) (string, error) {
@@ -426,7 +421,7 @@ func handleMourn(ctx context.Context, _ none) (got []string, err error) {
 }
 
 func handleIO(ctx context.Context, _ none) (answer string, err error) {
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := worker.NewGroup(ctx)
 	g.Go(func() (err error) { answer, err = worker.WaitSignal[string](ctx, "answer", 0); return err })
 	g.Go(func() error {
 		<-time.After(50 * time.Millisecond)

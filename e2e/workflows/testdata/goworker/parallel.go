@@ -4,15 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/taskraft/taskraft/worker"
 )
 
 // The handlers in this file have one branch that fails while another is still running.
 
 func handleBeside(ctx context.Context, _ none) (string, error) {
-	var g errgroup.Group
+	g, _ := worker.NewGroup(ctx)
 	g.Go(func() error {
 		_, err := worker.Step(ctx, "charge", func(ctx context.Context) (string, error) {
 			if _, err := effectStep("charge")(ctx); err != nil {
@@ -41,7 +39,7 @@ func handleUnnoticed(ctx context.Context, _ none) (_ none, err error) {
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
 	charge := padTask.Start(ctx, "charge", 1)
-	var g errgroup.Group
+	g, _ := worker.NewGroup(ctx)
 	g.Go(func() error {
 		_, err := charge.Get(ctx)
 		if err == nil {

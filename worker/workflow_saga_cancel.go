@@ -1,0 +1,238 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// A saga also compensates if its block cannot end: because the task was cancelled, or because the
+// workflow has gone on without it. The run then winds down. Its branches replay the history, and block
+// where they would start anything but a compensation. When none can continue, one last branch
+// compensates the sagas that are still open.
+
+// cancellationID is the signal for which the task waits while a saga is open. The masters record it
+// instead of finishing a task that is cancelled or passes its deadline, and run the task once more.
+var cancellationID = stepID{kind: taskraftv1.StepKind_STEP_SIGNAL, name: "saga (cancelled)"}
+
+var (
+	errSagaCancelled = errors.New("the task was cancelled inside the saga")
+	errLostRace      = fmt.Errorf("the saga has lost a race: %w", context.Canceled)
+	// errCompensated is the result of a cancelled task's run that has nothing left to compensate.
+	errCompensated = fmt.Errorf("the sagas have compensated: %w", ErrCancelled)
+)
+
+// sagaState is the part of a history that tracks its sagas. It is guarded by history.mu.
+type sagaState struct {
+	cancellation *taskraftv1.Step // the signal cancellationID, or nil; it never changes during a run
+	openSagas    []*Saga          // the sagas of branches that have neither succeeded nor compensated, oldest first
+	reportsSagas bool             // the masters know the signal cancellationID
+	// compensating is the number of sagas that are compensating. A history limit may have caused
+	// their failure, so their steps may use the slack that the masters allow beyond the limits.
+	compensating int
+	// compensationErr holds the permanent errors of the compensations of a run that winds down.
+	compensationErr error
+}
+
+// isCancelled reports whether the task runs only to compensate. It needs no lock.
+func (h *history) isCancelled() bool { return h.cancellation != nil }
+
+// hasCompensated reports whether the run of a cancelled task has undone all its work.
+func (h *history) hasCompensated() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.scheduler != nil && h.scheduler.err == errCompensated
+}
+
+func (h *history) addOpenSaga(ctx context.Context, s *Saga) {
+	reportsSagas := recorderFrom(ctx).hadFeatureLevel(feature.Compensations)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.openSagas = append(h.openSagas, s)
+	h.reportsSagas = reportsSagas
+}
+
+// removeOpenSaga notes that s has succeeded or has compensated. In the latter case, it has also run the
+// compensations of the sagas inside it.
+func (h *history) removeOpenSaga(s *Saga) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.openSagas = slices.DeleteFunc(h.openSagas, func(other *Saga) bool {
+		return other == s || (s.stopped && slices.Contains(slices.Collect(other.selfAndOuter), s))
+	})
+}
+
+// noteFailedCompensation keeps the error of a run that winds down, whose handler cannot return it.
+func (h *history) noteFailedCompensation(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.isScheduled() && h.scheduler.isWindingDown {
+		h.compensationErr = errors.Join(h.compensationErr, err)
+	}
+}
+
+// queueSagaWait tells the masters of an open saga before the next step, or with the next suspension.
+func (h *history) queueSagaWait() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.openSagas) == 0 || !h.reportsSagas || h.isCancelled() {
+		return
+	}
+	_, isOpen := h.openWaits[cancellationID]
+	isQueued := slices.ContainsFunc(h.pendingStarts, func(p *taskraftv1.Park) bool { return parkID(p) == cancellationID })
+	if !isOpen && !isQueued {
+		h.pendingStarts = append(h.pendingStarts, cancellationID.toPark())
+	}
+}
+
+// cancelSagaWaitIfClosed lets a suspension tell the masters that no saga is open any more. The caller
+// must hold h.mu.
+func (h *history) cancelSagaWaitIfClosed() {
+	if _, isOpen := h.openWaits[cancellationID]; isOpen && len(h.openSagas) == 0 && h.scheduler != nil {
+		h.pendingCancels = append(h.pendingCancels, cancellationID.toPark())
+	}
+}
+
+// mayStartWork reports whether the caller may start a step, a wait or a reply. The caller must hold h.mu.
+func (h *history) mayStartWork(ctx context.Context) bool {
+	return !h.isScheduled() || !h.scheduler.isWindingDown || ctx.Value(compensationKey{}) != nil || ctx.Value(stepNameKey{}) != nil
+}
+
+func (b *branch) mayStartWork(ctx context.Context) bool {
+	h := b.scheduler.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mayStartWork(ctx)
+}
+
+// blockIfWindingDown is called before a branch starts something new. If it may not, the branch does not
+// get the turn again until it is unwound. b may be nil.
+func (b *branch) blockIfWindingDown(ctx context.Context) {
+	if b != nil && !b.mayStartWork(ctx) {
+		b.yield(noPosition, nil)
+	}
+}
+
+// hasPassedCancellation reports whether the handler has got a result that followed the cancellation of
+// its task. A saga that ends only now was therefore still open then.
+func (s *scheduler) hasPassedCancellation() bool {
+	cancellation, position := s.history.find(cancellationID)
+	return cancellation != nil && position < s.cursor
+}
+
+// hasUnreachedWorkBeforeCancellation reports whether an earlier run has got further than this one. The
+// caller must hold h.mu.
+func (h *history) hasUnreachedWorkBeforeCancellation(sealer Sealer) bool {
+	_, end := h.find(cancellationID)
+	return slices.ContainsFunc(h.steps[:end], func(s *taskraftv1.Step) bool {
+		return s.GetKind() != taskraftv1.StepKind_STEP_FAILURE && h.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer)
+	})
+}
+
+// hasLostRace reports whether err results from a cancellation of the saga's context that has no cause. A
+// group gives a branch's error as the cause, and that error may still have the task retried.
+func (s *Saga) hasLostRace(b *branch, err error) bool {
+	return errors.Is(err, context.Canceled) && b.scheduler.isCancelledByHandler(s.ctx) && context.Cause(s.ctx) == context.Canceled
+}
+
+// markLostSagas marks the open sagas that the workflow has gone on without, now that the branch with the
+// turn finishes the task. It reports whether there are any. A saga of that branch without a call of
+// Finish counts as successful. The caller must hold history.mu.
+func (s *scheduler) markLostSagas() bool {
+	h := s.history
+	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool {
+		isInProgress := saga.branch != s.holder && slices.Contains(s.branches, saga.branch)
+		return !isInProgress && !saga.isAbandoned
+	})
+	for _, saga := range h.openSagas {
+		saga.isLost = true
+		saga.stopped = true
+		saga.stoppedInThisRun = true
+	}
+	return len(h.openSagas) > 0
+}
+
+// windDownLostSagas ends the run of a handler that has succeeded, after its lost sagas have compensated.
+func (s *scheduler) windDownLostSagas() {
+	if s.phase != phaseRunning || !s.markLostSagas() {
+		s.stop(nil)
+		return
+	}
+	s.isWindingDown = true
+	s.history.wakeAll() // ends the waits and backoffs of those sagas
+}
+
+// compensateLostSagas is called before a restart, when b is the only branch. b may be nil.
+func (b *branch) compensateLostSagas() {
+	if b == nil {
+		return
+	}
+	h := b.scheduler.history
+	h.mu.Lock()
+	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isAbandoned })
+	h.mu.Unlock()
+	if err := b.compensateOpenSagas(errLostRace); err != nil {
+		b.exit(err)
+	}
+}
+
+// startClosingBranch is called when no branch of a run that winds down can continue. It adds a branch
+// that compensates the open sagas and ends the run. The other branches only get unwound.
+func (s *scheduler) startClosingBranch() {
+	h := s.history
+	s.stopIfRejectionIsOwed()
+	if s.isClosing {
+		s.stop(errDeadlock)
+	}
+	if s.phase == phaseRunning {
+		s.isClosing = true
+		s.queue, s.ready = nil, nil
+		s.spawn(func() {
+			cause, result := errLostRace, error(nil)
+			if h.isCancelled() {
+				cause, result = errSagaCancelled, errCompensated
+			}
+			err := s.closingBranch().compensateOpenSagas(cause)
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if h.compensationErr != nil {
+				err = Permanent(errors.Join(cause, h.compensationErr))
+			}
+			s.stop(cmp.Or(err, result))
+		})
+	}
+	s.dispatch()
+}
+
+// closingBranch returns the branch that startClosingBranch has added. The caller must not hold history.mu.
+func (s *scheduler) closingBranch() *branch {
+	s.history.mu.Lock()
+	defer s.history.mu.Unlock()
+	return s.holder
+}
+
+// compensateOpenSagas compensates the open sagas, the youngest first. An outer saga also runs the
+// compensations of the sagas inside it.
+func (b *branch) compensateOpenSagas(cause error) error {
+	h := b.scheduler.history
+	h.mu.Lock()
+	outermost := slices.DeleteFunc(slices.Clone(h.openSagas), func(saga *Saga) bool { return slices.Contains(h.openSagas, saga.outer) })
+	h.mu.Unlock()
+	var failures []error
+	for _, saga := range slices.Backward(outermost) {
+		err := saga.compensate(b, cause)
+		if err != nil && !IsPermanent(err) {
+			return err
+		}
+		failures = append(failures, err)
+	}
+	if failed := errors.Join(failures...); failed != nil {
+		return Permanent(failed)
+	}
+	return nil
+}
