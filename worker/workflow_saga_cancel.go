@@ -129,9 +129,7 @@ func (s *scheduler) hasPassedCancellation() bool {
 // caller must hold h.mu.
 func (h *history) hasUnreachedWorkBeforeCancellation(sealer Sealer) bool {
 	_, end := h.find(cancellationID)
-	return slices.ContainsFunc(h.steps[:end], func(s *taskraftv1.Step) bool {
-		return s.GetKind() != taskraftv1.StepKind_STEP_FAILURE && h.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer)
-	})
+	return h.firstUnreached(h.steps[:end], sealer) != nil
 }
 
 // hasLostRace reports whether err results from a cancellation of the saga's context that has no cause. A

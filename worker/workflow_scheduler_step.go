@@ -131,9 +131,12 @@ func (b *branch) settleStep(ctx context.Context, name string, err error) error {
 	case isParked(err) && sagaFrom(ctx).isStopped(): // the saga has ended the step's backoff
 		b.position = anyPosition
 		return errSagaClosed(name)
-	case isParked(err) || resultLost || !IsPermanent(err):
+	case isParked(err) || resultLost:
 		s.stopIfInterrupted()
 		s.stop(err)
+	case !IsPermanent(err):
+		s.stopIfInterrupted()
+		s.stop(s.explainUnreachedStep(ctx, err))
 	case b.position == noPosition: // nothing was recorded, because of a limit or an invalid name
 		b.position = anyPosition
 	}
@@ -186,4 +189,25 @@ func (s *scheduler) stepContext(ctx context.Context) (context.Context, func()) {
 		cancel(nil)
 		expire()
 	}
+}
+
+// firstUnreached returns the first of steps that this run of the handler has not asked for, or nil. The
+// caller must hold h.mu.
+func (h *history) firstUnreached(steps []*taskraftv1.Step, sealer Sealer) *taskraftv1.Step {
+	for _, s := range steps {
+		if s.GetKind() != taskraftv1.StepKind_STEP_FAILURE && h.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
+			return s
+		}
+	}
+	return nil
+}
+
+// explainUnreachedStep adds a remedy to the retryable error of a step, if an earlier run has got past that
+// step without a record of it. The caller must hold history.mu.
+func (s *scheduler) explainUnreachedStep(ctx context.Context, err error) error {
+	next := s.history.firstUnreached(s.history.steps, sealerFrom(ctx))
+	if len(s.branches) > 1 || next.GetKind() != taskraftv1.StepKind_STEP_RUN {
+		return err
+	}
+	return fmt.Errorf("%w (an earlier run has gone on to step %q without this step: to continue after its error, call it with StepWith)", err, next.GetName())
 }
