@@ -120,6 +120,7 @@ func (w *frozenWorkload) level2Commands() {
 	w.tenants()
 	w.holdsAndApps()
 	w.scopesAndSuccessors()
+	w.sagasAndPassedSignals()
 }
 
 // blobs creates a task whose payload and attachment are the same blob.
@@ -218,6 +219,34 @@ func (w *frozenWorkload) scopesAndSuccessors() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{
 		Schedule: "shop-report", Cron: "@yearly", Task: &fsmpb.TaskSpec{Queue: "blog"}, App: fsm.CodeOwner, Revision: "r1", DefaultOverlap: true, RunAtCreate: true,
 	}}})
+}
+
+// sagasAndPassedSignals leaves an open saga, one that waits to compensate, and a workflow that has passed a
+// signal on to its successor.
+func (w *frozenWorkload) sagasAndPassedSignals() {
+	session := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
+		Worker: "w9", Boot: "b1", Slots: 8, Ttl: int64(time.Hour), Queues: []*fsmpb.QueueWeight{{Queue: "trips", Weight: 1}}, Steps: true, Compensates: true,
+	}}}).Session.ID
+	w.submit(&fsmpb.TaskSpec{Queue: "trips"}, &fsmpb.TaskSpec{Queue: "trips"})
+	for range 2 {
+		digest := &fsmpb.TaskSpec{Queue: "trips", Kind: "digest", UniqueKey: "ada", UniqueUntilResolved: true}
+		signal := &fsmpb.Signal{UniqueKey: "ada", Queue: digest.Queue, Kind: &digest.Kind, Name: "event"}
+		w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{digest}, Signal: signal}}})
+	}
+	running := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 3}}}).Tasks
+	if len(running) != 3 {
+		w.t.Fatalf("%d workflows assigned, want 3", len(running))
+	}
+	for _, t := range running[:2] {
+		waits := []*fsmpb.Park{{Kind: uint32(fsm.StepSignal), Name: "approve"}, {Kind: uint32(fsm.StepSignal), Name: fsm.CancellationKey.Name}}
+		w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w9", Boot: "b1", Items: []*fsmpb.Failure{
+			{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: waits}},
+		}}}})
+	}
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{running[1].ID}}}})
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: "w9", Boot: "b1", Items: []*fsmpb.Completion{
+		{Task: running[2].ID, Fence: running[2].Fence, Signals: []*fsmpb.ReceivedSignals{{Name: "event", Count: 1}}},
+	}}}})
 }
 
 // batches creates one batch in a single command, one in chunks, and one that is canceled.

@@ -17,8 +17,8 @@ type retryOptions struct {
 	// waitsForGroupLimit means that the task is a child task that must wait because of its group's
 	// concurrency limit. It is used only at feature level 4.
 	waitsForGroupLimit bool
-	redo Redo
-	keepsSteps bool // the client has asked to keep all steps, even for a new payload
+	redo               Redo
+	keepsSteps         bool // the client has asked to keep all steps, even for a new payload
 	// retryDependents also retries the tasks that were cancelled because this task failed.
 	retryDependents bool
 	change          *fsmpb.Change // may be nil

@@ -23,7 +23,7 @@ import (
 type Sweep struct {
 	ID         uint64
 	Action     SweepAction
-	Kills bool // the cancellation kills its tasks instead
+	Kills      bool              // the cancellation kills its tasks instead
 	What       *fsmpb.TaskFilter // must not be modified
 	Reason     string
 	StartedAt  int64
@@ -48,7 +48,7 @@ type sweepRecord struct {
 	filter        *fsmpb.TaskFilter
 
 	action          SweepAction
-	kills bool // the cancellation kills its tasks instead
+	kills           bool          // the cancellation kills its tasks instead
 	change          *fsmpb.Change // may be nil
 	retryDependents bool
 	requesterToken  uint64 // number of the token that requested the change

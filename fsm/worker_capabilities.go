@@ -17,7 +17,7 @@ type Capabilities struct {
 	kinds, programs    []string // sorted; empty means all
 	supportsSteps      bool     // whether the worker can continue tasks that have recorded steps
 	supportsBlobs      bool
-	compensates bool
+	compensates        bool
 	refusedTaskClasses map[Class]bool
 	// declaredTaskClasses lists every combination of kind, program and protocol features that the
 	// worker has declared, including those that it has refused since. It is nil if the worker

@@ -359,8 +359,8 @@ func TestEarlierRestartBeforeHandledSignals(t *testing.T) {
 		code                 version
 		state, text, effects string
 	}{
-		"with steps":                {version{works: true}, "DEAD", text, "1, 2, 3"},
-		"without steps":             {version{}, "SUCCEEDED", "", ""},
+		"with steps":    {version{works: true}, "DEAD", text, "1, 2, 3"},
+		"without steps": {version{}, "SUCCEEDED", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)

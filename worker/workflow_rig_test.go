@@ -41,12 +41,12 @@ var (
 // workflowRig runs one workflow at a time under changing code, and records its effects.
 type workflowRig struct {
 	*testing.T
-	master  *tasktest.Master
-	id      uint64
-	worker  *tasktest.Worker
-	config  worker.Config // for the next deployments
-	timeout time.Duration // of the workflow's attempts; 0 means the default
-	usesHandle bool // the next deployments register the handler with task.Handle
+	master     *tasktest.Master
+	id         uint64
+	worker     *tasktest.Worker
+	config     worker.Config // for the next deployments
+	timeout    time.Duration // of the workflow's attempts; 0 means the default
+	usesHandle bool          // the next deployments register the handler with task.Handle
 
 	mu      sync.Mutex
 	effects []string
@@ -220,4 +220,3 @@ func fillHistory(ctx context.Context) error {
 }
 
 func nap(ctx context.Context, name string) error { return worker.Sleep(ctx, name, 10*time.Millisecond) }
-

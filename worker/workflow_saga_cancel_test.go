@@ -53,7 +53,9 @@ func TestCancelledSagas(t *testing.T) {
 		}, "CANCELLED", "", "charge a, charge b, refund b, refund a"},
 		"side by side": {func(ctx context.Context, r *workflowRig) error {
 			g, ctx := worker.NewGroup(ctx)
-			g.Go(func() error { return r.inSaga(ctx, "a", func(ctx context.Context) error { return waitSignal(ctx, "other", 0) }) })
+			g.Go(func() error {
+				return r.inSaga(ctx, "a", func(ctx context.Context) error { return waitSignal(ctx, "other", 0) })
+			})
 			g.Go(func() error { return errors.Join(nap(ctx, "nap"), r.inSaga(ctx, "b", awaitApproval)) })
 			return g.Wait()
 		}, "CANCELLED", "", "charge a, charge b, refund b, refund a"},

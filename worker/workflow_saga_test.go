@@ -38,4 +38,3 @@ func TestSagaFinishesItsCompensations(t *testing.T) {
 		t.Errorf("got %v after %d refunds, want one", err, refunds.Load())
 	}
 }
-

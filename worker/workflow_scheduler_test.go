@@ -580,4 +580,3 @@ func TestRunningStepDelaysRequests(t *testing.T) {
 	})
 	r.wantEnd("SUCCEEDED", "", "slow, pong")
 }
-

@@ -33,9 +33,9 @@ type Hello struct {
 	Steps bool
 	Blobs bool // the worker can download blobs
 	// Supervises is set if the worker reports handlers that hang (see fsm.Attempt.Supervised).
-	Supervises bool
+	Supervises  bool
 	Compensates bool // the worker runs the compensations of a cancelled saga
-	Has        []*fsmpb.Amount
+	Has         []*fsmpb.Amount
 	// Stuck lists the fencing tokens of attempts that are no longer valid, but whose handlers have
 	// not returned.
 	Stuck    []uint64

@@ -54,7 +54,7 @@ func startShop(ctx context.Context, admin *client.Client, cfg client.Config, lev
 			Masters: cfg.Masters, TokenFile: cfg.TokenFile, Queues: []worker.Queue{{Name: "shop"}, {Name: "receipts"}}, Slots: 16,
 			Handlers: map[string]worker.Handler{
 				"mail": countingHandler(new(atomic.Int64)), "report": countingHandler(&s.reports), "clock": countingHandler(&s.clocks), "ship": s.ship,
-"checkout": worker.Workflow(s.checkout),
+				"checkout": worker.Workflow(s.checkout),
 			},
 		})
 	})

@@ -21,7 +21,7 @@ type capabilities struct {
 	kinds, programs []string
 	unrunnableTypes []taskType
 	blobs           bool
-	compensates bool
+	compensates     bool
 	steps           bool // the worker supports steps; any other worker would repeat the recorded steps
 }
 

@@ -52,7 +52,7 @@ type Task struct {
 	UntilResolved bool // the task keeps the unique key while it is dead
 	// KeyQueue is the queue that the unique key belongs to. It follows the task below feature level 8.
 	KeyQueue     string
-	HasSuccessor bool // a later task has taken the unique key, and this task was not retried since
+	HasSuccessor bool   // a later task has taken the unique key, and this task was not retried since
 	Saga         string // "", SagaOpen, SagaCancelled or SagaExpired
 	AfterKill    string // the state in which the task ends, without compensating, after a kill; "": none
 	// These are set if the submit has left the option to the task's queue, at feature level 8 or higher.

@@ -33,7 +33,7 @@ const (
 
 // bulkOperation is the progress of a command that affects many tasks.
 type bulkOperation struct {
-	kills bool // a cancellation kills its tasks instead
+	kills     bool // a cancellation kills its tasks instead
 	kind      int
 	remaining []uint64 // the unprocessed tasks, ordered by id except for bulkRetryDead
 	reason    string

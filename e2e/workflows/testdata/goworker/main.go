@@ -54,7 +54,8 @@ func main() {
 		route("years", handleYears), route("full", handleFull), route("lost", handleLost), route("branches", handleBranches), route("late", handleLate),
 		route("impatient", handleImpatient), route("twice", handleTwice), route("unrecordable", handleUnrecordable), route("fallback", handleFallback),
 		route("afterwards", handleAfterwards), route("beside", handleBeside), route("unnoticed", handleUnnoticed), route("long", handleLong),
-		route("reordered", handleReordered), route("measure", handleMeasure), task.Workflow(task.Define[none, []string]("till"), handleTill),
+		route("reordered", handleReordered), route("measure", handleMeasure), route("till", handleTill),
+		route("trip", handleTrip), route("hotel", handleHotel), route("digest", handleDigest),
 	)
 	log.Fatal(worker.Run(context.Background(), cfg))
 }
@@ -341,7 +342,7 @@ func handleBranches(ctx context.Context, _ none) (_ none, err error) {
 	defer func() { err = undo.Finish(err) }()
 	undo.OnFailure("refund", compensation("refund", 0))
 	courier := gateTask.Start(ctx, "courier", none{})
-	g, _ := worker.NewGroup(ctx)
+	g, ctx := worker.NewGroup(ctx)
 	g.Go(func() error { _, err := courier.Get(ctx); return err })
 	g.Go(func() error {
 		if _, err := worker.Step(ctx, "pack", func(ctx context.Context) (string, error) {

@@ -22,7 +22,7 @@ import (
 // retryFlags are the flags that control what a retry includes.
 type retryFlags struct {
 	skipDependents, atOnce bool
-	fromStart, keepSteps bool
+	fromStart, keepSteps   bool
 	fromStep               string
 }
 
