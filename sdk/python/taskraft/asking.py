@@ -109,13 +109,15 @@ class Question:
         self._recipient, self._name = recipient, name
         self._end = _begin_waiting(timeout)
         self._request_id = request_id or unique_hex(16)
-        self._request = recipient.encode(name, value, self._request_id)
+        self._value = value
         self._response: Json = {}
 
     async def send(self) -> Json:
         """Delivers the request, and returns the masters' response."""
         with self._repeatable():
-            self._response = await self._recipient.ask_task(self._request, self._end)
+            await self._recipient.find_keys(self._end)
+            request = self._recipient.encode(self._name, self._value, self._request_id)
+            self._response = await self._recipient.ask_task(request, self._end)
         return self._response
 
     async def answer(self, want: Any) -> Any:

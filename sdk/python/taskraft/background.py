@@ -8,14 +8,14 @@ import concurrent.futures
 import contextlib
 import threading
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .process import PerProcess
 from .twins import is_blocking
 from .wire import Interrupt
 
 R = TypeVar("R")
-OnCancel = Callable[[], Awaitable[None]]
+OnCancel = Callable[[asyncio.Future[Any]], Awaitable[None]]  # gets the future of the work that goes on
 
 
 class Threads:
@@ -171,7 +171,7 @@ async def in_background(
         interrupt.set()
         if to_its_end and not future.cancel():
             if on_cancel is not None:
-                await on_cancel()
+                await on_cancel(ended)
             await asyncio.wait([ended])
             ended.exception()  # asyncio would log that nobody has asked for it
         raise

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import values
+from . import keyring, values
 from .convert import to_scalar
 from .masters import encode
 from .options import Options, normalized, to_spec
@@ -63,8 +63,7 @@ class Call(Generic[R]):
         """Runs the task as a step of the handler that calls: see Task.step.
 
         Without inherit, it does not take the caller's priority, labels and trace. With cancel_signal,
-        a child that has started gets a signal of this name instead of being cancelled, so that it
-        can compensate.
+        a child that has started gets a signal of this name instead of being cancelled.
         """
         return await call_step(name, self, inherit, cancel_signal)
 
@@ -76,6 +75,8 @@ class Call(Generic[R]):
 def call(kind: str, value: Any = None, /, **options: Unpack[Options]) -> Call[Any]:
     """Returns a task of a kind that another program handles, in whatever language.
 
-    value is all of its payload: mostly a dict.
+    value is all of its payload: mostly a dict. It is encrypted if this process defines the kind with keys.
     """
-    return Call(to_scalar(kind), values.encode_parameter(value), normalized(options))
+    plain: Call[Any] = Call(to_scalar(kind), values.encode_parameter(value), normalized(options))
+    keys = keyring.by_kind.get(plain.kind) if isinstance(plain.kind, str) else None  # the submit rejects other types
+    return plain if keys is None else keys.seal(plain)

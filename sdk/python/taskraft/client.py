@@ -32,13 +32,13 @@ from .notices import log_submit_warnings, warn_once
 from .numbers import unique_hex
 from .options import callback_specs, check_call, check_definition, to_calls
 from .process import PerProcess
-from .recipient import Recipient, keys_of
+from .recipient import Recipient, keys_of, signal_body
 from .records import ScheduleRecord
 from .runall import run_all
 from .schedules import create_schedule, schedule_spec
 from .settings import Settings
 from .stand_in import StandIn
-from .submitted import Submitted, signal_body
+from .submitted import Submitted
 from .twins import block, blocking, blocking_iterator
 from .unawaited import sent_if_unawaited
 from .workflow.context import find_handler, of_attempt
@@ -376,14 +376,16 @@ class Client(Management):
     ) -> Submitted[R]:
         """Signals the unfinished task that holds the call's unique_key, and submits the call first if there is none.
 
-        Both happen atomically. request_id is the idempotency key of the signal.
+        Both happen atomically. request_id is the idempotency key of the signal. From feature level 8,
+        unique_until defaults to "resolved", and a task that succeeds without receiving the signal
+        passes it to a successor.
         """
         check_call(call)
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             if not calls[0].options.get("unique_key"):
                 raise ValueError("signal_with_start: want a call with a unique_key")
-            return [await self._signal_with_start(calls[0], signal_body(name, value, request_id))]
+            return [await self._signal_with_start(calls[0], signal_body(name, value, request_id, keys_of(calls[0].read)))]
 
         with timeouts.timeout(timeout):
             return (await around_submit((call,), send))[0]

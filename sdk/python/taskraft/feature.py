@@ -15,6 +15,8 @@ HOLDS: Final = 7  # a snooze can hold its queue or key: earlier masters reject t
 APP_SCHEDULES: Final = 7  # an application owns the schedules that its workers declare
 SUPERVISION: Final = 8  # workers report hung handlers and blocked processes, and a late success counts
 DECLARATIONS: Final = 8  # a declared schedule has an owner without an application, and belongs to its queue
+COMPENSATIONS: Final = 8  # a task that is cancelled inside a saga runs again to compensate
+CHOSEN_STEPS: Final = 8  # a retry with a new payload says which steps it keeps
 SUCCESSORS: Final = 8  # a handler's submit of its own unique key creates its successor
 
 

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import copy
 import functools
 import math
 import time
+from collections.abc import Iterator
 from typing import Any
 
-from . import blobs, payloads, timeouts, values
+from . import blobs, keyring, payloads, timeouts, values
 from .call import Call
+from .convert import to_text
 from .durations import duration
 from .errors import NoAnswer, Refused, RequestRejected, TaskraftError
 from .feature import VALUES, lacks
@@ -36,6 +39,7 @@ class Recipient:
     """
 
     TOO_LATE = " within the timeout"
+    is_anonymous = True  # the caller has not passed the task's definition
 
     def __init__(
         self, masters: Masters, keys: Sealing | None, id: int, unique_key: str = "", start: Call[Any] | None = None,
@@ -93,13 +97,28 @@ class Recipient:
         """Fetches a large value, unless it is gone."""
         await blobs.fill(self._masters, self.id, step, "result")
 
+    async def find_keys(self, end: float | None = None) -> None:
+        """Sets keys if this process defines the task's kind with keys. It is called before anything is sent to the task."""
+        if self.keys is None and self.start is None and keyring.by_kind and self.is_anonymous:
+            with _limited(end):
+                self.keys = keyring.by_kind.get(self._scope.kind or await self._find_kind())
+
+    async def _find_kind(self) -> str:
+        """Returns "" if the caller may not see the task. GetValue comes first, because a record can be large."""
+        with _unless_forbidden():
+            return str((await copy.copy(self).get_value("kind", None)).get("kind", ""))
+        with _unless_forbidden():
+            if self.id:
+                record = await self._masters.read(f"/v1/tasks/{self.id}")
+            else:
+                path = f"/v1/tasks:find?{query(unique_key=self.unique_key)}"
+                record = await self._scope.send(lambda scope: self._masters.read(f"{path}&{query(**scope)}"))
+            return str(record["spec"].get("kind", ""))
+        return ""
+
     def encode(self, name: str, value: Any, request_id: str) -> Json:
         """Returns the fields of a request."""
-        data, content_type = values.encode_parameter(value), values.CONTENT_TYPE
-        if self.keys is not None:
-            data, content_type = self.keys.seal_signal(name, data, content_type)
-        request = {"name": name, "payload": base64.b64encode(data).decode(), "content_type": content_type, "request_id": request_id}
-        return check_inline(request, "a request")
+        return check_inline({**_encode_signal(name, value, self.keys), "request_id": request_id}, "a request")
 
     def decode(self, response: Json, want: Any) -> Any:
         """Returns the value or the answer in a response, as want."""
@@ -108,6 +127,8 @@ class Recipient:
             detail = f"{self._describe(step)} is gone: it was large, and retention has removed it"
             raise Refused(404, {"reason": "BLOB_GONE", "detail": detail})
         data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
+        if self.keys is None and content_type == SEALED:
+            self.keys = keyring.by_kind.get(response.get("kind", ""))
         if self.keys is not None:
             data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
         elif content_type == SEALED:
@@ -139,6 +160,30 @@ class Recipient:
 def keys_of(read: object) -> Sealing | None:
     """Returns the keys with which the reader of a task's result opens it, if the task is sealed."""
     return getattr(read, "keys", None)
+
+
+def signal_body(name: str, value: Any, request_id: str, keys: Sealing | None = None) -> dict[str, str]:
+    """Returns the request that sends a signal. keys are those of an encrypted task."""
+    body = _encode_signal(name, value, keys)
+    check_inline(body, "a signal")
+    return {**body, "request_id": request_id} if request_id else body
+
+
+def _encode_signal(name: str, value: Any, keys: Sealing | None) -> dict[str, str]:
+    data, content_type = values.encode_parameter(value), values.CONTENT_TYPE
+    if keys is not None:
+        data, content_type = keys.seal_signal(to_text(name, "name"), data, content_type)
+    return {"name": name, "payload": base64.b64encode(data).decode(), "content_type": content_type}
+
+
+@contextlib.contextmanager
+def _unless_forbidden() -> Iterator[None]:
+    """Ignores a rejected look-up, unless the signal would find no task either."""
+    try:
+        yield
+    except Refused as e:
+        if e.reason in ("TASK_NOT_FOUND", "KEY_AMBIGUOUS"):
+            raise
 
 
 def _wait_time(end: float, most: float) -> float:

@@ -63,9 +63,13 @@ class Keys:
 
         Tasks that have keys do this by themselves.
         """
-        if call.content_type == CONTENT_TYPE:
-            return call
         queue = call.options.get("queue") or ""
+        if call.content_type == CONTENT_TYPE:
+            if not isinstance(call.read, _Result):
+                return dataclasses.replace(call, read=_Result(self, queue, call.kind, call.read))
+            if (call.read.keys, call.read._queue) == (self, queue):
+                return call
+            call = call.read.unseal(call)
         payload = self._seal(
             self._primary, "payload", queue, call.kind, call.payload, call.content_type
         )
@@ -99,7 +103,7 @@ class Keys:
         return sealed, CONTENT_TYPE
 
     def seal_signal(self, name: str, data: bytes, content_type: str) -> tuple[bytes, str]:
-        """Seals the payload of a request. Its sender may not know the task's queue and kind, so it is bound to its name."""
+        """Seals the payload of a signal or a request. Its sender may not know the task's queue and kind, so it is bound to its name."""
         return self._seal(self._primary, "signal", "", name, data, content_type), CONTENT_TYPE
 
     def open_signal(self, name: str, data: bytes, content_type: str) -> tuple[bytes, str]:
@@ -169,6 +173,11 @@ class _Result(Generic[R]):
     def decrypt(self, data: bytes, content_type: str) -> tuple[bytes, str]:
         """Opens a sealed result, and returns it with its content type."""
         return self.keys.open("result", self._queue, self._kind, data, content_type)
+
+    def unseal(self, call: Call[R]) -> Call[R]:
+        """Returns the call from before it was sealed, to be sealed with other keys or for another queue."""
+        payload, content_type = self.keys.open("payload", self._queue, self._kind, call.payload, call.content_type)
+        return dataclasses.replace(call, payload=payload, content_type=content_type, read=self._read)
 
     def __call__(self, value: Any) -> R:
         return cast(R, value) if self._read is None else self._read(value)

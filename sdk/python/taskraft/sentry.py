@@ -51,7 +51,7 @@ class Reporting(middleware.Middleware):
                 if isinstance(e, Unwell) and not attempt._unwell_may_be_fatal:
                     raise
                 waits = attempt.steps.park and attempt.steps.error is None and not is_permanent(e)
-                is_new_failure = attempt._stopping in ("", "timed_out") and not attempt._abandoned
+                is_new_failure = attempt._stopping in ("", "timed_out") and not attempt._abandoned and not attempt.steps.has_compensated
                 if is_new_failure and not waits and not attempt.inline:
                     sentry_sdk.capture_exception(e)
                 raise

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-import base64
 import datetime
 import functools
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from . import blobs, payloads, results, timeouts, values
+from . import blobs, keyring, payloads, results, timeouts, values
 from .asking import Askable
 from .background import may_block
 from .call import Call
 from .changes import Changes, to_changes, with_options_of
 from .durations import Duration, to_seconds
 from .errors import CallTimeout, Refused, TaskCancelled, TaskDead
+from .feature import CHOSEN_STEPS, lacks
 from .follow import Update, follow
-from .limits import SEALED, check_inline
+from .limits import SEALED
 from .output import Output, read_output
 from .pages import listed
-from .recipient import Recipient, keys_of
+from .recipient import Recipient, keys_of, signal_body
 from .records import InputRecord, TaskRecord
 from .twins import blocking, blocking_iterator
 from .workflow.context import waiting_for_task
@@ -74,7 +74,9 @@ class Submitted(Askable, Generic[R]):
         return self._masters.cluster
 
     def _recipient(self) -> Recipient:
-        return Recipient(self._masters, keys_of(self._read), int(self.id))
+        recipient = Recipient(self._masters, keys_of(self._read), int(self.id))
+        recipient.is_anonymous = self._read is None
+        return recipient
 
     async def result(self, timeout: Duration | None = None) -> R:
         """Waits until the task has finished, and returns what its handler returned.
@@ -124,11 +126,17 @@ class Submitted(Askable, Generic[R]):
         return ParkedFor(kind, found.name, found.since, found.until, found.task)
 
     async def cancel(self, reason: str = "", *, timeout: Duration | None = None) -> bool:
-        """Cancels the task; a running one is told to stop. False: it had finished already."""
+        """Cancels the task; a running one is told to stop. False: it had finished already.
+
+        A workflow that is inside a saga first runs its compensations, even if it is DEAD.
+        """
         return await self._end(f"/v1/tasks/{self.id}:cancel", reason, timeout)
 
     async def kill(self, reason: str = "", *, timeout: Duration | None = None) -> bool:
-        """Moves a waiting task to the dead-letter queue. False: it had finished already."""
+        """Moves the task to the dead-letter queue, without compensations. False: it had finished already.
+
+        Below feature level 8, the task must be waiting.
+        """
         return await self._end(f"/v1/tasks/{self.id}:kill", reason, timeout)
 
     async def _end(self, path: str, reason: str, timeout: Duration | None) -> bool:
@@ -143,20 +151,24 @@ class Submitted(Askable, Generic[R]):
     async def retry(
         self,
         *,
-        dependents: bool = False,
+        dependents: bool = True,
         at_once: bool = False,
         from_step: str = "",
+        keep_steps: bool | None = None,
         payload: Call[Any] | None = None,
         timeout: Duration | None = None,
         **changes: Unpack[Changes],
     ) -> TaskRecord:
         """Runs a DEAD or CANCELLED task again, with a fresh set of attempts. A start time that is still ahead stays.
 
-        dependents also retries the tasks that were cancelled because this one did not succeed.
+        The tasks that were cancelled because this one did not succeed are retried too, unless dependents is false.
         at_once does not wait for the task's own dependencies. from_step redoes that step of a
         workflow, and all that came after it. payload is a call with new arguments, such as
         `send.call("ada@example.org")`, whose options from `using` count as changes. The changes are
         those of update.
+
+        A new payload for a workflow with recorded steps needs from_step or keep_steps, or it is Refused
+        with STEPS_RECORDED. keep_steps=True keeps all steps, and False runs the workflow from its start.
         """
         if payload is not None and not isinstance(payload, Call):
             raise TypeError(
@@ -164,9 +176,12 @@ class Submitted(Askable, Generic[R]):
                 "such as send.call(…) or taskraft.call(kind, value)"
             )
         changed = to_changes(changes if payload is None else with_options_of(payload, changes))
-        options = {"dependents": dependents, "at_once": at_once, "from_step": from_step}
+        options = {"at_once": at_once, "from_step": from_step}
         given: dict[str, Any] = {**options, "changes": changed}
         body = {name: value for name, value in given.items() if value}  # older masters lack some
+        body["dependents"] = bool(dependents)
+        if keep_steps is not None:
+            body["keep_steps"] = bool(keep_steps)
         calls: list[Call[Any]] = []
         with timeouts.timeout(timeout):
             if payload is not None:
@@ -174,13 +189,33 @@ class Submitted(Askable, Generic[R]):
                 if spec.kind != payload.kind:
                     raise ValueError(f"task {self.id} has the kind {spec.kind!r}, not {payload.kind!r}")
                 queue = changed.get("queue", spec.queue)
-                if payload.content_type == SEALED and queue != (payload.options.get("queue") or "default"):
-                    raise ValueError(f"the payload is encrypted for another queue: add using(queue={queue!r})")
+                payload = self._sealed_for(queue, payload, is_sealed=spec.content_type == SEALED)
                 calls = await payloads.refer(self._masters, [replace(payload, options={"queue": queue})])
                 body |= {name: value for name, value in calls[0].spec().items() if name in ("payload", "payload_blob", "content_type")}
-            path = f"/v1/tasks/{self.id}:retry"
-            request = functools.partial(self._masters.write, "POST", path, body, warns_in_header=True)
-            return TaskRecord(await payloads.supply(self._masters, calls, request))
+            return TaskRecord(await payloads.supply(self._masters, calls, functools.partial(self._send_retry, body)))
+
+    def _sealed_for(self, queue: str, payload: Call[Any], is_sealed: bool) -> Call[Any]:
+        """Returns the new payload of a retry, encrypted for the task's queue if either of them is encrypted."""
+        keys: Any = keys_of(payload.read)
+        if is_sealed and payload.content_type != SEALED:
+            keys = keys_of(self._read) or keyring.by_kind.get(payload.kind)
+        if keys is not None:
+            payload = keys.seal(replace(payload, options={"queue": queue}))
+        if payload.content_type == SEALED and queue != (payload.options.get("queue") or "default"):
+            raise ValueError(f"the payload is encrypted for another queue: add using(queue={queue!r})")
+        return payload
+
+    async def _send_retry(self, body: dict[str, Any]) -> dict[str, Any]:
+        path = f"/v1/tasks/{self.id}:retry"
+        try:
+            return await self._masters.write("POST", path, body, warns_in_header=True)
+        except Refused as e:
+            if e.reason != "MALFORMED_REQUEST" or '"keep_steps"' not in e.detail:
+                raise
+            if not body["keep_steps"]:
+                raise Refused(e.status, {"reason": e.reason, "detail": lacks("keep_steps=False", CHOSEN_STEPS)}) from None
+        # Masters of earlier versions always keep the steps.
+        return await self._send_retry({name: value for name, value in body.items() if name != "keep_steps"})
 
     async def update(self, *, timeout: Duration | None = None, **changes: Unpack[Changes]) -> TaskRecord:
         """Changes a SCHEDULED or READY task. `delay=0` runs it now. Needs feature level 4."""
@@ -210,8 +245,14 @@ class Submitted(Askable, Generic[R]):
         Every call is a new signal, and the handler receives those of one name in order. request_id
         is an idempotency key: the task takes one signal with this name and key.
         """
-        body = signal_body(name, value, request_id)
-        await self._masters.write("POST", f"/v1/tasks/{self.id}:signal", body, timeout=timeout)
+        with timeouts.timeout(timeout):
+            body = await self._signal_body(name, value, request_id)
+            await self._masters.write("POST", f"/v1/tasks/{self.id}:signal", body)
+
+    async def _signal_body(self, name: str, value: Any, request_id: str) -> dict[str, str]:
+        recipient = self._recipient()
+        await recipient.find_keys()
+        return signal_body(name, value, request_id, recipient.keys)
 
     def follow(
         self, *, output: bool = True, wait: bool = True, timeout: Duration | None = None
@@ -246,14 +287,3 @@ class Submitted(Askable, Generic[R]):
     signal_sync = blocking(signal)
     follow_sync = blocking_iterator(follow)
     output_sync = blocking_iterator(output)
-
-
-def signal_body(name: str, value: Any, request_id: str) -> dict[str, str]:
-    """Returns the request that sends a signal."""
-    body = {
-        "name": name,
-        "payload": base64.b64encode(values.encode_parameter(value)).decode(),
-        "content_type": values.CONTENT_TYPE,
-    }
-    check_inline(body, "a signal")
-    return {**body, "request_id": request_id} if request_id else body

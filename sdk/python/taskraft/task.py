@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from types import UnionType
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
-from . import frameworks, values
+from . import frameworks, keyring, values
 from .asking import V
 from .call import Call
 from .client import client
@@ -277,6 +277,10 @@ def task(
                 f"{new.kind}: an async handler runs on the event loop, not in a process"
             )
         registry[new.kind] = new
+        if keys is None:
+            keyring.by_kind.pop(new.kind, None)
+        else:
+            keyring.by_kind[new.kind] = keys
         return new
 
     return decorate if function is None else decorate(function)

@@ -7,7 +7,7 @@ import re
 import traceback
 from collections.abc import Iterator
 
-from .errors import Permanent
+from .errors import Permanent, TaskFailed, WaitTimeout
 
 MAX_ERROR = 4 << 10  # bytes that masters keep
 MAX_EXCEPTIONS = 16  # in one error
@@ -53,6 +53,13 @@ def members(error: BaseException) -> tuple[BaseException, ...]:
     if any(c.__name__ == "BaseExceptionGroup" for c in type(error).__mro__):
         return tuple(getattr(error, "exceptions", ()))
     return ()
+
+
+def final_in(error: BaseException) -> BaseException | None:
+    """Returns the error if retrying cannot help a workflow, or such a member of an exception group."""
+    if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
+        return error
+    return next(filter(None, map(final_in, getattr(error, "exceptions", ()))), None)
 
 
 def permanent_in(error: BaseException) -> Permanent | None:

@@ -3,8 +3,10 @@
 import base64
 import dataclasses
 import datetime
+import functools
 import json
 import os
+import re
 import shutil
 import tempfile
 from pathlib import Path
@@ -13,7 +15,7 @@ import pytest
 from workers import until
 
 import taskraft
-from taskraft import values
+from taskraft import keyring, values
 from taskraft.testing import Master
 
 pytest.importorskip("cryptography", reason="Debian's python3-cryptography")
@@ -117,7 +119,7 @@ def test_masters_see_no_steps(taskraft_master: Master) -> None:
 
 
 def test_call_of_a_task_elsewhere(taskraft_master: Master) -> None:
-    call = taskraft.call("whisper", {"text": "a"}, queue="t")
+    call = taskraft.Call("whisper", b'{"text": "a"}', {"queue": "t"})  # as from a process without the definition
     with pytest.raises(taskraft.TaskDead, match="the payload is not sealed"):
         taskraft_master.client.submit_sync(call).result_sync()
     assert taskraft_master.client.submit_sync(keys.seal(call)).result_sync() == "a!"
@@ -132,7 +134,7 @@ def test_results_have_the_key_of_their_payload(taskraft_master: Master) -> None:
 
 
 def test_plain_text_that_is_allowed(taskraft_master: Master) -> None:
-    call = taskraft.call("either", {"text": "a"}, queue="t")
+    call = taskraft.Call("either", b'{"text": "a"}', {"queue": "t"})
     task = taskraft_master.client.submit_sync(call)
     assert task.result_sync() == "a"
     assert either.run_sync("b") == "b"
@@ -182,12 +184,14 @@ async def safe() -> None:
         await request.answer(request.value * 50_000)
 
 
-def test_values_requests_and_answers_are_sealed(taskraft_master: Master) -> None:
+def test_values_requests_and_answers_are_sealed(taskraft_master: Master, monkeypatch: pytest.MonkeyPatch) -> None:
     client = taskraft_master.client
     assert safe.ask_with_start_sync("open", "pin", str) == "pin" * 50_000
     task = client.task(client.find_sync("safe").id, safe)
     assert task.value_sync("content") == client.by_key("safe", safe).value_sync("content") == "gold"
     assert {step.content_type for step in task.record_sync().steps} == {CONTENT_TYPE}
+    assert client.value_sync(task.id, "content") == "gold"
+    monkeypatch.delitem(keyring.by_kind, "safe")  # as in a process without the definition
     with pytest.raises(ValueError, match="is encrypted"):
         client.value_sync(task.id, "content")
     with pytest.raises(ValueError, match="was carried out, .* request_id='keyless'"):
@@ -196,7 +200,7 @@ def test_values_requests_and_answers_are_sealed(taskraft_master: Master) -> None
         sealed, _ = keys.seal_signal(name, b'""', "application/json")
         body = {"name": "open", "payload": base64.b64encode(sealed).decode(), "content_type": CONTENT_TYPE, "request_id": request_id}
         client.masters.change("POST", f"/v1/tasks/{task.id}:signal", body)
-    task.signal_sync("open", "", request_id="plain")
+    client.signal_sync(task.id, "open", "", request_id="plain")
     assert task.ask_sync("open", request_id="fits") == task.ask_sync("open", request_id="plain") == ""
     with pytest.raises(taskraft.RequestRejected, match="the signal was changed"):
         task.ask_sync("open", request_id="misplaced")
@@ -296,3 +300,58 @@ def test_errors_do_not_quote_decrypted_values(taskraft_master: Master, caplog: p
     record = submitted.wait_sync(30)
     assert "withheld" in caplog.text
     assert "4242 4242" not in caplog.text + json.dumps(record)
+
+
+@taskraft.task(queue="t", max_attempts=1, keys=keys)
+async def vault(secret: str, heard: list[str] = ()) -> list[str]:
+    """Collects what it is told, and passes it on in every way that a handler has."""
+    heard = [*heard, secret]
+    if "refused" in secret:
+        raise taskraft.Permanent("no such vault")
+    while (request := await taskraft.next_request("tell", str)).value != "end":
+        heard.append(request.value)
+        await request.answer(request.value)
+    if "restarted" not in secret:
+        await whisper.step("child", "hush child")
+        await taskraft.call("whisper", {"text": "hush untyped child"}, queue="t").step("untyped child")
+        await taskraft.fan_out("fan", [whisper.call("hush fan-out")])
+        await taskraft.restart("hush restarted", heard)
+    return heard
+
+
+def stored_bytes(master: Master) -> bytes:
+    return b"".join(file.read_bytes() for file in Path(master._dir.name).rglob("*") if file.is_file())
+
+
+def test_the_masters_store_nothing_readable_that_was_sent_to_an_encrypted_task(taskraft_master: Master) -> None:
+    client, keyed = taskraft_master.client, vault.using(unique_key="vault")
+    task = keyed.submit_sync("hush refused")
+    task.wait_sync(30)
+    client.task(task.id).retry_sync(payload=taskraft.Call("vault", b'{"secret": "hush retried"}'))
+    senders = {
+        "handle": task.signal_sync,
+        "handle by id": client.task(task.id, vault).signal_sync,
+        "id": functools.partial(taskraft.signal_sync, task.id),
+        "key": functools.partial(client.signal_by_key_sync, "vault"),
+        "key and kind": functools.partial(client.signal_by_key_sync, "vault", kind="vault"),
+        "start": lambda name, value: keyed.signal_with_start_sync(name, value, "hush start"),
+        "untyped start": functools.partial(client.signal_with_start_sync, taskraft.call("vault", "hush", queue="t", unique_key="vault")),
+        "ask": task.ask_sync,
+        "ask by id": functools.partial(client.ask_sync, task.id),
+        "ask by key": client.by_key("vault").ask_sync,
+        "ask with start": lambda name, value: keyed.ask_with_start_sync(name, value, str, "hush start"),
+    }
+    for way, send in senders.items():
+        send("tell", f"hush {way}")
+    for _ in range(2):
+        task.signal_sync("tell", "end")
+    assert task.result_sync(30) == ["hush retried", *(f"hush {way}" for way in senders), "hush restarted"]
+
+    untyped = taskraft.call("whisper", {"text": "hush untyped"}, queue="t")
+    assert whisper.using(on_success=[untyped], on_dead=[whisper.call("hush follow-up")]).run_sync("hush") == "hush!"
+    client.batch_sync([whisper.call("hush batch"), untyped], on_success=[untyped], follow_up=[whisper.call("hush")]).wait_sync(timeout=30)
+    client.schedule_sync("nightly", "@daily", untyped, run_at_create=True)
+    client.submit_sync(taskraft.call("plain", "readable control", queue="nobody")).signal_sync("tell", "readable signal")
+    stored = stored_bytes(taskraft_master)
+    assert b"readable control" in stored and b"readable signal" in stored
+    assert re.findall(rb"hush.{0,20}", stored) == []

@@ -53,11 +53,53 @@ def test_a_signal_is_received_or_reported(careful: bool, mode: str, caplog) -> N
     assert not task.existing
     again = keyed.signal_with_start_sync("say", 2, careful)
     assert (again.id, again.existing) == (task.id, True)
+    task.signal_sync("say", 3)
     task.signal_sync("end")
-    assert task.result_sync(60) == ([1, 2, "late"] if careful else [1])
+    assert task.result_sync(60) == ([1, 2, 3, "late"] if careful else [1])
     assert caplog.text.count("without receiving all signals named 'say'") == (not careful)
     if mode == "master":
-        assert sum(step.unreceived for step in task.record_sync().steps) == (0 if careful else 2)
+        assert sum(step.unreceived for step in task.record_sync().steps) == (0 if careful else 3)
+    successor = task.record_sync().successor
+    assert bool(successor) != careful
+    if successor:  # it has only the signal of signal-with-start
+        taskraft.signal_sync(successor, "end")
+        assert taskraft.client().task(successor).result_sync(60) == [2]
+
+
+@define
+async def digest(reads: bool) -> list[str]:
+    async def send() -> None:
+        if not did["sent"]:
+            await digest.using(unique_key="bob").signal_with_start("event", "during the last step", reads)
+        did["sent"] += 1
+
+    events = [await taskraft.wait_signal("event", str)] if reads else []
+    await taskraft.step("send", send)
+    await taskraft.sleep("replay", 0)
+    return events
+
+
+@pytest.mark.parametrize("reads", [True, False])
+def test_a_late_signal_with_start_starts_one_successor(reads: bool, caplog) -> None:
+    first = digest.using(unique_key="bob").signal_with_start_sync("event", "first", reads)
+    assert first.result_sync(60) == ["first"] * reads
+    second = taskraft.client().task(first.record_sync().successor)
+    assert second.result_sync(60) == ["during the last step"] * reads
+    assert (second.record_sync().successor, did["sent"], caplog.text) == (0, 2, "")
+
+
+@define
+def broken_entity() -> None:
+    raise taskraft.Permanent("the ledger is down")
+
+
+def test_signal_with_start_keeps_the_key_of_a_dead_task() -> None:
+    keyed = broken_entity.using(unique_key="carl")
+    keyed.signal_with_start_sync("deposit", 1).wait_sync(60)
+    with pytest.raises(taskraft.Refused, match="UNIQUE_KEY_TAKEN"):
+        keyed.signal_with_start_sync("deposit", 2)
+    keyed = broken_entity.using(unique_key="dora", unique_until="terminal")
+    assert keyed.signal_with_start_sync("deposit", 1).wait_sync(60).id != keyed.signal_with_start_sync("deposit", 2).id
 
 
 def test_signal_with_start_needs_a_key() -> None:

@@ -244,8 +244,9 @@ def _fail(running: Attempt, error: BaseException) -> None:
             result = _begin(declared[running.kind], payload, running)
     if result is None:
         return
-    result.errors.append(results.stop_error(running._stopping) or results.error_of(error))
-    if running.is_last or is_permanent(error) or running._stopping == "cancelled":
+    stopping = "cancelled" if running.steps.has_compensated else running._stopping
+    result.errors.append(results.stop_error(stopping) or results.error_of(error))
+    if running.is_last or is_permanent(error) or stopping == "cancelled":
         results.update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
         _send(signals.task_finished, result)
 

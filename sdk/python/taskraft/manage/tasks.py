@@ -22,8 +22,9 @@ from ..notices import log_warnings
 from ..output import OutputLine, read_line
 from ..options import check_definition
 from ..pages import chained, listed, query
+from ..recipient import Recipient, signal_body
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
-from ..submitted import Submitted, signal_body
+from ..submitted import Submitted
 from ..twins import blocking, blocking_iterator
 from ..waiting import pause
 from .base import Calls
@@ -202,9 +203,12 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
     ) -> Submitted[Any]:
         """Signals the task that find returns, and returns it: see Submitted.signal."""
-        body = {**signal_body(name, value, request_id), "unique_key": to_text(unique_key, "unique_key")}
-        scope = KeyScope.of(queue, kind)
-        answer = await scope.send(lambda fields: self.masters.write("POST", "/v1/tasks:signal", body | fields, timeout=timeout))
+        key, scope = to_text(unique_key, "unique_key"), KeyScope.of(queue, kind)
+        recipient = Recipient(self.masters, None, 0, key, scope=scope)
+        with timeouts.timeout(timeout):
+            await recipient.find_keys()
+            body = {**signal_body(name, value, request_id, recipient.keys), "unique_key": key}
+            answer = await scope.send(lambda fields: self.masters.write("POST", "/v1/tasks:signal", body | fields))
         return self.task(answer["id"])
 
     def tasks(
@@ -279,6 +283,19 @@ class TaskCalls(Calls):
         body = {"reason": reason, "validate_only": dry_run}
         return await self._start_sweep("/v1/tasks:cancel", _bulk_expressions(filter, fields), body, timeout)
 
+    async def kill_all(
+        self,
+        filter: str = _OMITTED,
+        *,
+        reason: str = "",
+        dry_run: bool = False,
+        timeout: Duration | None = None,
+        **fields: Unpack[TaskFilter],
+    ) -> SweepRecord:
+        """Kills the unfinished tasks that match, so that no saga compensates, and returns as cancel_all. Needs feature level 8."""
+        body = {"reason": reason, "validate_only": dry_run, "kill": True}
+        return await self._start_sweep("/v1/tasks:cancel", _bulk_expressions(filter, fields), body, timeout)
+
     async def update_all(
         self,
         filter: str = _OMITTED,
@@ -295,7 +312,7 @@ class TaskCalls(Calls):
         self,
         filter: str = _OMITTED,
         *,
-        dependents: bool = False,
+        dependents: bool = True,
         dry_run: bool = False,
         timeout: Duration | None = None,
         **fields: Unpack[FilterAndChanges],
@@ -303,7 +320,7 @@ class TaskCalls(Calls):
         """Retries the tasks that match, with any changes, and returns as cancel_all.
 
         Without a state in the filter, only DEAD tasks match. It skips a task that has expired, or whose
-        unique key a later task has had. Needs feature level 4.
+        unique key a later task has had. dependents is as in Submitted.retry. Needs feature level 4.
         """
         expressions, body = _bulk_request(filter, fields, dry_run)
         return await self._start_sweep("/v1/tasks:retry", expressions, {**body, "dependents": dependents}, timeout)
@@ -318,7 +335,7 @@ class TaskCalls(Calls):
         return SweepRecord(id=str(last.id), matched=str(sum(sweep.matched for sweep in sweeps)))
 
     async def sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
-        """Returns the progress of cancel_all, update_all, retry_all or purge_queue."""
+        """Returns the progress of cancel_all, kill_all, update_all, retry_all or purge_queue."""
         return SweepRecord(await self.masters.read(f"/v1/sweeps/{to_integer(id, 'id')}", timeout=timeout))
 
     async def wait_sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
@@ -354,7 +371,7 @@ class TaskCalls(Calls):
         queue: str = _OMITTED,
         kind: str = _OMITTED,
         group: str = _OMITTED,
-        dependents: bool = False,
+        dependents: bool = True,
         dry_run: bool = False,
         timeout: Duration | None = None,
     ) -> int:
@@ -362,9 +379,7 @@ class TaskCalls(Calls):
 
         Without a filter it retries all of them. A filter that is empty or None raises ValueError.
         """
-        body = {"filter": _dead_filter(queue, kind, group), "validate_only": dry_run}
-        if dependents:
-            body["dependents"] = True
+        body = {"filter": _dead_filter(queue, kind, group), "dependents": bool(dependents), "validate_only": dry_run}
         answer = await self.masters.write("POST", "/v1/dead:retry", body, timeout=timeout)
         return int(answer.get("count", 0))
 
@@ -400,6 +415,7 @@ class TaskCalls(Calls):
     tasks_page_sync = blocking(tasks_page)
     search_output_sync = blocking_iterator(search_output)
     cancel_all_sync = blocking(cancel_all)
+    kill_all_sync = blocking(kill_all)
     update_all_sync = blocking(update_all)
     retry_all_sync = blocking(retry_all)
     sweep_sync = blocking(sweep)

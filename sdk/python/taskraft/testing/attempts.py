@@ -10,7 +10,7 @@ import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, cast
 
-from ..feature import VERDICTS
+from ..feature import COMPENSATIONS
 from ..task import Task
 from ..twins import is_blocking
 from ..worker import Attempt, handler
@@ -18,7 +18,7 @@ from ..worker.report import Report
 from .history import History
 
 _ANSWERS: dict[str, dict[str, Any]] = {
-    "level": {"level": VERDICTS},
+    "level": {"level": COMPENSATIONS},
     "waits": {"outcome": "STEP_RECORDED"},
     "inputs": {"refused": "inputs need a master: use taskraft_master", "permanent": True},
 }
@@ -38,15 +38,19 @@ class InlineAttempt(Attempt):
     def record(self, step: dict[str, Any]) -> Future[str]:
         answer: Future[str] = Future()
         if "ask" in step:
-            self._history.change_waits(step.get("start", []), [])
-            answer.set_result(json.dumps(_ANSWERS[step["ask"]]))
+            is_void = bool(self._stopping) and step["ask"] == "waits"
+            if not is_void:
+                self._history.change_waits(step.get("start", []), [])
+            answer.set_result(json.dumps({"outcome": "STEP_VOID"} if is_void else _ANSWERS[step["ask"]]))
+        elif self._stopping and ("publish" in step or "answers" in step):
+            answer.set_result("STEP_VOID")
         elif "publish" in step or "answers" in step:
             self._history.publish(step)
             answer.set_result("STEP_RECORDED")
         else:
             kept = {field: value for field, value in step.items() if field != "elapsed"}
             self._history.add({"kind": "STEP_FAILURE" if step.get("error") else "STEP_RUN", **kept})
-            answer.set_result("STEP_RECORDED")
+            answer.set_result("STEP_VOID" if self._stopping else "STEP_RECORDED")
         return answer
 
 

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import base64
 import datetime
 import itertools
 from typing import Any
 
 from ..durations import seconds
+from ..workflow.history import CANCELLATION, park_of
 from ..workflow.outcomes import ANSWERED, REJECTED
 
 Json = dict[str, Any]
 
 SIGNAL, CALL, VALUE, ANSWER = "STEP_SIGNAL", "STEP_CALL", "STEP_VALUE", "STEP_ANSWER"
 
-_CARRIED_OVER = ("result", "content_type", "request_id", "answered", "outcome", "outcome_binding")  # of a signal, in a restart
+_OWN_KINDS = ("STEP_RUN", "STEP_FAILURE")  # of the steps that an attempt records
+_CARRIED_OVER = ("result", "content_type", "request_id", "answered", "outcome", "outcome_binding", "passes_on")  # of a signal, in a restart
 
 
 def now() -> str:
@@ -33,6 +36,10 @@ class History:
         self.round = 0
         self.failures = 0  # of attempts, since the last step or new wait
         self._open: dict[tuple[str, str, int], Json] = {}
+        self.is_inside_saga = False  # the handler waits for CANCELLATION
+        self.is_compensating = False  # it has got that signal
+        self._assigned = 0  # how many steps the latest attempt has got
+        self._has_received_signal = False  # before a restart
         self.clock = 0.0  # seconds. A child task's clock starts at its parent's time.
         self.values: dict[str, Json] = {}  # the latest of each name
         self.answers: dict[tuple[str, str], Json] = {}  # by name and request id
@@ -62,7 +69,9 @@ class History:
     def assignment(self) -> Json:
         """Returns the fields of an assignment that describe the workflow."""
         self._settle()
-        known = {"steps": list(self.steps), "waits": list(self._open.values()), "published": list(self._published.values())}
+        self._assigned = len(self.steps)
+        waits = [*self._open.values(), *([park_of(CANCELLATION)] if self.is_inside_saga else [])]
+        known = {"steps": list(self.steps), "waits": waits, "published": list(self._published.values())}
         return {**known, "round": self.round, "failures": self.failures}
 
     def publish(self, done: Json) -> None:
@@ -121,11 +130,34 @@ class History:
         """Cancels waits, and starts others."""
         for wait in cancel:
             self._open.pop(_key(wait), None)
+            self.is_inside_saga &= _key(wait) != CANCELLATION
         since = now()
         for wait in start:
+            if _key(wait) == CANCELLATION:
+                self.is_inside_saga = not self.is_compensating
+                continue
             self.failures = 0
             deadline = self.clock + seconds(wait.get("patience", ""))
             self._open.setdefault(_key(wait), {**wait, "since": since, "deadline": deadline})
+
+    def begin_compensation(self, reason: str) -> None:
+        """Records the cancellation of a task that is inside a saga, and closes all waits but those for child tasks."""
+        self._open = {key: wait for key, wait in self._open.items() if wait["kind"] == CALL}
+        self.is_inside_saga, self.is_compensating, self.failures = False, True, 0
+        # The signal overtakes what no attempt has seen, so that a last-moment approval does not complete the saga.
+        later = self.steps[self._assigned :]
+        self.steps[self._assigned :] = [step for step in later if step["kind"] in _OWN_KINDS]
+        self.end(park_of(CANCELLATION), {"result": base64.b64encode(reason.encode()).decode()})
+        self.steps += [step for step in later if step["kind"] not in _OWN_KINDS]
+
+    def signals_for_successor(self, receipts: list[Json], first_signals: int) -> list[Json]:
+        """Returns the signals of signal-with-start that a successful task has not received.
+
+        A task that has received no signal keeps the first_signals that came with its submit, so every chain of successors ends.
+        """
+        left = self._unreceived({receipt["name"]: receipt["count"] for receipt in receipts})
+        has_received = self._has_received_signal or len(left) < len(self._unreceived({}))
+        return [signal for signal in left[0 if has_received else first_signals :] if signal.get("passes_on")]
 
     def calls(self) -> list[Json]:
         """Returns the open waits for child tasks."""
@@ -154,6 +186,11 @@ class History:
         for value in self.values.values():
             value["position"] = 0
         signals = self._unreceived(received)
-        self.steps, self._open, self.round = [], {}, self.round + 1
+        self._has_received_signal |= len(signals) < len(self._unreceived({}))
+        self.steps, self._open, self.round, self.is_inside_saga = [], {}, self.round + 1, False
         for step in signals:
-            self.signal(step["name"], {k: step[k] for k in _CARRIED_OVER if k in step})
+            self.carry_over(step)
+
+    def carry_over(self, signal: Json) -> None:
+        """Records a signal that an earlier round or task has not received."""
+        self.signal(signal["name"], {field: signal[field] for field in _CARRIED_OVER if field in signal})

@@ -15,12 +15,13 @@ from ..errors import Refused, TaskDead, TaskraftError
 from ..key_scope import KeyScope
 from ..masters import Masters
 from ..options import normalized
-from ..recipient import Recipient, keys_of
+from ..recipient import Recipient, keys_of, signal_body
 from ..records import TaskRecord
-from ..submitted import Submitted, signal_body
+from ..submitted import Submitted
 from ..task import Task, registry
 from ..twins import blocking
 from ..worker.attempt import DEFAULT_ATTEMPTS
+from ..workflow.history import CANCELLATION
 from .attempts import InlineAttempt, run_handler
 from .checks import check_spec, limit_before_start
 from .history import CALL, History, now
@@ -31,12 +32,18 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 FINISHED = ("SUCCEEDED", "DEAD", "CANCELLED")
+_CANCELLED_CALL = {"task": "0", "error": "CANCELLED: its caller has given it up"}
 _MAX_RUNS = 1000  # sleeps take no time, so a workflow that loops forever would hang the test
 
 
 def scope_of(call: Call[Any]) -> KeyScope:
     """Returns the queue and the kind that a call's unique key belongs to."""
     return KeyScope.of(call.options.get("queue") or "default", call.kind)
+
+
+def _unique_until(call: Call[Any]) -> str:
+    """Returns the option in lower case. It may have the API's prefix."""
+    return str(call.options.get("unique_until") or "unspecified").lower()
 
 
 class LocalTask(Submitted[R]):
@@ -55,6 +62,12 @@ class LocalTask(Submitted[R]):
         self._parent: LocalTask[Any] | None = None
         self._children: dict[str, LocalTask[Any]] = {}  # by the name of their step
         self._signal_keys: set[tuple[str, str]] = set()
+        self._first_signals = 0  # that have come with its submit
+        self._keeps_key_when_dead = _unique_until(call).endswith("resolved")
+        self._running: InlineAttempt | None = None
+        self._state_after_stop = ""  # of a running attempt that was cancelled or killed
+        self._is_killed = False  # neither the task nor its child tasks compensate
+        self._successor: LocalTask[R] | None = None
         spec = {**call.spec(), "queue": self.queue}
         self._record: dict[str, Any] = {"id": str(id), "spec": spec, "ended": []}
         self._record["submit_time"] = now()
@@ -68,8 +81,11 @@ class LocalTask(Submitted[R]):
 
     @property
     def _holds_key(self) -> bool:
-        until_resolved = str(self.options.get("unique_until")).lower().endswith("resolved")  # also UNIQUE_UNTIL_RESOLVED
-        return self.state not in FINISHED or (self.state == "DEAD" and until_resolved)
+        return self.state not in FINISHED or (self.state == "DEAD" and self._keeps_key_when_dead)
+
+    def _note_signal_with_start(self, call: Call[Any]) -> None:
+        """Applies the unique_until of a signal-with-start, which defaults to "resolved"."""
+        self._keeps_key_when_dead |= _unique_until(call).endswith(("resolved", "unspecified"))
 
     def _has_key(self, unique_key: Any, scope: KeyScope) -> bool:
         own = self.options.get("unique_key")
@@ -105,7 +121,8 @@ class LocalTask(Submitted[R]):
         self.state = "READY"
         for _ in range(_MAX_RUNS):
             self.state = "RUNNING"
-            self.state = await self._attempt(handler)
+            state = await self._attempt(handler)
+            self.state, self._state_after_stop = self._state_after_stop or state, ""
             if self.state != "READY":
                 break
         else:
@@ -117,23 +134,31 @@ class LocalTask(Submitted[R]):
 
     async def _attempt(self, handler: Task[Any, Any]) -> str:
         """Runs the handler once, and returns the next state."""
+        if self._history.is_compensating and not await self._abandon(self._history.calls()):
+            return "SCHEDULED"  # its child tasks compensate first
         number, start = len(self._record["ended"]) + 1, now()
         assignment = {**self._record["spec"], "task": str(self.id), "fence": str(number)}
         assignment |= {"attempt": number, "submit_time": self._record["submit_time"], "timeout": ""}
         assignment["max_attempts"] = self.options.get("max_attempts") or DEFAULT_ATTEMPTS
-        attempt = InlineAttempt(assignment, self._history)
+        attempt = self._running = InlineAttempt(assignment, self._history)
         report = await run_handler(handler, attempt, self._client.loops.get(self.kind))
         body, cause = report.body, "released"
-        if self._history.has_pending(body.get("signals", [])):
+        self._running = None
+        if self._state_after_stop:
+            cause, state = "cancelled", self._state_after_stop
+        elif self._history.has_pending(body.get("signals", [])):
             state = "READY"
+        elif report.to == "completions" and self._history.is_compensating:
+            cause, state = "cancelled", "CANCELLED"
         elif report.to == "completions":
+            self._pass_signals_on(body.get("signals", []))
             cause, state = "completed", "SUCCEEDED"
             self._record["result"] = body.get("result", "")
             self._record["result_content_type"] = body.get("content_type", "")
         elif "park" in body or "suspend" in body:
             waits = body.get("suspend") or {"start": [body["park"]]}
             cancelled = {wait["name"] for wait in waits.get("cancel", ()) if wait["kind"] == CALL}
-            await self._abandon([wait for wait in self._history.calls() if wait["name"] in cancelled])
+            await self._give_up([wait for wait in self._history.calls() if wait["name"] in cancelled])
             self._history.change_waits(waits.get("start", []), waits.get("cancel", []))
             state = "READY" if await self._end_waits() else "SCHEDULED"
         elif restart := body.get("restart"):
@@ -150,16 +175,30 @@ class LocalTask(Submitted[R]):
             left = self._history.failures < attempt.max_attempts
             state = "READY" if left and not body.get("permanent") else "DEAD"
         if state == "DEAD":
-            self._record["error"] = body["error"]
+            self._record["error"] = body.get("error", "")
             self._error = attempt._error
         ended = {"cause": cause, "error": body.get("error", ""), "worker_id": "inline"}
         self._record["ended"].append({**ended, "start_time": start, "end_time": now()})
         return state
 
+    def _pass_signals_on(self, receipts: list[dict[str, Any]]) -> None:
+        """Submits a successor for the signals of signal-with-start that the task has not received."""
+        signals = self._history.signals_for_successor(receipts, self._first_signals)
+        if not signals:
+            return
+        successor = self._successor = self._client.add(self.call)
+        successor._keeps_key_when_dead, successor._first_signals = self._keeps_key_when_dead, len(signals)
+        self._record["successor"] = str(successor.id)
+        for signal in signals:
+            successor._signal_keys.add((signal["name"], signal.get("request_id", "")))
+            successor._history.carry_over(signal)
+
     async def _end_waits(self) -> bool:
         """Runs the child tasks, or else skips to the next timer. False: the task must wait longer."""
         ended = False
         for wait in self._history.calls():
+            if self._state_after_stop:
+                return True
             if wait["name"] not in self._children:
                 self._children[wait["name"]] = self._add_child(wait["call"], inherit=not wait.get("no_inherit"))
             child = self._children[wait["name"]]
@@ -189,13 +228,32 @@ class LocalTask(Submitted[R]):
             if child := self._children.get(wait["name"]):
                 yield from child._family()
 
-    async def _abandon(self, calls: list[dict[str, Any]]) -> None:
-        """Sends unfinished child tasks their cancel signals."""
+    async def _abandon(self, calls: list[dict[str, Any]]) -> bool:
+        """Cancels child tasks, or sends them their cancel signals, and reports whether all have finished.
+
+        A task that is compensating gets their outcomes.
+        """
+        has_finished = True
         for wait in calls:
             child = self._children.get(wait["name"])
-            if child is not None and child.state not in FINISHED and wait.get("cancel_signal"):
-                child._receive(signal_body(wait["cancel_signal"], None, ""))
+            if child is not None and child.state not in FINISHED:
+                if wait.get("cancel_signal") and child._record["ended"] and not child._history.is_compensating:
+                    child._receive(signal_body(wait["cancel_signal"], None, "cancelled by its caller"))
+                else:
+                    await child._stop("its caller has given it up", compensates=not self._is_killed)
                 await child.run(raise_errors=False)
+            if child is not None and child.state not in FINISHED:
+                has_finished = False
+            elif self._history.is_compensating:
+                self._history.end(wait, _CANCELLED_CALL if child is None else child._as_step())
+        return has_finished
+
+    async def _give_up(self, calls: list[dict[str, Any]]) -> None:
+        """Cancels calls for the handler, and records that, so that no replay submits them again."""
+        await self._abandon(calls)
+        for wait in calls:
+            child = self._children.get(wait["name"])
+            self._history.end(wait, {**_CANCELLED_CALL, "task": "0" if child is None else str(child.id)})
 
     def _add_child(self, spec: dict[str, Any], inherit: bool) -> LocalTask[Any]:
         options: Any = {name: spec[name] for name in ("queue", "max_attempts") if name in spec}
@@ -222,13 +280,16 @@ class LocalTask(Submitted[R]):
         own = {"SUCCEEDED": self.options.get("on_success"), "DEAD": self.options.get("on_dead")}
         calls = [*(own.get(self.state) or ()), *(c for f in self.callbacks for c in f(self))]
         await self._client.run_if_inline([self._client.add(call) for call in calls])
+        if self._successor is not None:
+            await self._client.run_if_inline([self._successor])
         if self._parent is not None:
             await self._client.run_if_inline([self._parent])
 
     async def record(self, *, timeout: Duration | None = None) -> TaskRecord:
         """Returns the task's record, with the fields that a test mode knows."""
         attempts = len(self._record["ended"])
-        return TaskRecord({**self._record, **self._history.export(), "state": self.state, "attempts": attempts})
+        progress = {"state": self.state, "attempts": attempts, "compensating": self._history.is_compensating and self.state not in FINISHED}
+        return TaskRecord({**self._record, **self._history.export(), **progress})
 
     def read(self, record: dict[str, Any]) -> R:
         """Returns the result in the task's record. The cause of a TaskDead is the handler's exception."""
@@ -249,12 +310,39 @@ class LocalTask(Submitted[R]):
         return await self.record()
 
     async def cancel(self, reason: str = "", *, timeout: Duration | None = None) -> bool:
-        """Cancels a task that is waiting."""
-        if self.state not in ("READY", "SCHEDULED"):
+        """Cancels a task. If it is inside a saga, an inline task compensates before this returns."""
+        if self.state == "DEAD" and (self._history.is_inside_saga or self._history.is_compensating):
+            self.state, self._is_killed, self._history.failures = "READY", False, 0
+        if self.state in FINISHED:
             return False
-        self.state, self._record["reason"] = "CANCELLED", reason
-        await self._finish()
+        await self._stop(reason, compensates=True)
+        await self._client.run_if_inline([self])
         return True
+
+    async def kill(self, reason: str = "", *, timeout: Duration | None = None) -> bool:
+        """Makes a task DEAD, without compensations."""
+        if self.state in FINISHED:
+            return False
+        await self._stop(reason, compensates=False, state="DEAD")
+        return True
+
+    async def _stop(self, reason: str, compensates: bool, state: str = "CANCELLED") -> None:
+        """Finishes an unfinished task in a state, or makes it ready for its compensations."""
+        history = self._history
+        if compensates and history.is_compensating:
+            return
+        self._record["reason"], self._is_killed = reason, not compensates
+        if compensates and history.is_inside_saga:
+            history.begin_compensation(reason)
+            state = "READY"
+        if self.state == "RUNNING":  # its handler or one of its child tasks is running
+            self._state_after_stop = state
+            if self._running is not None:
+                self._running.stop("cancelled")
+            return
+        self.state = state
+        if state in FINISHED:
+            await self._finish()
 
     async def update(self, *, timeout: Duration | None = None, **changes: Any) -> TaskRecord:
         """Changes the options and the record of a task that is waiting. It does not run the task."""
@@ -282,16 +370,21 @@ class LocalTask(Submitted[R]):
 
     async def signal(self, name: str, value: Any = None, *, request_id: str = "", **_: Any) -> None:
         """Delivers a signal. An inline task continues before this returns."""
-        if self._receive(signal_body(name, value, request_id)):
+        if self._receive(await self._signal_body(name, value, request_id)):
             await self._client.run_if_inline([self])
 
-    def _receive(self, signal: dict[str, str]) -> bool:
+    def _receive(self, signal: dict[str, str], passes_on: bool = False) -> bool:
         """Records a signal, unless it repeats an earlier one."""
         key = signal["name"], signal.get("request_id", "")
         if key[1] and key in self._signal_keys:
             return False
+        if key[0] == CANCELLATION[1]:
+            raise Refused(400, {"reason": "INVALID_FIELD", "detail": "name: is reserved for the cancellation of sagas"})
+        if self._history.is_compensating:
+            raise Refused(409, {"reason": "TASK_ENDED", "detail": f"task {self.id} was cancelled"})
         self._signal_keys.add(key)
-        self._history.signal(key[0], {"result": signal["payload"], "content_type": signal["content_type"], "request_id": key[1]})
+        step = {"result": signal["payload"], "content_type": signal["content_type"], "request_id": key[1]}
+        self._history.signal(key[0], step | {"passes_on": True} if passes_on else step)
         return True
 
     run_sync = blocking(run)

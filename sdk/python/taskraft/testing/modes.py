@@ -69,8 +69,8 @@ class LocalClient(Client):
     """A client that keeps tasks in memory. Serialization and middleware work as in production.
 
     Time is skipped: delays, backoff and sleeps take no time. A wait for a signal ends only with
-    the signal or expire_timer. Task timeouts, queue limits, priorities, dependencies and
-    deduplication need a real master.
+    the signal or expire_timer. Task timeouts, deadlines, queue limits, priorities, dependencies,
+    deduplication and manual retries need a real master.
     """
 
     local = True
@@ -140,7 +140,10 @@ class LocalClient(Client):
         holder = self._holder(call.options["unique_key"], scope_of(call))
         task = holder or self.add(call)
         task.existing = holder is not None
-        task._receive(signal)
+        task._receive(signal, passes_on=True)
+        task._note_signal_with_start(call)
+        if holder is None:
+            task._first_signals = 1
         return task
 
     def _recipient(

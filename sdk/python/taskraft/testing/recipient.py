@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -51,9 +52,14 @@ class LocalRecipient(Recipient):
         if earlier is None:
             self._client._check_not_dead(self.unique_key, self._scope)
         task = earlier or self._find(lambda found: found.state not in FINISHED)
+        if self.start is not None:
+            task._note_signal_with_start(self.start)
         if task.state not in FINISHED and task._receive(request):
             await self._client.run_if_inline([task])
         return await self.get_value(name, end, request_id=request_id)
+
+    async def _find_kind(self) -> str:
+        return str((await copy.copy(self).get_value("kind", None))["kind"])
 
     async def download(self, step: Json) -> None:
         """Does nothing, because all values are in memory."""

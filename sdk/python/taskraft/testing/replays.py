@@ -12,14 +12,13 @@ from urllib.parse import urlencode
 from .. import blobs, values
 from ..client import Client
 from ..client import client as default_client
-from ..feature import VERDICTS
+from ..feature import COMPENSATIONS
 from ..limits import SEALED
 from ..task import Task, registry
 from ..twins import block
 from ..worker import Attempt
 from ..worker.report import Report
 from ..workflow.history import RUN, SLEEP, is_marker, key_of
-from ..workflow.restarts import is_sealed_nested
 from . import exports
 from .attempts import run_handler
 from .exports import CannotReplay, Export, Json
@@ -34,8 +33,11 @@ _MAX_RUNS = 100  # each cancelled child task can cost one
 class ReplayReport(Generic[R]):
     """What a handler did with a history."""
 
-    outcome: Literal["returned", "failed", "restarted", "pending"] = "pending"
-    """"pending": it has reached a step or a wait whose result the history does not have."""
+    outcome: Literal["returned", "failed", "restarted", "pending", "compensated"] = "pending"
+    """"pending": it has reached a step or a wait whose result the history does not have.
+
+    "compensated": its task was cancelled inside a saga, and the history has all compensations.
+    """
     result: R | None = None
     """What it returned."""
     error: str = ""
@@ -159,7 +161,7 @@ class _Replay:
     def answer(self, request: Json) -> Json:
         """Answers a request of worker/requests.py."""
         if request["ask"] == "level":
-            return {"level": VERDICTS}
+            return {"level": COMPENSATIONS}
         if request["ask"] == "waits":
             self.start_waits(request["start"])
             return {"outcome": "STEP_RECORDED"}
@@ -184,10 +186,12 @@ class _Replay:
         report, body = self.report, ended.body
         history = attempt.steps.history
         skipped = [key[1] for key in exports.received_signals(self._record) if key not in history.asked]
-        nested = {step["name"] for step in history.steps if key_of(step) not in history.asked and is_sealed_nested(attempt.steps, step)}
+        nested = {step["name"] for step in history.steps if key_of(step) not in history.asked and attempt.steps.is_sealed_nested(step)}
         unreached = [name for name in history.unreached() if name not in nested]
         report.unused = list(dict.fromkeys([*unreached, *skipped]))
-        if ended.to == "completions":
+        if attempt.steps.has_compensated:
+            report.outcome = "compensated"
+        elif ended.to == "completions":
             report.outcome, report.result = "returned", self._result(attempt, body)
         elif "restart" in body:
             report.outcome = "restarted"

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from ..durations import seconds
 from ..errors import NoMaster, TaskraftError
-from ..feature import APP_SCHEDULES, DECLARATIONS, SUPERVISION
+from ..feature import APP_SCHEDULES, COMPENSATIONS, DECLARATIONS, SUPERVISION
 from ..masters import ANSWER_TIME, Masters
 from ..numbers import unique_hex
 from ..task import Task
@@ -73,6 +73,8 @@ class Identity:
         self.level = self.usable_level(allows)
         if self.level >= SUPERVISION:
             hello["supervises"] = True
+        if self.level >= COMPENSATIONS:
+            hello["compensates"] = True
         if self.declarations is not None and self.level >= DECLARATIONS:
             hello["declarations"] = {"schedules": self.declarations}
         if self.app and self.level >= APP_SCHEDULES:

@@ -76,6 +76,8 @@ def step_fields(culprit: Try | None) -> dict[str, Any]:
 
 
 def _classify(attempt: Attempt, error: BaseException) -> Report:
+    if attempt.steps.has_compensated:  # the masters make the task CANCELLED, or DEAD for a deadline
+        return Report("completions", _name(attempt))
     if isinstance(attempt.steps.error, Disagreement):
         # Only masters of feature level 7 have binding outcomes, and they know elsewhere.
         return failed(attempt, str(attempt.steps.error), permanent=True, elsewhere=True)

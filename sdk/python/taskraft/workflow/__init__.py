@@ -27,5 +27,7 @@
     matching.py   finds the recorded calls whose inputs have changed places
     combine.py    several waits at once
     saga.py       compensation
+    block.py      the state of one saga
+    unfinished_sagas.py compensation after a cancellation or a lost race
     inputs.py     the tasks that came before
 """

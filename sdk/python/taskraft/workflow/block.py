@@ -3,29 +3,47 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import functools
-from collections.abc import Iterator
+from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import dataclass
 from typing import Any
 
 from .history import Key
 
 block_of: contextvars.ContextVar[Block | None] = contextvars.ContextVar("taskraft_saga", default=None)
+racers_of: contextvars.ContextVar[tuple[Racer, ...]] = contextvars.ContextVar("taskraft_race", default=())
 
 
 class Compensating(asyncio.CancelledError):
-    """Ends a branch that tries to continue in a saga that has failed."""
+    """Ends a branch that tries to continue in a saga that has failed, or in a task that was cancelled."""
+
+
+@dataclass(eq=False)
+class Racer:
+    """One of the arguments of a wait_any."""
+
+    has_lost: bool = False
 
 
 class Block:
     """One run of a saga's block. It also holds the waits and compensations of unfinished inner sagas."""
 
-    def __init__(self, outer: Block | None) -> None:
+    def __init__(self, outer: Block | None, compensate: Callable[[bool], Coroutine[Any, Any, None]]) -> None:
         self.outer = outer
+        self.compensate = compensate  # for a block that was cancelled or left behind. Its argument is blocking.
         self.stopped = False
+        self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
         self.waits: set[Key] = set()
         self.undos: dict[str, functools.partial[Any]] = {}
         self.recorded: str | None = None  # the error for which an earlier attempt began to compensate
+        self.marker_position: int | None = None  # of the step that has recorded that error
+        self.pending_results = 0  # of steps that run, and of recorded steps and calls that a branch is about to get
+        self.owner: asyncio.Task[Any] | None = None  # that has entered it. None: a thread has.
+        self.earlier_cancels = 0  # of the owner, which it had caught before it entered
+        self.context = contextvars.Context()  # around the block
+        self.compensation: asyncio.Task[None] | None = None  # runs compensate
 
     def outwards(self) -> Iterator[Block]:
         """Yields this block and those around it."""
@@ -34,10 +52,19 @@ class Block:
             yield block
             block = block.outer
 
+    def contains(self, other: Block) -> bool:
+        """Reports whether another block is nested in this one, at any depth."""
+        return other is not self and self in other.outwards()
+
     @property
     def closed(self) -> bool:
         """Whether no step or wait may start here."""
         return any(block.stopped for block in self.outwards())
+
+    @property
+    def has_lost_race(self) -> bool:
+        """Whether it is inside an argument of wait_any that another one has beaten."""
+        return any(racer.has_lost for racer in self.context.get(racers_of, ()))
 
     @property
     def note(self) -> str:
@@ -49,3 +76,23 @@ class Block:
         """Drops a compensation that has run, or is not needed."""
         for block in self.outwards():
             block.undos.pop(name, None)
+
+
+def awaiting_result() -> contextlib.AbstractContextManager[None]:
+    """Surrounds the wait for a result that is sure to come, after which the branch may add a compensation."""
+    block = block_of.get()
+    return _OUTSIDE if block is None else _counted(block)
+
+
+_OUTSIDE = contextlib.nullcontext()
+
+
+@contextlib.contextmanager
+def _counted(block: Block) -> Iterator[None]:
+    for each in block.outwards():
+        each.pending_results += 1
+    try:
+        yield
+    finally:
+        for each in block.outwards():
+            each.pending_results -= 1

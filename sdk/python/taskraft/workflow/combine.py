@@ -10,15 +10,17 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 from ..background import may_block
 from ..durations import Duration
 from ..convert import to_number, to_step_name
-from ..errors import TaskFailed, WaitTimeout
+from ..errors import Parked, Stopped, TaskFailed, WaitTimeout
 from ..feature import WORKFLOWS
 from ..options import to_calls
 from ..steps import durable_timer
 from ..twins import finish
+from .block import Racer, racers_of
 from .children import call_all, call_options, called
+from .context import inside
 from .history import Json
 from .matching import fan_out_name
-from .state import current
+from .state import Steps, current
 
 if TYPE_CHECKING:
     from ..call import Call
@@ -119,18 +121,33 @@ async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
     """Returns the index and the result of the wait that ends first, and cancels the others.
 
     A replay chooses the same wait. A cancelled call cancels its child task, and a cancelled signal
-    wait leaves the signal for a later one.
+    wait leaves the signal for a later one. A cancelled saga compensates before this returns.
     """
     _check_awaitable(waits, "waits")
-    tasks = [asyncio.ensure_future(w) for w in waits]
+    racers = [Racer() for _ in waits]
+    tasks = list(map(_start_racer, racers, waits))
     try:
-        await current().need_level(WORKFLOWS, "a race between waits", blocking=False)
+        steps = current()
+        await steps.need_level(WORKFLOWS, "a race between waits", blocking=False)
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        return next((i, task.result()) for i, task in enumerate(tasks) if task.done())
+        first = next((i, task.result()) for i, task in enumerate(tasks) if task.done())
+        for racer, task in zip(racers, tasks, strict=True):  # not after an error, with which the attempt may be retried
+            racer.has_lost = not task.done()
     finally:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+    if steps.park:  # a loser has got Parked while it compensated
+        raise Parked(steps.park)
+    return first
+
+
+def _start_racer(racer: Racer, wait: Awaitable[R]) -> asyncio.Future[R]:
+    before = racers_of.set((*racers_of.get(), racer))
+    try:
+        return asyncio.ensure_future(wait)
+    finally:
+        racers_of.reset(before)
 
 
 async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
@@ -180,11 +197,24 @@ def _on_own_loop(coroutine: Coroutine[Any, Any, R], instead: str) -> R:
     may_block(f"await {instead}(…)")
 
     async def main() -> R:
+        steps = current()
         try:
-            return await coroutine
+            result = await coroutine
         except Exception:
-            await current().replay().finish_sagas()
-            await current().replay().drain()  # asyncio.run would cancel the steps that still run
+            await steps.replay().finish_sagas()
+            await steps.replay().drain()  # asyncio.run would cancel the steps that still run
             raise
+        except (asyncio.CancelledError, Stopped):
+            await _end_branches(steps)
+            raise
+        await _end_branches(steps)
+        return result
 
     return asyncio.run(main())
+
+
+async def _end_branches(steps: Steps) -> None:
+    """Keeps asyncio.run from cancelling the sagas of other branches without their compensations."""
+    if not steps.has_sagas or steps.park or inside.get():
+        return
+    await (steps.replay().drain() if steps.attempt.stopping else steps.sagas.end_branches())

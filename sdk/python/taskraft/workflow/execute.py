@@ -28,7 +28,7 @@ from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
 from ..twins import finish
 from . import going_on, idle, resources, waits
-from .block import Compensating, block_of
+from .block import Compensating, awaiting_result, block_of
 from .context import inside
 from .failed_steps import Try
 from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
@@ -159,6 +159,7 @@ class _Step:
     _rerun = ""  # RERUN, if it runs while a rejection is owed
     _running = False  # its function
     _find_open_write: Callable[[], bool] | None = None  # of the running try
+    _sent: tuple[Json, Future[str]] | None = None  # its result, and the masters' answer to it
     _began = _ended = 0.0  # when that was last called, and has ended
 
     def __init__(
@@ -185,7 +186,8 @@ class _Step:
             index += 1
         if done := history.find((RUN, name, 0)):
             self._release_rejection(done)
-            return await self._deliver(done, history.positions[RUN, name, 0])
+            with awaiting_result():
+                return await waits.deliver(self._steps, done, history.positions[RUN, name, 0], self._blocking)
         if policy is not None:
             if index > first:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
@@ -220,16 +222,8 @@ class _Step:
         await self._steps.reserve(name, 1, self._blocking)
         if self._marker is not None and self._steps.requests.owed and not self._outer:
             self._rerun = RERUN
-        with self._steps.doing(name, is_rerun=is_due):
-            try:
-                await self._mark_start()
-                await self._steps.suspension.flush(self._blocking)
-                check_branch(self._steps, self._blocking)
-            except BaseException:
-                history.count -= 1
-                raise
-            done, error = await self._try(index, index - first)
-        await self._deliver(done, done["position"])
+        with awaiting_result():
+            done, error = await self._try_and_deliver(index, index - first, is_due)
         if error is None:
             return done
         if done["result"] == FINAL:
@@ -242,6 +236,29 @@ class _Step:
             delay = _delay(policy, index - first)
         await self._back_off(index, delay)
         return None
+
+    async def _try_and_deliver(self, index: int, earlier: int, is_rerun: bool) -> tuple[Json, Exception | None]:
+        steps = self._steps
+        try:
+            with steps.doing(self._name, is_rerun):
+                try:
+                    await self._mark_start()
+                    await steps.suspension.flush(self._blocking)
+                    check_branch(steps, self._blocking)
+                except BaseException:
+                    steps.history.count -= 1
+                    raise
+                done, error = await self._try(index, earlier)
+            return await self._deliver(done, done["position"]), error
+        except asyncio.CancelledError:
+            if self._blocking or self._sent is None:
+                raise
+            done, answer = self._sent
+            if not answer.done() or answer.result() != "STEP_RECORDED" or not await steps.sagas.lets_branch_take_result(is_replayed=False):
+                raise
+        await steps.replay().turn_despite_cancellation(done["position"])
+        steps.history.see(done)
+        return done, None
 
     async def _await_rerun(self) -> bool:
         """Reports whether the step runs now, because an owed rejection may need its error."""
@@ -377,7 +394,7 @@ class _Step:
         An earlier SDK may have replied to a request after the error, and a replay has to get there.
         """
         steps = self._steps
-        return not (self._outer or self._discard or steps.is_interrupted or steps.requests.replays_reply)
+        return not (self._outer or self._discard or steps.requests.replays_reply)
 
     async def _is_replayable(self, error: Exception) -> bool:
         """Reports whether a step without a policy records its error. A replay can only make an equal Permanent."""
@@ -414,10 +431,17 @@ class _Step:
             return text + details
         return text + TRACE + cut(describe(error, size=room), room) + details
 
+    async def _outlast_cancellation(self, ended: asyncio.Future[Any]) -> None:
+        """Is called if the step is cancelled while its thread or its record goes on. A saga has to learn the outcome."""
+        await self._note_cancellation()
+        while block_of.get() is not None and not ended.done():
+            with contextlib.suppress(asyncio.CancelledError):  # the caller raises the first one
+                await asyncio.wait([ended])
+
     async def _note_cancellation(self) -> None:
         """Keeps the handler from going on if a timeout of asyncio or anyio has cancelled the step."""
         steps = self._steps
-        if steps.park or not self._binds_handler:
+        if steps.park or steps.is_interrupted or not self._binds_handler:
             return
         if await idle.has_timed_out(steps, steps.replay().root):
             with steps.lock:
@@ -439,7 +463,7 @@ class _Step:
             value.close()
             self._returned = True
             raise TypeError(f"step {self._name!r} is async: it needs an async handler")
-        return await record(self._steps, self._encode(value), blocking=True)
+        return await self._record(value, blocking=True)
 
     async def _call(self) -> Json:
         """Calls the function and records its result, even if the handler is cancelled meanwhile."""
@@ -449,7 +473,7 @@ class _Step:
             value = resources.on_borrowed_thread(self._steps, do)
             if inspect.isawaitable(value):
                 return value, None
-            return None, finish(record(self._steps, self._encode(value), blocking=True))
+            return None, finish(self._record(value, blocking=True))
 
         if self._timeout is not None:
             pending = _within(do, self._timeout)
@@ -457,7 +481,7 @@ class _Step:
             pending = do()
         else:
             job = functools.partial(contextvars.copy_context().run, on_thread)
-            pending, done = await in_background(_threads, job, to_its_end=True, on_cancel=self._note_cancellation)
+            pending, done = await in_background(_threads, job, to_its_end=True, on_cancel=self._outlast_cancellation)
             if done is not None:
                 return done
         try:
@@ -465,7 +489,12 @@ class _Step:
         except asyncio.CancelledError:
             await self._note_cancellation()
             raise
-        return await record(self._steps, self._encode(value), blocking=False, on_cancel=self._note_cancellation)
+        return await self._record(value, blocking=False)
+
+    async def _record(self, value: Any, blocking: bool) -> Json:
+        done, answer = self._sent = self._steps.record(self._encode(value))
+        self._steps.confirm(self._name, await outcome_of(self._steps, answer, blocking, self._outlast_cancellation))
+        return done
 
     def _encode(self, value: Any) -> Json:
         self._returned = True
@@ -525,10 +554,10 @@ def details_of(failure: Json) -> str:
     return details if found else ""
 
 
-async def record(steps: Steps, step: Json, blocking: bool, on_cancel: OnCancel | None = None) -> Json:
+async def record(steps: Steps, step: Json, blocking: bool) -> Json:
     """Returns a step once it is recorded. A cancelled handler waits for that too."""
     done, answer = steps.record(step)
-    steps.confirm(step["name"], await outcome_of(steps, answer, blocking, on_cancel))
+    await _confirm(steps, step["name"], answer, blocking)
     return done
 
 
@@ -555,7 +584,7 @@ async def outcome_of(steps: Steps, answer: Future[str], blocking: bool, on_cance
         return await asyncio.shield(ended)
     except asyncio.CancelledError:
         if on_cancel is not None:
-            await on_cancel()
+            await on_cancel(ended)
         await asyncio.wait([ended])
         raise
 

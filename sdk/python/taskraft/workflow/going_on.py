@@ -5,17 +5,67 @@ from __future__ import annotations
 import asyncio
 import threading
 
+from ..errors import Stopped
+from . import idle
+from .block import Compensating, block_of
 from .context import inside
 from .state import Steps
 
 
 async def check(steps: Steps, subject: str, blocking: bool, step: str = "") -> None:
-    """Returns if the handler may start a step, a wait or a reply, which subject describes. step is the name of a step."""
-    if inside.get() or not _is_barred(steps, step):
+    """Returns if the handler may start a step, a wait or a reply, which subject describes. step is the name of a step.
+
+    It must not after an error that a replay would not get, or in a cancelled task. Sagas that have
+    lost a race compensate first.
+    """
+    if inside.get():
         return
-    await steps.come_to_rest(blocking)  # the error may be about to end the handler
+    if steps.is_interrupted:  # only cleanup gets here
+        with steps.lock:
+            if steps.unrecorded.find(step) is None:
+                return
+        raise Stopped(steps.attempt.stopping) if blocking else asyncio.CancelledError
+    sagas = steps.sagas
+    if sagas and not blocking:
+        await idle.receive_cancellation()
+    if sagas and not blocking and not sagas.has_met_cancellation and sagas.is_any_leaving:
+        _end_cancelled_branch()
+        await steps.come_to_rest(blocking=False)
+    while True:
+        _end_cancelled_branch()
+        if sagas.has_met_cancellation:
+            raise Compensating
+        if steps.unrecorded.by_step:
+            await _check_errors(steps, subject, blocking, step)
+        if not sagas.has_cancelled:
+            break
+        await _come_to_rest(steps, blocking)
+        await sagas.compensate_cancelled(blocking)
+    if steps.undo_error is not None:
+        await steps.fail(steps.undo_error, blocking)
+    if sagas.awaits_cancellation and not steps.reruns.is_named(step):
+        await sagas.meet_cancellation(blocking)
+
+
+def _end_cancelled_branch() -> None:
+    block = block_of.get()
+    if block is not None and any(each.is_cancelled for each in block.outwards()):
+        raise Compensating
+
+
+async def _come_to_rest(steps: Steps, blocking: bool) -> None:
+    """Gives an error the time to end the handler. A retry must not repeat the steps that still run."""
+    await steps.come_to_rest(blocking)
     if not blocking and steps.replay().orphaned:
         raise asyncio.CancelledError
+
+
+async def _check_errors(steps: Steps, subject: str, blocking: bool, step: str) -> None:
+    with steps.lock:
+        unrecorded = steps.unrecorded.find(step)
+    if unrecorded is None:
+        return
+    await _come_to_rest(steps, blocking)
     with steps.lock:
         unrecorded = steps.unrecorded.find(step)
     if unrecorded is None:
@@ -26,10 +76,3 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "") -> N
         steps.barred = explained
         raise unrecorded.error
     await steps.fail(explained, blocking)
-
-
-def _is_barred(steps: Steps, step: str) -> bool:
-    if not steps.unrecorded.by_step:
-        return False
-    with steps.lock:
-        return steps.unrecorded.find(step) is not None

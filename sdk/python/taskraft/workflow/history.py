@@ -7,6 +7,7 @@ blocks or locks: Steps does that.
 from __future__ import annotations
 
 import datetime
+import itertools
 import math
 import re
 import time
@@ -36,6 +37,9 @@ _MARKER = re.compile(rf" \(({_NOTES})( \d+)?\)$")
 Json = dict[str, Any]
 Key = tuple[str, str, int]  # kind, name and index
 Moment = tuple[str, Key | None]  # the later of a time and a step whose time was not known yet
+
+# A task that waits for this signal is inside a saga. When it is cancelled, it gets the signal and runs again to compensate.
+CANCELLATION: Key = (SIGNAL, "saga (cancelled)", 0)
 
 
 def key_of(step: Json) -> Key:
@@ -67,7 +71,7 @@ def moved(recorded: Key) -> Permanent:
 
 def is_marker(name: str) -> bool:
     """Reports whether the SDK has added the step with this name by itself."""
-    return bool(_MARKER.search(name))
+    return bool(_MARKER.search(name)) or name == CANCELLATION[1]
 
 
 def is_replayed(step: Json) -> bool:
@@ -84,11 +88,11 @@ def count_received(steps: Iterable[Json], waits: Iterable[Json]) -> Counter[str]
     """
     counts: Counter[str] = Counter()
     for kind, name, index in map(key_of, waits):
-        if kind == SIGNAL:
+        if kind == SIGNAL and name != CANCELLATION[1]:
             counts[name] = max(counts[name], index)
     for step in steps:
         kind, name, index = key_of(step)
-        if kind == SIGNAL and ("since" in step or "answered" in step):
+        if kind == SIGNAL and name != CANCELLATION[1] and ("since" in step or "answered" in step):
             counts[name] = max(counts[name], index + 1)
     return counts
 
@@ -146,6 +150,7 @@ class History:
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # no earlier step holds up the replay
         self._given: float = -1  # the latest position that the handler has got
+        self.cancellation: int | None = None  # the position of CANCELLATION
         self._published = {one["name"]: one for one in assignment.get("published", ())}  # by earlier runs
         self._publishes: Counter[str] = Counter()  # by name: this run's calls outside steps
         self._steps_size = HistorySize()
@@ -178,6 +183,8 @@ class History:
             self.rerun_markers.append(self.positions[key])
         if kind == RUN and "since" not in step and (FAILURE, name, 0) not in self.positions:
             self._acted = self.positions[key]
+        elif key == CANCELLATION:
+            self.cancellation = self.positions[key]
         elif kind == SIGNAL:
             self._signals[name] = max(self._signals.get(name, -1), -1 if step.get("error") else index)
         elif step.get("omitted"):
@@ -278,13 +285,43 @@ class History:
 
     def ahead(self) -> set[Key]:
         """Returns the steps, waits and received signals of earlier runs that the handler has not asked for yet."""
-        keys = set()
-        for step in (*self.steps, *self.open.values()):
-            key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
-            was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
-            if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}):
-                keys.add(key)
-        return keys
+        return {key for step in (*self.steps, *self.open.values()) if (key := self._unasked(step))}
+
+    def _unasked(self, step: Json) -> Key | None:
+        """Returns the key of a step or a wait if an earlier run has asked for it, and this one has not."""
+        key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
+        was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
+        return key if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}) else None
+
+    def went_on(self, is_skipped: Callable[[Json], bool]) -> Key | None:
+        """Returns what an earlier run did next from the point that this one has reached, unless it began to compensate or was cancelled."""
+        if self._given == math.inf:
+            return None
+        for step in itertools.islice(self.steps, int(self._given) + 1, self.cancellation):
+            if step["kind"] == RUN and " (compensating" in step["name"] and is_marker(step["name"]):
+                return None
+            if (key := self._unasked(step)) and not is_skipped(step):
+                return key
+        later = (wait for wait in self.open.values() if _sortable(wait.get("since", "")) >= self.seen[0])
+        return next(filter(None, map(self._unasked, later)), None)
+
+    def follows_cancellation(self, key: Key) -> bool:
+        """Reports whether a step was recorded after the task was cancelled."""
+        return self.cancellation is not None and self.positions.get(key, -1) > self.cancellation
+
+    @property
+    def has_passed_cancellation(self) -> bool:
+        """Whether the handler has got a step that had not ended when the task was cancelled."""
+        return self.cancellation is not None and self._given > self.cancellation
+
+    def await_cancellation(self, awaits: bool) -> None:
+        """Starts or gives up the wait for CANCELLATION."""
+        if awaits:
+            self.cancels.pop(CANCELLATION, None)
+            if not self.has(CANCELLATION):
+                self.starts[CANCELLATION] = park_of(CANCELLATION)
+        elif not self.starts.pop(CANCELLATION, None) and CANCELLATION in self.open:
+            self.cancels[CANCELLATION] = None
 
     def _time_of(self, moment: Moment) -> str:
         known, key = moment
@@ -387,6 +424,12 @@ class History:
         """Reports whether a signal was sent that the handler has not received."""
         return self._signals.get(name, -1) >= self._first.get(name, 0)
 
+    def loses_signals(self, name: str) -> bool:
+        """Reports whether a success would drop a signal. One that was sent with signal-with-start passes to a successor."""
+        indexes = range(self._first.get(name, 0), self._signals.get(name, -1) + 1)
+        signals = filter(None, (self.find((SIGNAL, name, index)) for index in indexes))
+        return any(not signal.get("passes_on") and not signal.get("error") for signal in signals)
+
     def receipts(self) -> list[Json]:
         """Returns the API's ReceivedSignals for a completion."""
         names = sorted(self._signals.keys() | self.closing)
@@ -410,7 +453,7 @@ class History:
                 waits.pop(key, None)
         for park in start:
             self.starts.pop(key := key_of(park), None)
-            if key[0] != SIGNAL:  # match needs the masters' own record of its timer
+            if key[0] != SIGNAL or key == CANCELLATION:  # match needs the masters' own record of its timer
                 self.open[key] = self._sent[key] = park
 
 

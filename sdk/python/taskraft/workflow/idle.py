@@ -13,7 +13,7 @@ import enum
 import gc
 import math
 import sys
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Callable, Collection, Container, Iterator
 from typing import Any
 
 from .context import inside, of_attempt
@@ -149,29 +149,71 @@ def has_timeout(task: Task) -> bool:
     return False
 
 
-def _anyio_deadline(task: Task) -> float:
-    """Returns the earliest deadline of the anyio cancel scopes around a task, on the loop's clock."""
+def _anyio_scopes(task: Task | None) -> Iterator[Any]:
+    """Yields the anyio cancel scopes that can cancel a task."""
     states = getattr(sys.modules.get("anyio._backends._asyncio"), "_task_states", {})
-    scope, deadline = getattr(states.get(task), "cancel_scope", None), math.inf
+    scope = getattr(task and states.get(task), "cancel_scope", None)
     while scope is not None:
-        deadline = min(deadline, scope.deadline)
+        yield scope
         scope = None if scope.shield else getattr(scope, "_parent_scope", None)
-    return deadline
+
+
+def _anyio_deadline(task: Task) -> float:
+    """Returns the earliest deadline of those scopes, on the loop's clock."""
+    return float(min((scope.deadline for scope in _anyio_scopes(task)), default=math.inf))
 
 
 async def has_timed_out(handler: object, root: Task | None) -> bool:
-    """Reports whether a timeout of asyncio or anyio is the reason why the current task has just been cancelled.
-
-    Only a suspended coroutine shows the blocks that it is in, so it looks from a callback.
-    """
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    """Reports whether a timeout of asyncio or anyio is the reason why the current task has just been cancelled."""
+    task = asyncio.current_task()
     assert task is not None
-    found = [_anyio_deadline(task) <= loop.time() or _has_expired_timeout(handler, root, task)]
-    if not found[0]:
-        loop.call_soon(lambda: found.append(_is_expiring(task)))
-        with contextlib.suppress(asyncio.CancelledError):  # the caller passes its own cancellation on
-            await asyncio.sleep(0)
+    if _anyio_deadline(task) <= task.get_loop().time() or _has_expired_timeout(handler, root, task):
+        return True
+    return await _inspect_current_task(_is_expiring)
+
+
+async def cancels_itself() -> bool:
+    """Reports whether a timeout, a TaskGroup or an anyio scope that the current task is in has cancelled it, and will catch that."""
+
+    def is_own(task: Task) -> bool:
+        managers = (manager for _, coroutine in _chain(task) for manager in _entered(coroutine))
+        return _is_expiring(task) or any(getattr(manager, "_parent_cancel_requested", False) is True for manager in managers)
+
+    return any(scope.cancel_called for scope in _anyio_scopes(asyncio.current_task())) or await _inspect_current_task(is_own)
+
+
+async def _inspect_current_task(test: Callable[[Task], bool]) -> bool:
+    """Applies a test from a callback, because only a suspended coroutine shows the blocks that it is in."""
+    task, found = asyncio.current_task(), []
+    assert task is not None
+    task.get_loop().call_soon(lambda: found.append(test(task)))
+    with contextlib.suppress(asyncio.CancelledError):  # the caller passes its own cancellation on
+        await asyncio.sleep(0)
     return any(found)
+
+
+def count_cancels(task: Task) -> int:
+    """Returns how often a task was cancelled. Before Python 3.11, it only shows a cancellation that is being delivered."""
+    if sys.version_info >= (3, 11):
+        return task.cancelling()
+    future = getattr(task, "_fut_waiter", None)
+    is_delivering = getattr(task, "_must_cancel", False) or getattr(future, "_cancel_requested", False)
+    return int(is_delivering or (future is not None and future.cancelled()))
+
+
+def cancel_again() -> None:
+    """Has the current task, which has caught its cancellation, get it again at its next await."""
+    task = asyncio.current_task()
+    assert task is not None
+    if sys.version_info >= (3, 11):
+        task.uncancel()
+    task.cancel()
+
+
+async def receive_cancellation() -> None:
+    """Raises the cancellation of cancel_again, if it is still due."""
+    if getattr(asyncio.current_task(), "_must_cancel", False):
+        await asyncio.sleep(0)
 
 
 def _has_expired_timeout(handler: object, root: Task | None, cancelled: Task) -> bool:

@@ -48,6 +48,18 @@ def of_cut_off(request: Json) -> Permanent:
     return Permanent(f"restart: {problem}: wait for all branches before a restart")
 
 
+def of_open_saga(compensation: str) -> Permanent:
+    """Describes a restart that would forget the compensations of another branch."""
+    problem = f"another branch is inside a saga, whose compensation {compensation!r} would be forgotten"
+    return Permanent(f"restart: {problem}: wait for all branches before a restart, or cancel them")
+
+
+def of_unreached(name: str) -> Disagreement:
+    """Describes a cancelled task whose replay needs something new before it has found all compensations."""
+    problem = f"the task was cancelled, but this replay does not get to {name!r}, and may lack compensations"
+    return Disagreement(f"{problem}: {_RESTORE} and retry it, or undo its work by hand")
+
+
 def describe_abandoned(requests: list[Json]) -> str | None:
     """Returns the warning for a restart while the handler has these requests in hand."""
     names = sorted({request["name"] for request in requests if request.get("request_id") and not request.get("answered")})

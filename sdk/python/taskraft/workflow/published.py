@@ -32,6 +32,8 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
         number = steps.history.count_publish(name, nested)
         if not nested and steps.history.has_published(name, number):
             return
+    if steps.history.cancellation is not None and not nested:
+        await steps.sagas.meet_cancellation(blocking)
     await steps.need_level(VALUES, "publish", blocking)
     message = {"name": name, "publish": number, **_result(steps, data, f"the value {name!r}")}
     await _send(steps, {**message, "nested": True} if nested else message, blocking)

@@ -15,7 +15,7 @@ import math
 import sys
 import threading
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
@@ -94,6 +94,7 @@ class Replay:
         self._signals: dict[_Waiter, SignalWait] = {}
         self._blocked: dict[Key, _Waiter] = {}  # on what the history does not have
         self._held: dict[_Waiter, None] = {}  # until the handler has repeated its rejections
+        self._conditions: dict[_Waiter, Callable[[], bool]] = {}
         self._reruns: dict[_Waiter, None] = {}  # the steps of reruns.py that wait for their turn
         self._known = len(steps.history.steps)  # _blocked has none of these steps
         self._awaited = AwaitedTasks()
@@ -140,11 +141,15 @@ class Replay:
         await asyncio.sleep(0)  # the main task gets its cancellation here
         raise asyncio.CancelledError
 
-    async def compensate(self, work: Coroutine[Any, Any, R]) -> R:
-        """Runs a saga's compensations. A cancellation waits for them, unless it ends the attempt."""
-        task = asyncio.create_task(work)
+    def start_compensations(self, work: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
+        """Runs a saga's compensations in a task that outlasts the cancellation of its branch."""
+        task = asyncio.Task(work)  # not by the loop's factory, which may start it at once
         self._sagas.add(task)
         task.add_done_callback(self._sagas.discard)
+        return task
+
+    async def await_compensations(self, task: asyncio.Task[R]) -> R:
+        """Returns the result of start_compensations. A cancellation waits for it, unless it ends the attempt."""
         cancelled = None
         while not task.done():
             try:
@@ -158,17 +163,21 @@ class Replay:
             raise cancelled
         return result
 
+    def orphan_branches(self) -> None:
+        """Keeps the branches of other tasks from starting steps, except for compensations."""
+        self._failed = asyncio.current_task()
+
     async def finish_sagas(self) -> None:
         """Waits for the compensations that the handler has left behind. Other branches start no step."""
         while self._sagas:
-            self._failed = asyncio.current_task()
+            self.orphan_branches()
             await asyncio.wait(self._sagas)
             if self._steps.park:
                 raise Parked(self._steps.park)
 
     async def drain(self) -> None:
         """Returns when the steps that run beside an error are recorded. Otherwise a retry would repeat them."""
-        self._failed = asyncio.current_task()
+        self.orphan_branches()
         try:
             while self._steps.running:
                 self._drained = self._loop.create_future()
@@ -190,6 +199,17 @@ class Replay:
         """Returns when the handler may see the step at a position."""
         if not inside.get() and not self.is_next(position):
             await self._wait(self._enqueue(position, self._waiter()))
+
+    async def turn_despite_cancellation(self, position: int) -> None:
+        """Is turn for a branch that has caught its cancellation, which it gets again at its next await."""
+        while True:
+            try:
+                await self.turn(position)
+                break
+            except asyncio.CancelledError:
+                if self._closed or self._steps.park or self._steps.attempt.stopping:
+                    raise
+        idle.cancel_again()
 
     async def awake(self) -> None:
         """Returns when a kept handler has an attempt again."""
@@ -230,13 +250,24 @@ class Replay:
         """Returns when no step runs, and the other branches have got all results."""
         await self.turn(_LAST)
 
-    async def settle(self) -> None:
-        """Returns when no step runs and the other branches have got all results, and ends those of failed sagas."""
-        await self.turn(_LAST)
-        for waiter in (*self._blocked.values(), *self._signals, *self._held):
-            if waiter.block is not None and waiter.block.closed:
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Returns when a condition holds and the other branches are quiet, before any of them gets another result."""
+        waiter = self._waiter()
+        self._conditions[waiter] = condition
+        try:
+            await self._wait(waiter)
+        finally:
+            self._conditions.pop(waiter, None)
+
+    async def settle(self, position: int | None) -> None:
+        """Returns when the other branches have got all results before a position. None: all, and no step runs."""
+        await self.turn(_LAST if position is None else position)
+
+    def cancel_closed_waits(self) -> None:
+        """Ends the branches that wait inside sagas which are compensating."""
+        for waiter in (*self._blocked.values(), *self._signals, *self._held, *self._conditions):
+            if waiter.block is not None and waiter.block.closed and waiter.task not in self._sagas:
                 waiter.future.cancel()
-        await self.turn(_LAST)
 
     async def ends(self, keys: list[Key]) -> None:
         """Returns when the handler may see the last of these waits' steps."""
@@ -334,6 +365,9 @@ class Replay:
             for held in self._held:
                 self._enqueue(_FIRST, held)
             self._held.clear()
+        for met in [waiter for waiter, condition in self._conditions.items() if condition()]:
+            del self._conditions[met]
+            self._enqueue(_FIRST, met)
         matches = self._matches()
         position, waiter = self._earliest(matches)
         if self.root is not None and self._branched:
@@ -345,10 +379,43 @@ class Replay:
             pass
         elif steps.running:
             self._flush()
+        elif self._advances_sagas(view):
+            pass
         elif steps.requests.owed and self._awaits_rejection(view):
             pass
         elif matches or self._blocked:
             self._suspend(view, list(matches.values()))
+
+    def _advances_sagas(self, view: idle.View) -> bool:
+        """Is called when the history has nothing more for the handler. False: no saga keeps the task from being suspended."""
+        steps, sagas = self._steps, self._steps.sagas
+        if steps.catching_up or steps.attempt.stopping or self._skipped_step() is not None:
+            return False
+        if sagas.has_cancelled and steps.unrecorded.find("") is None:
+            sagas.start_compensations()
+            return True
+        if sagas.awaits_cancellation:
+            self._deliver_cancellation(view)
+        return steps.history.cancellation is not None
+
+    def _deliver_cancellation(self, view: idle.View) -> None:
+        """Unwinds the handler of a cancelled task, once its work outside steps has had the time to find more compensations."""
+        steps = self._steps
+        activity = idle.probe(view, steps, self.root, self._waiting)
+        unreached = steps.sagas.find_unreached()
+        if unreached is not None:
+            if not self._linger(min(allowance.usual(activity), self._gap)):
+                raise unreached
+            return
+        if activity.is_io and self._linger(steps.time_to_reject(allowance.BRIEF)):
+            return
+        if steps.sagas.deliver_cancellation():
+            for waiter in (*self._blocked.values(), *self._signals, *self._held):
+                waiter.future.cancel()
+            if self.root is not None and self.root not in self._waiting:
+                self.root.cancel()
+                steps.cancelled_root = True
+        self.poke()
 
     def _awaits_rejection(self, view: idle.View) -> bool:
         """Is called when the history has nothing more for a handler that owes a rejection. False: the task can be suspended.

@@ -34,6 +34,10 @@ class Reruns:
             self._markers_read += 1
         return self._named.get(step)
 
+    def is_named(self, step: str) -> bool:
+        """Reports whether a marker that marker_of has read names a step."""
+        return step in self._named
+
     def barrier(self, step: str, owed: Iterable[Json]) -> int | None:
         """Returns the position of a named step's marker, if this call has failed before it in an earlier run.
 

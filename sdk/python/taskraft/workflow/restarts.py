@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import base64
 from typing import NoReturn
 
 from ..errors import Parked, Permanent
 from ..feature import VERDICTS
 from . import outcomes
-from .history import CALL, FAILURE, NESTED, RUN, Json, count_received, is_replayed, key_of
+from .history import CALL, FAILURE, RUN, Json, count_received, is_replayed, key_of
 from .matching import stem
 from .state import Steps
 
@@ -16,6 +15,8 @@ from .state import Steps
 async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
     """Ends the attempt with the API's Restart. Its input is fixed, so no other branch is waited for."""
     history, requests = steps.history, steps.requests
+    if history.cancellation is not None:
+        await steps.sagas.meet_cancellation(blocking)
     with steps.lock:
         cut_off = requests.cut_off()
     steps.keepable = False
@@ -27,12 +28,26 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
         await steps.fail(disagreement if can_move else Permanent(str(disagreement)), blocking)
     if cut_off is not None and await steps.has_level(VERDICTS, blocking):
         await steps.fail(outcomes.of_cut_off(cut_off), blocking)
+    if steps.sagas:
+        await _finish_sagas(steps, blocking)
     warning = outcomes.describe_abandoned(list(requests.unreplied.values()))
     if warning:
         steps.warn(warning)
     steps.failure = {"restart": {**fields, "received": history.received()}}
     steps.park = {"kind": "STEP_RESTART", "name": "restart"}
     raise Parked(steps.park)
+
+
+async def _finish_sagas(steps: Steps, blocking: bool) -> None:
+    """Compensates the sagas that the handler has left. A saga around the restart completes with it."""
+    sagas = steps.sagas
+    if sagas.is_any_leaving:
+        await steps.come_to_rest(blocking)
+    if (compensation := sagas.find_other_branch()) is not None:
+        await steps.fail(outcomes.of_open_saga(compensation), blocking)
+    await sagas.compensate_interrupted(blocking)
+    if steps.undo_error is not None:
+        await steps.fail(steps.undo_error, blocking)
 
 
 def _find_disagreement(steps: Steps) -> outcomes.Disagreement | None:
@@ -77,18 +92,6 @@ def _work(steps: Steps) -> tuple[dict[str, int], dict[str, int]]:
             continue
         if key in history.asked:
             reached[key[1]] = position
-        elif not is_sealed_nested(steps, step):
+        elif not steps.is_sealed_nested(step):
             unreached[key[1]] = position
     return reached, unreached
-
-
-def is_sealed_nested(steps: Steps, step: Json) -> bool:
-    """Reports whether an encrypted step was recorded inside another step. Its result contains its content type."""
-    if steps.keys is None or step["kind"] != RUN:
-        return False
-    data = base64.b64decode(step.get("result", ""))
-    try:
-        _, content_type = steps.keys.open("result", steps.attempt.queue, steps.attempt.kind, data, step.get("content_type", ""))
-    except ValueError:
-        return False
-    return content_type.endswith(NESTED)

@@ -4,26 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
+import contextvars
 import functools
 import inspect
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import Any, ParamSpec
 
 from ..background import may_block
 from ..convert import to_function, to_step_name, to_text
-from ..errors import Permanent, TaskFailed, WaitTimeout
-from ..feature import WORKFLOWS
-from ..tracebacks import MAX_ERROR, cut, is_permanent, permanent_in
+from ..errors import Permanent
+from ..feature import COMPENSATIONS, WORKFLOWS
+from ..tracebacks import MAX_ERROR, cut, final_in, headline, is_permanent, permanent_in
 from ..twins import finish
-from . import execute, waits
-from .block import Block, block_of
+from . import execute, idle, waits
+from .block import Block, Compensating, block_of
 from .context import inside
 from .history import CALL, RUN, marker_name
 from .state import Steps, current
 
 P = ParamSpec("P")
+
+_CANCELLED = "the saga was cancelled"  # the reason in the marker of a saga that has not failed
 
 
 class Saga:
@@ -42,11 +46,18 @@ class Saga:
 
     Before the first compensation, the block's running steps end, and its waits and child tasks are
     cancelled. From then on it starts no other step or wait, even after a manual retry.
+
+    A saga also compensates if it loses a race, if the handler succeeds without completing its block,
+    and, from feature level 8, if its task is cancelled or passes its deadline. The block then ends
+    with asyncio.CancelledError.
     """
 
     def __init__(self) -> None:
-        self._block = Block(block_of.get())
+        self._block = Block(block_of.get(), self._compensate_unfinished)
         self._blocking = False
+        self._is_inside_step = False
+        self._is_marked = False  # by this run
+        self._caught: BaseException | None = None  # the retryable error that has left the block
 
     def on_failure(self, name: str, undo: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Adds a compensation, which runs as a step with this name. Its result is discarded.
@@ -67,8 +78,10 @@ class Saga:
             name = marker_name(name, str(uses))
         for block in self._block.outwards():
             block.undos[name] = functools.partial(undo, *args, **kwargs)
-            if marker := history.find((RUN, marker_name(name, block.note), 0)):
-                block.stopped, block.recorded = True, json.loads(base64.b64decode(marker["result"]))
+            key = (RUN, marker_name(name, block.note), 0)
+            if marker := history.find(key):
+                block.recorded, block.marker_position = json.loads(base64.b64decode(marker["result"])), history.positions[key]
+                block.stopped |= not history.follows_cancellation(key)  # which stops the block when the replay gets there
         if uses > 1:
             raise Permanent(f"the name of compensation {given!r} is used twice in one attempt")
 
@@ -90,44 +103,152 @@ class Saga:
         finish(self._finish(error, blocking=True))
 
     async def _begin(self, blocking: bool) -> Saga:
-        await current().need_level(WORKFLOWS, "a saga", blocking)  # else a retry could continue after the compensations
-        block_of.set(self._block)
-        self._blocking = blocking
+        steps, block = current(), self._block
+        await steps.need_level(WORKFLOWS, "a saga", blocking)  # else a retry could continue after the compensations
+        self._blocking, self._is_inside_step = blocking, bool(inside.get())
+        if not self._is_inside_step:
+            reports_to_masters = steps.attempt._feature_level >= COMPENSATIONS or await steps.has_level(COMPENSATIONS, blocking)
+            block.context = contextvars.copy_context()
+            block.owner = None if blocking else asyncio.current_task()
+            block.earlier_cancels = 0 if block.owner is None else idle.count_cancels(block.owner)
+            _ = steps.history  # which creates sagas
+            steps.sagas.enter(block, reports_to_masters)
+        block_of.set(block)
         return self
 
     async def _finish(self, error: BaseException | None, blocking: bool) -> None:
         steps, block = current(), self._block
         block_of.set(block.outer)
-        final = None if error is None else _final(error)
+        if self._is_inside_step:
+            await self._complete_or_fail(steps, error, blocking)
+            return
+        if steps.park or not steps.sagas.is_entered(block):
+            return
+        try:
+            await self._receive_cancellation(steps, error, blocking)
+        except asyncio.CancelledError:
+            if not steps.park:
+                await self._leave_cancelled(steps, blocking)
+            raise
+        if self._is_cancelled(steps, error):
+            await self._leave_cancelled(steps, blocking)
+            if isinstance(error, asyncio.CancelledError):
+                return
+            raise Compensating from error
+        if error is not None and final_in(error) is None and block.recorded is None:
+            self._caught = error
+            self._leave_unfinished(steps, steps.sagas.note_interrupted)
+            return
+        try:
+            await self._complete_or_fail(steps, error, blocking)
+        except Permanent:
+            self._note_finished(steps)
+            raise
+        self._note_finished(steps)
+
+    def _note_finished(self, steps: Steps) -> None:
+        if steps.undo_error is None:  # otherwise the next attempt has compensations left
+            steps.sagas.note_finished(self._block)
+
+    async def _receive_cancellation(self, steps: Steps, error: BaseException | None, blocking: bool) -> None:
+        """Raises the cancellation that has come while the block was open, if the block has ended without noticing it."""
+        if error is None and not blocking:
+            await idle.receive_cancellation()
+        if not steps.sagas.awaits_cancellation or self._block.closed or steps.undo_error is not None:
+            return
+        if error is None:
+            was_open = steps.history.has_passed_cancellation or self._block.recorded is not None
+        else:  # every attempt may end with this error, and none would compensate
+            was_open = isinstance(error, Exception) and final_in(error) is None and steps.went_on() is None
+        if was_open:
+            await steps.sagas.meet_cancellation(blocking)
+
+    def _is_cancelled(self, steps: Steps, error: BaseException | None) -> bool:
+        block = self._block
+        if block.is_cancelled or block.recorded == _CANCELLED or (steps.sagas.has_met_cancellation and error is not None):
+            return True
+        return isinstance(error, asyncio.CancelledError) and block.recorded is None
+
+    async def _leave_cancelled(self, steps: Steps, blocking: bool) -> None:
+        """Compensates now, unless the cause of the cancellation may be a retryable error."""
+        block, sagas = self._block, steps.sagas
+        is_certain = block.is_cancelled or block.recorded is not None or sagas.has_met_cancellation
+        if is_certain:
+            sagas.note_cancelled(block)
+        elif not self._leave_unfinished(steps, sagas.note_cancelled):
+            return
+        if (is_certain or blocking or block.has_lost_race) and not steps.attempt.stopping:
+            await sagas.compensate(block, blocking)
+
+    def _leave_unfinished(self, steps: Steps, note: Callable[[Block], None]) -> bool:
+        """Notes a block that has to compensate later. False: an earlier SDK has gone on from here without compensating."""
+        is_due = steps.went_on() is None
+        (note if is_due else steps.sagas.note_finished)(self._block)
+        return is_due
+
+    async def _compensate_unfinished(self, blocking: bool) -> None:
+        """Runs the compensations of a block that has neither completed nor failed."""
+        steps, block = current(), self._block
+        steps.attempt.check()  # the next attempt decides
+        if not blocking:
+            await steps.sagas.cancel_inner(block)
+        if block.closed and not block.stopped:  # the saga around it runs them
+            return
+        before = block_of.set(block.outer)
+        with self._compensating(steps):
+            try:
+                if self._caught is not None:
+                    await self._stop(steps, cut(headline(self._caught), MAX_ERROR), blocking)
+                else:
+                    await self._stop_cancelled(steps, blocking)
+                failures = await self._run_compensations(steps, blocking)
+            finally:
+                block_of.reset(before)
+        for name in failures:
+            steps.history.permanent.pop(name, None)  # a manual retry runs it again
+        if failures:
+            raise Permanent("\n".join([_CANCELLED, *failures.values()]))
+
+    @contextlib.contextmanager
+    def _compensating(self, steps: Steps) -> Iterator[None]:
+        with steps.lock:
+            self._block.stopped = True
+            steps.compensating += 1
+        try:
+            yield
+        finally:
+            with steps.lock:
+                steps.compensating -= 1
+
+    async def _complete_or_fail(self, steps: Steps, error: BaseException | None, blocking: bool) -> None:
+        block = self._block
+        final = None if error is None else final_in(error)
         if steps.park or (final is None and block.recorded is None):
             if error is None and not block.closed:
                 for name in list(block.undos):
                     block.forget(name)
-            cancelled = isinstance(error, asyncio.CancelledError) and not (steps.park or steps.attempt.stopping)
-            if cancelled and block.undos and block.outer is None:
-                steps.warn("a saga was cancelled, so its compensations do not run: put races and timeouts inside the saga")
             return
         steps.attempt.check()  # the next attempt decides
         text = cut(str(final), MAX_ERROR)
-        with steps.lock:
-            block.stopped = True
-            steps.compensating += 1
-            # Of a step's own exception, a replay has only the text.
-            from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
-        work = self._compensate(steps, text, blocking)
-        try:
-            failures = await (work if blocking or inside.get() else steps.replay().compensate(work))
-        finally:
-            with steps.lock:
-                steps.compensating -= 1
+        # Of a step's own exception, a replay has only the text.
+        from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
+        with self._compensating(steps):
+            work = self._compensate(steps, text, blocking)
+            if blocking or inside.get():
+                failures = await work
+            else:
+                failures = await steps.replay().await_compensations(steps.replay().start_compensations(work))
         same = final is not None and block.recorded in (None, text)
         if failures or from_step or not same or not isinstance(error, Permanent):
-            raise Permanent("\n".join([str(final if same else block.recorded), *failures])) from error
+            raise Permanent("\n".join([str(final if same else block.recorded), *failures.values()])) from error
 
-    async def _compensate(self, steps: Steps, text: str, blocking: bool) -> list[str]:
-        """Runs the compensations, and describes those that have failed permanently."""
+    async def _compensate(self, steps: Steps, text: str, blocking: bool) -> dict[str, str]:
         await self._stop(steps, text, blocking)
-        failures = []
+        return await self._run_compensations(steps, blocking)
+
+    async def _run_compensations(self, steps: Steps, blocking: bool) -> dict[str, str]:
+        """Runs the compensations, and describes by name those that have failed permanently."""
+        failures = {}
         for name, undo in reversed(list(self._block.undos.items())):
             try:
                 await execute.run(name, undo, None, blocking, discard=True)
@@ -135,38 +256,53 @@ class Saga:
                 if not is_permanent(e):
                     steps.undo_error = e
                     raise
-                failures.append(f"compensation {name!r} failed: {permanent_in(e)}")
+                failures[name] = f"compensation {name!r} failed: {permanent_in(e)}"
             self._block.forget(name)
         return failures
 
     async def _stop(self, steps: Steps, text: str, blocking: bool) -> None:
-        """Ends the block's other branches, and records that the saga is compensating."""
-        block, history = self._block, steps.history
+        """Ends the other branches of a failed block, and records that the saga is compensating."""
+        self._cancel_waits(steps, blocking)
+        if not blocking and not inside.get():
+            if self._block.undos:  # then a marker lets a replay continue at the same point
+                await steps.replay().settle(self._block.marker_position)
+            await self._await_results(steps)
         with steps.lock:
-            for key in block.waits:
+            steps.history.permanent.update(steps.unrecorded.take_failures(self._block))
+        await _record_permanent(steps, blocking)
+        await self._mark(steps, text, blocking)
+
+    async def _stop_cancelled(self, steps: Steps, blocking: bool) -> None:
+        """Is _stop for a cancelled block. The handler goes on, so it must not let the results of other branches overtake it."""
+        self._cancel_waits(steps, blocking)
+        if not blocking:
+            await self._await_results(steps)
+        await self._mark(steps, _CANCELLED, blocking)
+
+    async def _await_results(self, steps: Steps) -> None:
+        """Returns when the block's branches have got the results that are sure to come, and ends their waits."""
+        steps.replay().cancel_closed_waits()
+        await steps.replay().until(lambda: not self._block.pending_results)
+
+    def _cancel_waits(self, steps: Steps, blocking: bool) -> None:
+        history = steps.history
+        with steps.lock:
+            for key in self._block.waits:
                 history.cancel(key)
             # Only a replay brings back the branch of a child that has succeeded unnoticed.
             steps.keepable &= not any(key[0] == CALL for key in history.cancels)
             if blocking and not inside.get():
                 steps.lock.wait_for(lambda: not steps.running)
-        if not blocking and not inside.get():
-            await steps.replay().settle()
-        with steps.lock:
-            history.permanent.update(steps.unrecorded.take_failures(block))
-        await _record_permanent(steps, blocking)
+
+    async def _mark(self, steps: Steps, text: str, blocking: bool) -> None:
+        block = self._block
         if not block.undos:  # a child that has succeeded unnoticed adds its compensation in the replay
             await waits.apply_cancels(steps, "saga", blocking)
-        elif block.recorded is None:
-            history.count += 1
+        elif block.recorded is None and not self._is_marked:
+            self._is_marked = True
+            steps.history.count += 1
             name, result = marker_name(next(iter(block.undos)), block.note), base64.b64encode(json.dumps(text).encode())
             await execute.mark(steps, {"name": name, "result": result.decode(), "content_type": "application/json"}, blocking)
-
-
-def _final(error: BaseException) -> BaseException | None:
-    """Returns the error if retrying cannot help, or such a member of an exception group."""
-    if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
-        return error
-    return next(filter(None, map(_final, getattr(error, "exceptions", ()))), None)
 
 
 async def _record_permanent(steps: Steps, blocking: bool) -> None:

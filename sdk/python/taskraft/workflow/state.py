@@ -7,6 +7,7 @@ twins.finish runs it.
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import json
 import logging
@@ -26,7 +27,7 @@ from . import allowance, awaited, outcomes, warned
 from .consumed import NEARLY_FULL, Consumed
 from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
-from .history import MAX_NAME, RUN, SIGNAL, History, Json, Match
+from .history import MAX_NAME, NESTED, RUN, SIGNAL, History, Json, Key, Match
 from .idle import Task, has_just_scheduled
 from .in_hand import RequestsInHand
 from .matching import CallMatcher
@@ -34,6 +35,7 @@ from .needs import Running, Sealing
 from .replay import Replay
 from .reruns import Reruns
 from .suspension import Suspension
+from .unfinished_sagas import UnfinishedSagas
 from .unrecorded import UnrecordedErrors
 
 log = logging.getLogger("taskraft")
@@ -76,6 +78,7 @@ class Steps:
     thread = 0  # of the handler
     receipts: list[Json] | None = None  # of signals, for the completion
     cancelled_root = False
+    has_compensated = False  # the task was cancelled, and this run has finished its compensations
     returned = False  # the handler has succeeded
     _warned_of_disagreement = False
     _abandoned: list[str] | None = None  # the calls that the handler has left behind, while they are being collected
@@ -99,6 +102,7 @@ class Steps:
                     self.suspension = Suspension(self)
                     self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
                     self.consumed = Consumed()
+                    self.sagas = UnfinishedSagas(self)
                     self.requests = RequestsInHand()
                     history = History(self.attempt.assignment)
                     self.reruns = Reruns(history)
@@ -112,11 +116,13 @@ class Steps:
         self.thread, self.keepable = threading.get_ident(), True
         try:
             try:
-                value = handler(*args, **kwargs)
-                if self._history is not None:
-                    finish(self.await_rejections(blocking=True))
-                if self.barred is not None:
-                    raise self.barred
+                try:
+                    value = handler(*args, **kwargs)
+                except BaseException as e:
+                    finish(self._end_if_cancelled(e, blocking=True))
+                    raise
+                if self._has_history:
+                    finish(self._prepare_success(blocking=True))
             finally:
                 self.keepable = False
                 if self._history is not None:
@@ -126,7 +132,7 @@ class Steps:
                     finish(self._account_for_signals(blocking=True))
                 return value
         except BaseException as e:
-            if isinstance(e, Exception) and self.running:  # on other threads: see Replay.drain
+            if self.running and self._awaits_running_steps(e):  # on other threads: see Replay.drain
                 with self.lock:
                     self.lock.wait_for(lambda: not self.running)
             if self._prevails(e):
@@ -140,11 +146,13 @@ class Steps:
         assert root is not None
         try:
             try:
-                value = await handler
-                if self._replays:
-                    await self.replay().finish_sagas()
-                if self._history is not None:
-                    await self.await_rejections(blocking=False)
+                try:
+                    value = await handler
+                except BaseException as e:
+                    await self._end_if_cancelled(e, blocking=False)
+                    raise
+                if self._has_history:
+                    await self._prepare_success(blocking=False)
             except Exception:
                 if self._replays:
                     await self.replay().finish_sagas()
@@ -161,7 +169,7 @@ class Steps:
                     await self._check_calls()
                 return value
         except BaseException as e:
-            if isinstance(e, Exception) and self._history is not None:
+            if self._history is not None and self._awaits_running_steps(e):
                 await self.replay().drain()
             if self._prevails(e):
                 raise
@@ -173,11 +181,57 @@ class Steps:
                 root.uncancel()
         await self._conclude(blocking=False)
 
+    def _awaits_running_steps(self, error: BaseException) -> bool:
+        """Reports whether steps are recorded before the attempt ends. A retry would repeat them, and a saga could not undo them."""
+        return isinstance(error, Exception) or (bool(self.attempt._stopping) and self.has_sagas)
+
+    async def _prepare_success(self, blocking: bool) -> None:
+        """Finishes what a handler that has returned still owes."""
+        await self._end_if_cancelled(None, blocking)
+        if self.barred is not None:
+            raise self.barred
+        if self.sagas and not self.park and self.undo_error is None:
+            await self.sagas.compensate_all(blocking)
+        if self._replays and not blocking:
+            await self.replay().finish_sagas()
+        await self.await_rejections(blocking)
+
+    async def _end_if_cancelled(self, error: BaseException | None, blocking: bool) -> None:
+        """Ends the compensating run of a cancelled task with Stopped, so that no middleware sees a success."""
+        if not self._has_history or self.history.cancellation is None or self.park or self.attempt.stopping:
+            return
+        if await self.sagas.end_cancelled_task(error, blocking):
+            if self.undo_error is not None:
+                raise self.undo_error
+            self.has_compensated = True
+            raise Stopped("cancelled") from None
+
+    def went_on(self) -> Key | None:
+        """Returns what an earlier run did next from the point that this one has reached, unless it began to compensate."""
+        with self.lock:
+            return self.history.went_on(self.is_sealed_nested)
+
+    def is_sealed_nested(self, step: Json) -> bool:
+        """Reports whether an encrypted step was recorded inside another step. Its result contains its content type."""
+        if self.keys is None or step["kind"] != RUN:
+            return False
+        data = base64.b64decode(step.get("result", ""))
+        try:
+            _, content_type = self.keys.open("result", self.attempt.queue, self.attempt.kind, data, step.get("content_type", ""))
+        except ValueError:
+            return False
+        return content_type.endswith(NESTED)
+
     def forget_root(self) -> None:
         """Lets go of the handler's finished asyncio task, which would slow down every idle.View until it is collected."""
         self._root = None
         for replay in (self._replays or {}).values():
             replay.root = None
+
+    @property
+    def has_sagas(self) -> bool:
+        """Whether a saga has neither completed nor compensated."""
+        return self._history is not None and bool(self.sagas)
 
     @property
     def _has_history(self) -> bool:
@@ -200,7 +254,7 @@ class Steps:
     async def _account_for_signals(self, blocking: bool) -> None:
         history = self.history
         receipts = history.receipts()
-        if names := [repr(r["name"]) for r in receipts if history.is_pending(r["name"]) and not r["none_pending"]]:
+        if names := [repr(r["name"]) for r in receipts if history.loses_signals(r["name"]) and not r["none_pending"]]:
             self.warn(f"the handler has returned without receiving all signals named {', '.join(names)}: see may_finish")
         if receipts and await self.has_level(KEPT_HANDLERS, blocking):
             self.receipts = receipts
@@ -474,8 +528,10 @@ class Steps:
 
     def result(self, answer: Future[str]) -> str:
         """Blocks for an answer of the masters."""
+        # The attempt's report must not overtake a step that a saga may have to compensate.
+        patient_until = time.monotonic() + allowance.SLACK * self.has_sagas
         while not wait([answer], 0.25).done:
-            if self.attempt.stopping != "draining":  # then there is still time for it
+            if time.monotonic() >= patient_until and self.attempt.stopping != "draining":  # then there is still time for it
                 self.attempt.check()
         return answer.result()
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from collections.abc import Collection
 
 from ..errors import Parked
 from . import going_on
-from .block import Compensating, block_of
+from .block import Compensating, awaiting_result, block_of
 from .context import inside
 from .history import BACKOFF, CALL, RUN, SIGNAL, SLEEP, Json, Key, Match, SignalWait, is_marker, is_replayed, key_of, moved, park_of
 from .idle import Activity
@@ -20,25 +21,59 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
     """Starts sleeps, backoffs or calls, and returns their steps once all of them have ended."""
     history, keys = steps.history, [key_of(p) for p in parks]
     missing = {k: p for k, p in zip(keys, parks, strict=True) if k not in history.positions}
+    if len(keys) == 1 and not missing and _was_cancelled_with_task(steps, keys[0]):
+        await steps.sagas.meet_cancellation(blocking)  # like a wait that the cancellation has closed
     try:
         if missing:
             await _start(steps, name, missing, blocking)
         if not blocking:
-            await steps.replay().ends(keys)
+            with contextlib.nullcontext() if missing else awaiting_result():
+                await steps.replay().ends(keys)
         while key := next((k for k in missing if k not in history.positions), None):
             await _suspend_thread(steps, key, [])
     except asyncio.CancelledError:
-        if not steps.park and not steps.attempt.stopping:
-            with steps.lock:
-                for key in missing:
-                    history.cancel(key)
-        raise
+        if blocking or not await _awaits_results_anyway(steps, keys):
+            if not steps.park and not steps.attempt.stopping:
+                with steps.lock:
+                    for key in missing:
+                        history.cancel(key)
+            raise
     done = [history.steps[history.positions[k]] for k in keys]
     for step in done:
         history.see(step)
         if is_replayed(step):
             steps.consume(step["name"])
     return done
+
+
+def _was_cancelled_with_task(steps: Steps, key: Key) -> bool:
+    call = steps.history.find(key) if key[0] == CALL and steps.history.follows_cancellation(key) else None
+    return call is not None and call.get("error", "").startswith("CANCELLED")
+
+
+async def _awaits_results_anyway(steps: Steps, keys: list[Key]) -> bool:
+    """Gives a cancelled branch the results of its child tasks, if its saga may have to compensate them. False: it does not."""
+    calls = [steps.history.find(key) if key[0] == CALL else None for key in keys]
+    if not all(calls) or all(call.get("error") for call in filter(None, calls)):
+        return False
+    with awaiting_result():
+        if not await steps.sagas.lets_branch_take_result(is_replayed=True):
+            return False
+        await steps.replay().turn_despite_cancellation(max(steps.history.positions[key] for key in keys))
+    return True
+
+
+async def deliver(steps: Steps, step: Json, position: int, blocking: bool) -> Json:
+    """Returns the result of an earlier attempt's step at its turn, even to a cancelled branch whose saga has to compensate it."""
+    try:
+        if not blocking:
+            await steps.replay().turn(position)
+    except asyncio.CancelledError:
+        if not await steps.sagas.lets_branch_take_result(is_replayed=True):
+            raise
+        await steps.replay().turn_despite_cancellation(position)
+    steps.history.see(step)
+    return step
 
 
 async def _start(steps: Steps, name: str, parks: dict[Key, Json], blocking: bool) -> None:
@@ -78,19 +113,19 @@ async def signal(steps: Steps, wait: SignalWait, blocking: bool) -> Json:
 
 async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool) -> None:
     """Notes the waits of a saga, and ends a branch that must not continue, for example because its saga has failed."""
-    is_own = all(kind == BACKOFF or is_marker(each) for kind, each, _ in keys)  # the SDK waits, not the handler
-    if not is_own:
-        await going_on.check(steps, f"the wait for {name!r}", blocking)
     block = block_of.get()
-    if block is None or inside.get():
-        return
-    with steps.lock:
-        for each in block.outwards():
-            each.waits.update(keys)
-    if steps.history.compensates and not blocking:  # the replay first has to find all compensations
-        await steps.replay().caught_up()
-    if block.closed:
-        raise Compensating
+    if block is not None and not inside.get():
+        with steps.lock:
+            for each in block.outwards():
+                each.waits.update(keys)
+        if steps.history.compensates and not blocking:  # the replay first has to find all compensations
+            await steps.replay().caught_up()
+        if block.closed:
+            raise Compensating
+    is_own = all(kind in (RUN, BACKOFF) or is_marker(each) for kind, each, _ in keys)  # the SDK waits, not the handler
+    is_closed_backoff = steps.history.cancellation is not None and any(kind == BACKOFF for kind, _, _ in keys)
+    if not is_own or is_closed_backoff:
+        await going_on.check(steps, f"the wait for {name!r}", blocking)
 
 
 async def check_moved(steps: Steps, key: Key, blocking: bool) -> None:

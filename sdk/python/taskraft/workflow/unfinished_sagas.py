@@ -1,0 +1,272 @@
+"""The sagas that have neither completed nor compensated, and when they compensate without having failed.
+
+That is the case when their task is cancelled or passes its deadline, when they lose a race, and when
+the handler succeeds without them. A cancelled branch does not know its cause: after a retryable error
+the next attempt continues the saga. So it compensates only once the handler goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NoReturn
+
+from ..errors import Parked, Stopped
+from ..tracebacks import final_in
+from . import idle, outcomes
+from .block import Block, Compensating, block_of
+from .context import inside
+
+if TYPE_CHECKING:
+    from .state import Steps
+
+_POLL_INTERVAL = 0.25  # seconds between two checks whether a handler that waits for its threads has to stop
+
+
+class UnfinishedSagas:
+    """The unfinished sagas of one run of a handler, except for those inside steps."""
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+        self._entered: dict[Block, None] = {}
+        self._cancelled: dict[Block, None] = {}  # they compensate before the handler goes on
+        self._interrupted: dict[Block, None] = {}  # by a retryable error. They compensate if the handler ends without one.
+        self._reports_to_masters = False  # the cluster lets a cancelled task compensate
+        self._has_handler_ended = False
+        self._handler_error: Exception | None = None
+        self._compensating_thread = threading.RLock()
+        self._watcher: asyncio.Task[None] | None = None
+        self.has_met_cancellation = False  # the replay of a cancelled task has got as far as the task had come
+
+    def __bool__(self) -> bool:
+        return bool(self._entered or self._cancelled or self._interrupted)
+
+    def enter(self, block: Block, reports_to_masters: bool) -> None:
+        """Notes that the handler begins a saga."""
+        steps = self._steps
+        with steps.lock:
+            self._entered[block] = None
+            self._reports_to_masters |= reports_to_masters
+            self._update_wait()
+        if block.owner is not None and self.awaits_cancellation and (self._watcher is None or self._watcher.done()):
+            # The block may be waiting for something that is not durable, which would keep the replay from noticing its end.
+            self._watcher = asyncio.Task(steps.replay().until(lambda: self.has_met_cancellation))
+
+    def is_entered(self, block: Block) -> bool:
+        """Reports whether a block is running, and has not been compensated behind its back."""
+        return block in self._entered
+
+    def note_cancelled(self, block: Block) -> None:
+        """Notes that a block was cancelled."""
+        block.is_cancelled = True
+        self._move(block, self._cancelled)
+
+    def note_interrupted(self, block: Block) -> None:
+        """Notes that a retryable error has left a block."""
+        self._move(block, self._interrupted)
+
+    def note_finished(self, block: Block) -> None:
+        """Notes that a block has completed or compensated. In the second case, it has compensated its inner sagas too."""
+        for inner in (*self._cancelled, *self._interrupted) if block.stopped else ():
+            if block.contains(inner) and inner.compensation is None:
+                self._move(inner, None)
+        self._move(block, None)
+
+    def _move(self, block: Block, to: dict[Block, None] | None) -> None:
+        with self._steps.lock:
+            for blocks in (self._entered, self._cancelled, self._interrupted):
+                blocks.pop(block, None)
+            if to is not None:
+                to[block] = None
+            self._update_wait()
+        self._steps.notify()
+
+    def _update_wait(self) -> None:
+        steps = self._steps
+        if self._reports_to_masters and not steps.park:
+            steps.history.await_cancellation(bool(self))
+
+    @property
+    def has_cancelled(self) -> bool:
+        """Whether a cancelled saga has yet to finish its compensations."""
+        return bool(self._cancelled)
+
+    @property
+    def is_any_leaving(self) -> bool:
+        """Whether a cancellation is on its way out of a block."""
+        return any(map(_is_leaving, list(self._entered)))
+
+    def start_compensations(self) -> None:
+        """Starts the compensations of the cancelled sagas on the running event loop."""
+        for block in list(self._cancelled):
+            self._start(block)
+
+    def _start(self, block: Block) -> asyncio.Task[None]:
+        if block.compensation is None:
+            block.compensation = block.context.copy().run(self._steps.replay().start_compensations, block.compensate(False))
+            block.compensation.add_done_callback(lambda task: self._note_ended(block, task))
+        return block.compensation
+
+    def _note_ended(self, block: Block, task: asyncio.Task[None]) -> None:
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, Exception):
+            self._steps.undo_error = self._steps.undo_error or error
+        self.note_finished(block)
+
+    async def compensate(self, block: Block, blocking: bool) -> None:
+        """Returns when a cancelled block has compensated. A failure is left in Steps.undo_error."""
+        if not blocking:
+            with contextlib.suppress(Compensating, Exception):
+                await self._steps.replay().await_compensations(self._start(block))
+            return
+        with self._compensating_thread:
+            if block not in self._cancelled:
+                return
+            if block.owner is not None:  # its event loop has ended, and its compensations may need one
+                asyncio.run(self.compensate(block, blocking=False))
+                return
+            try:
+                await block.compensate(True)
+            except Exception as e:
+                self._steps.undo_error = self._steps.undo_error or e
+            self.note_finished(block)
+
+    async def compensate_cancelled(self, blocking: bool) -> None:
+        """Returns when all cancelled sagas have compensated."""
+        steps = self._steps
+        while self._cancelled:
+            if blocking:
+                await self.compensate(next(iter(self._cancelled)), blocking=True)
+            else:
+                self.start_compensations()
+                await steps.replay().until(lambda: not self._cancelled)
+            if steps.park:
+                raise Parked(steps.park)
+            steps.attempt.check()
+
+    async def cancel_inner(self, outer: Block) -> None:
+        """Returns when the sagas that other asyncio tasks run inside a cancelled block have compensated."""
+        await self._cancel_branches(outer.contains)
+        for block in [block for block in self._cancelled if outer.contains(block)]:
+            await self.compensate(block, blocking=False)
+
+    async def _cancel_branches(self, is_wanted: Callable[[Block], bool]) -> None:
+        """Cancels the asyncio tasks that are inside these sagas, and returns when they have left them."""
+        replay, loop = self._steps.replay(), asyncio.get_running_loop()
+        wanted = filter(is_wanted, list(self._entered))
+        owners = {block: block.owner for block in wanted if block.owner is not None and block.owner.get_loop() is loop}
+        for block, owner in owners.items():
+            if owner is asyncio.current_task() or owner.done():  # an async generator is suspended inside the block
+                self.note_cancelled(block)
+            else:
+                block.is_cancelled = True
+        for owner in {owner for block, owner in owners.items() if block in self._entered}:
+            owner.add_done_callback(lambda _: replay.poke())
+            owner.cancel()
+        if owners:
+            await replay.until(lambda: all(block not in self._entered or owner.done() for block, owner in owners.items()))
+        for block in filter(self.is_entered, owners):
+            self.note_cancelled(block)
+
+    async def end_branches(self) -> None:
+        """Compensates the sagas that are still open on an event loop whose main task has ended."""
+        if self._entered or self._cancelled:
+            self._steps.replay().orphan_branches()
+            await self._cancel_branches(lambda _: True)
+            await self.compensate_cancelled(blocking=False)
+
+    async def compensate_all(self, blocking: bool) -> None:
+        """Compensates every saga that a handler leaves unfinished although its task will not continue it."""
+        steps = self._steps
+        if not blocking:
+            await self.end_branches()
+        for block in list(self._entered):
+            block.is_cancelled = True
+        while blocking and self._entered and not steps.park:  # on other threads
+            steps.attempt.check()
+            with steps.lock:
+                steps.lock.wait_for(lambda: not self._entered, _POLL_INTERVAL)
+        await self.compensate_interrupted(blocking)
+
+    async def compensate_interrupted(self, blocking: bool) -> None:
+        """Compensates the sagas that the handler has left, by a cancellation or by an error that it has caught."""
+        await self.compensate_cancelled(blocking)
+        while self._interrupted:  # inner ones come first
+            self.note_cancelled(next(iter(self._interrupted)))
+            await self.compensate_cancelled(blocking)
+
+    def find_other_branch(self) -> str | None:
+        """Returns a compensation of an open saga that does not surround the running branch."""
+        here = block_of.get()
+        around = [] if here is None else list(here.outwards())
+        return next((name for block in list(self._entered) if block not in around for name in block.undos), None)
+
+    async def lets_branch_take_result(self, is_replayed: bool) -> bool:
+        """Is called when a branch is cancelled although its step or call has succeeded.
+
+        If that cancels its saga too, the branch should still get the result, so that it adds the
+        compensation. It does so with Replay.turn_despite_cancellation.
+        """
+        steps, block = self._steps, block_of.get()
+        if block is None or inside.get() or steps.park or steps.attempt.stopping:
+            return False
+        if not any(each.owner is asyncio.current_task() or _is_leaving(each) for each in block.outwards()):
+            return False
+        if is_replayed and steps.went_on() is not None:
+            return False
+        return not await idle.cancels_itself()
+
+    @property
+    def awaits_cancellation(self) -> bool:
+        """Whether the task runs only to compensate, and the replay has not got to the cancellation yet."""
+        return self._steps.history.cancellation is not None and not self.has_met_cancellation
+
+    async def meet_cancellation(self, blocking: bool) -> NoReturn:
+        """Ends a branch of a cancelled task, once all branches have got as far as the history takes them."""
+        steps = self._steps
+        if not self.has_met_cancellation:
+            if not blocking:
+                await steps.replay().until(lambda: self.has_met_cancellation)
+            else:
+                await steps.come_to_rest(blocking=True)
+                if threading.get_ident() == steps.thread and (error := self.find_unreached()) is not None:
+                    await steps.fail(error, blocking=True)
+                self.has_met_cancellation = True
+        here = block_of.get()
+        for block in () if here is None else here.outwards():
+            block.is_cancelled = True
+        raise Compensating
+
+    def find_unreached(self) -> Exception | None:
+        """Returns the error for a replay that ends before the history does, and may thus lack compensations."""
+        key = self._steps.went_on()
+        return None if key is None else self._handler_error or outcomes.of_unreached(key[1])
+
+    def deliver_cancellation(self) -> bool:
+        """Is called when no branch on the event loop can get any further. Reports whether the handler is still running."""
+        self.has_met_cancellation = True
+        for block in list(self._entered):
+            block.is_cancelled |= block.owner is not None
+        return not self._has_handler_ended
+
+    async def end_cancelled_task(self, error: BaseException | None, blocking: bool) -> bool:
+        """Is called when the handler of a cancelled task has ended. True: every saga has had its turn to compensate."""
+        steps = self._steps
+        if error is not None and not self.has_met_cancellation:
+            if not isinstance(error, Exception) or steps.undo_error is not None or not (self or final_in(error)):
+                return False  # the next attempt may get further
+            self._handler_error = error
+        self._has_handler_ended = True
+        with contextlib.suppress(Compensating):
+            await self.meet_cancellation(blocking)
+        if steps.attempt.stopping:
+            raise Stopped(steps.attempt.stopping)
+        await self.compensate_all(blocking)
+        return True
+
+
+def _is_leaving(block: Block) -> bool:
+    """Reports whether the asyncio task that has entered a block is being cancelled."""
+    return block.is_cancelled or (block.owner is not None and idle.count_cancels(block.owner) > block.earlier_cancels)

@@ -1,0 +1,406 @@
+"""A saga compensates when its task is cancelled or it loses a race, with a real master and inline."""
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+import pytest
+from workers import until
+
+import taskraft
+from taskraft import testing
+from taskraft.client import use
+
+define = taskraft.task(queue="cancelled_sagas", max_attempts=2, backoff=(0.01, 0.01))
+
+
+@pytest.fixture(scope="module")
+def master():
+    with testing.Master(flags=["--raft-timing", "lan"]) as master:
+        worker = taskraft.Worker(queues={"cancelled_sagas": 1}, slots=8, client=master.client)
+        worker.start()
+        yield master
+        worker.stop()
+
+
+@pytest.fixture
+def real(master):
+    before = use(master.client)
+    yield master.client
+    use(before)
+
+
+@pytest.fixture(params=["master", "inline"])
+def anywhere(request):
+    if request.param == "master":
+        yield request.getfixturevalue("real")
+    else:
+        with testing.inline(raise_errors=False) as client:
+            yield client
+
+
+@pytest.fixture
+def book(tmp_path):
+    """The file of effects, which pool processes can write too."""
+    (tmp_path / "book").touch()
+    return str(tmp_path / "book")
+
+
+def effects(book):
+    return Path(book).read_text().splitlines()
+
+
+def do(book: str, what: str) -> None:
+    if Path(f"{book} refuses {what}").exists():
+        raise taskraft.Permanent("the bank refuses")
+    with open(book, "a") as file:
+        print(what, file=file)
+
+
+def await_wait(task, name):
+    def is_waiting():
+        record = task.record_sync()
+        return record.state == "SCHEDULED" and name in [wait.name for wait in record.waits]
+
+    until(is_waiting, f"the wait {name}")
+    return task
+
+
+async def charged(book: str, name: str, then) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step(f"charge {name}", do, book, f"charge {name}")
+        saga.on_failure(f"refund {name}", do, book, f"refund {name}")
+        await then()
+
+
+def approval():
+    return taskraft.wait_signal("approve")
+
+
+@define
+async def order_on_the_loop(book: str, waits: int) -> None:
+    for i in range(waits):
+        await taskraft.sleep(str(i), 0)
+    try:
+        await charged(book, "outer", lambda: charged(book, "inner", approval))
+    finally:
+        await taskraft.step("ship", do, book, "ship")
+
+
+def _order_sync(book: str, waits: int) -> None:
+    for i in range(waits):
+        taskraft.sleep_sync(str(i), 0)
+    with taskraft.Saga() as outer:
+        taskraft.step_sync("charge outer", do, book, "charge outer")
+        outer.on_failure("refund outer", do, book, "refund outer")
+        with taskraft.Saga() as inner:
+            taskraft.step_sync("charge inner", do, book, "charge inner")
+            inner.on_failure("refund inner", do, book, "refund inner")
+            taskraft.wait_signal_sync("approve")
+    taskraft.step_sync("ship", do, book, "ship")
+
+
+order_in_a_def = taskraft.task(kind="order_in_a_def", queue="cancelled_sagas")(_order_sync)
+order_in_a_pool = taskraft.task(kind="order_in_a_pool", queue="cancelled_sagas", process=True)(_order_sync)
+every_order = pytest.mark.parametrize("order", [order_on_the_loop, order_in_a_def, order_in_a_pool], ids=lambda task: task.kind)
+CHARGED = ["charge outer", "charge inner"]
+REFUNDED = [*CHARGED, "refund inner", "refund outer"]
+
+
+@every_order
+@pytest.mark.parametrize("waits", [0, 25], ids=["dropped", "kept"])
+def test_a_cancelled_saga_compensates(anywhere, book, order, waits):
+    task = await_wait(order.submit_sync(book, waits), "approve")
+    assert [wait.name for wait in task.record_sync().waits] == ["approve"]
+    assert task.cancel_sync("changed my mind")
+    with pytest.raises(taskraft.TaskCancelled, match="changed my mind"):
+        task.result_sync(30)
+    assert effects(book) == REFUNDED
+    assert testing.replay_sync(order, task.record_sync()).outcome == "compensated"
+
+
+@every_order
+def test_a_saga_compensates_at_its_deadline(real, book, order):
+    task = order.using(deadline=3).submit_sync(book, 0)
+    record = task.wait_sync(30)
+    assert (record.state, record.reason) == ("DEAD", "deadline")
+    assert sorted(effect.replace("refund", "charge") for effect in effects(book)) == sorted(2 * [e for e in CHARGED if e in effects(book)])
+
+
+def test_a_cancellation_overtakes_an_approval_that_no_attempt_has_seen(book):
+    with testing.record() as client:
+        task = order_on_the_loop.submit_sync(book, 0)
+        client.drain_sync()
+        task.signal_sync("approve")
+        task.cancel_sync()
+        client.drain_sync()
+    assert (task.state, effects(book)) == ("CANCELLED", REFUNDED)
+
+
+def test_a_kill_runs_no_compensation(anywhere, book):
+    task = await_wait(order_on_the_loop.submit_sync(book, 0), "approve")
+    assert task.kill_sync()
+    assert (task.wait_sync(30).state, effects(book)) == ("DEAD", CHARGED)
+    assert task.cancel_sync()
+    assert (taskraft.client().task(task.id).wait_sync(30).state, effects(book)) == ("CANCELLED", REFUNDED)
+
+
+def test_a_kill_by_filter_runs_no_compensation(real, book):
+    task = await_wait(order_on_the_loop.using(labels={"fate": "killed"}).submit_sync(book, 0), "approve")
+    assert real.kill_all_sync(labels={"fate": "killed"}).matched == 1
+    assert (task.wait_sync(30).state, effects(book)) == ("DEAD", CHARGED)
+
+
+@every_order
+def test_a_failed_compensation_goes_on_after_a_retry(real, book, order):
+    task = await_wait(order.submit_sync(book, 0), "approve")
+    refusal = Path(f"{book} refuses refund inner")
+    refusal.touch()
+    task.cancel_sync()
+    assert "compensation 'refund inner' failed: the bank refuses" in task.wait_sync(30).error
+    assert effects(book) == [*CHARGED, "refund outer"]
+    assert testing.replay_sync(order, task.record_sync()).would_run == ["refund inner"]
+    refusal.unlink()
+    task.retry_sync()
+    assert (real.task(task.id).wait_sync(30).state, effects(book)) == ("CANCELLED", [*CHARGED, "refund outer", "refund inner"])
+
+
+class Watcher(taskraft.Middleware):
+    def __init__(self):
+        self.endings = []
+
+    def handle(self, attempt):
+        try:
+            self.endings.append((yield))
+        except BaseException as e:
+            self.endings.append(type(e))
+            raise
+
+
+def test_middleware_sees_no_success_and_the_log_no_failure(anywhere, book, caplog):
+    task = await_wait(order_on_the_loop.submit_sync(book, 0), "approve")
+    taskraft.add_middleware(watcher := Watcher())
+    try:
+        task.cancel_sync()
+        task.wait_sync(30)
+    finally:
+        taskraft.remove_middleware(watcher)
+    assert (watcher.endings, caplog.text) == ([taskraft.Stopped], "")
+
+
+@define
+async def hotel(book: str) -> None:
+    await charged(book, "hotel", approval)
+
+
+@define
+async def run_form(book: str, form: str) -> None:
+    await globals()[form](book)
+
+
+@define
+def run_form_in_a_def(book: str, form: str) -> None:
+    taskraft.wait_all_sync(globals()[form](book))
+
+
+every_handler = pytest.mark.parametrize("handler", [run_form, run_form_in_a_def], ids=["async", "def"])
+
+
+async def completed_saga(book):
+    await charged(book, "a", lambda: taskraft.sleep("pause", 0))
+    await approval()
+
+
+async def side_by_side(book):
+    await asyncio.gather(charged(book, "a", approval), charged(book, "b", approval), return_exceptions=True)
+
+
+async def swallowed(book):
+    async def ignore():
+        with contextlib.suppress(asyncio.CancelledError):
+            await approval()
+
+    await charged(book, "a", ignore)
+
+
+async def in_a_background_task(book):
+    background = asyncio.ensure_future(charged(book, "a", approval))
+    await asyncio.Event().wait()
+    background.cancel()
+
+
+async def with_a_child(book):
+    await charged(book, "a", lambda: asyncio.gather(hotel.step("hotel", book), approval()))
+
+
+CANCELLED = {
+    "completed_saga": ["charge a"],
+    "side_by_side": ["charge a", "charge b", "refund a", "refund b"],
+    "swallowed": ["charge a", "refund a"],
+    "with_a_child": ["charge a", "charge hotel", "refund hotel", "refund a"],
+}
+
+
+@every_handler
+@pytest.mark.parametrize("form", CANCELLED)
+def test_only_open_sagas_compensate(anywhere, book, handler, form):
+    task = await_wait(handler.submit_sync(book, form), "approve")
+    until(lambda: len(effects(book)) == sum(effect.startswith("charge") for effect in CANCELLED[form]), "the charges")
+    task.cancel_sync()
+    assert task.wait_sync(30).state == "CANCELLED"
+    assert (sorted if form == "side_by_side" else list)(effects(book)) == CANCELLED[form]
+
+
+def test_a_saga_compensates_while_its_handler_awaits_something_else(real, book):
+    task = await_wait(run_form.submit_sync(book, "in_a_background_task"), "approve")
+    task.cancel_sync()
+    assert (task.wait_sync(30).state, effects(book)) == ("CANCELLED", ["charge a", "refund a"])
+
+
+async def cancelled_in_its_last_step(book):
+    def charge() -> None:
+        taskraft.client().task(taskraft.attempt().task).cancel_sync()
+        do(book, "charge a")
+
+    async with taskraft.Saga() as saga:
+        await taskraft.step("charge", charge)
+        saga.on_failure("refund", do, book, "refund a")
+
+
+async def always_failing(book):
+    async def fail():
+        raise ConnectionError("a bug")
+
+    await charged(book, "a", fail)
+
+
+@every_handler
+def test_a_block_whose_last_step_was_still_running_compensates(anywhere, book, handler):
+    task = handler.submit_sync(book, "cancelled_in_its_last_step")
+    assert (task.wait_sync(30).state, effects(book)) == ("CANCELLED", ["charge a", "refund a"])
+
+
+@every_handler
+def test_a_dead_saga_compensates_when_it_is_cancelled(anywhere, book, handler):
+    task = handler.submit_sync(book, "always_failing")
+    assert (task.wait_sync(30).state, effects(book)) == ("DEAD", ["charge a"])
+    task.cancel_sync()
+    assert (taskraft.client().task(task.id).wait_sync(30).state, effects(book)) == ("CANCELLED", ["charge a", "refund a"])
+
+
+async def redeployed(book):
+    if "deployed" in effects(book):
+        await taskraft.step("new", do, book, "new")
+    await charged(book, "a", approval)
+
+
+@every_handler
+def test_a_replay_that_does_not_reach_its_saga_stops(anywhere, book, handler):
+    task = await_wait(handler.submit_sync(book, "redeployed"), "approve")
+    do(book, "deployed")
+    task.cancel_sync()
+    assert "this replay does not get to 'charge a', and may lack compensations" in task.wait_sync(30).error
+    assert effects(book) == ["charge a", "deployed"]
+
+
+def limit():
+    return taskraft.wait_signal("limit")
+
+
+async def wait_any(book):
+    await taskraft.wait_any(charged(book, "a", approval), limit())
+
+
+async def nested_races(book):
+    await taskraft.wait_any(taskraft.wait_for("hour", charged(book, "a", approval), 3600), limit())
+
+
+async def by_hand(book):
+    tasks = [asyncio.ensure_future(charged(book, "a", approval)), asyncio.ensure_future(limit())]
+    for task in (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[1]:
+        task.cancel()
+
+
+async def after_an_error(book):
+    async def refuse():
+        await limit()
+        raise taskraft.Permanent("no")
+
+    with contextlib.suppress(taskraft.Permanent):
+        await taskraft.wait_any(charged(book, "a", approval), refuse())
+
+
+@define
+async def race_and_go_on(book: str, form: str) -> None:
+    await globals()[form](book)
+    await taskraft.step("go on", do, book, "go on")
+    await taskraft.sleep("replay", 0)
+
+
+@define
+def race_and_go_on_in_a_def(book: str, form: str) -> None:
+    taskraft.wait_all_sync(globals()[form](book))
+    taskraft.step_sync("go on", do, book, "go on")
+    taskraft.sleep_sync("replay", 0)
+
+
+@pytest.mark.parametrize("handler", [race_and_go_on, race_and_go_on_in_a_def], ids=["async", "def"])
+@pytest.mark.parametrize("form", ["wait_any", "nested_races", "by_hand", "after_an_error"])
+def test_a_loser_compensates_before_the_handler_goes_on(anywhere, book, handler, form):
+    task = await_wait(handler.submit_sync(book, form), "approve")
+    task.signal_sync("limit")
+    task.result_sync(30)
+    assert effects(book) == ["charge a", "refund a", "go on"]
+
+
+async def left_open(book):
+    loser = asyncio.ensure_future(charged(book, "a", approval))
+    await limit()
+    assert not loser.done()
+
+
+async def caught_and_returned(book):
+    await asyncio.gather(always_failing(book), limit(), return_exceptions=True)
+
+
+@every_handler
+@pytest.mark.parametrize("form", ["left_open", "caught_and_returned"])
+def test_an_unfinished_saga_compensates_before_the_task_succeeds(anywhere, book, handler, form):
+    task = await_wait(handler.submit_sync(book, form), "limit")
+    task.signal_sync("limit")
+    task.result_sync(30)
+    assert effects(book) == ["charge a", "refund a"]
+
+
+async def beside_a_brief_error(book):
+    async def flaky():
+        await limit()
+        if "outage" not in effects(book):
+            do(book, "outage")
+            raise ConnectionError("reset")
+        await taskraft.wait_signal("never")
+
+    await taskraft.wait_any(charged(book, "a", approval), flaky())
+
+
+@every_handler
+def test_a_branch_that_a_retryable_error_cancels_does_not_compensate(anywhere, book, handler):
+    task = await_wait(handler.submit_sync(book, "beside_a_brief_error"), "limit")
+    task.signal_sync("limit")
+    await_wait(task, "never").signal_sync("approve")
+    task.result_sync(30)
+    assert effects(book) == ["charge a", "outage"]
+
+
+async def restart_beside_a_saga(book):
+    async def restart():
+        await limit()
+        await taskraft.restart(book, "completed_saga")
+
+    await asyncio.gather(charged(book, "a", approval), restart())
+
+
+def test_a_restart_does_not_forget_the_saga_of_another_branch(anywhere, book):
+    task = await_wait(run_form.submit_sync(book, "restart_beside_a_saga"), "approve")
+    task.signal_sync("limit")
+    assert "another branch is inside a saga, whose compensation 'refund a' would be forgotten" in task.wait_sync(30).error

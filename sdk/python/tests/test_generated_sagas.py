@@ -1,0 +1,95 @@
+"""Generated handlers with sagas and races leave nothing half done, wherever their tasks are cancelled or their workers die."""
+
+import itertools
+import os
+import random
+import time
+from pathlib import Path
+
+import pytest
+from invariants import invariant
+from saga_programs import Trial, check_ledger, generated_on_loop, generated_on_thread
+from workers import Workers
+
+import taskraft
+from taskraft import testing
+from taskraft.client import use
+
+IS_FULL = os.environ.get("TIER") == "all"
+FINISHED = ("SUCCEEDED", "CANCELLED", "DEAD")
+_numbers = itertools.count()
+
+
+def new_trial(directory: Path, seed: int, **more) -> Trial:
+    ledger = directory / f"ledger{next(_numbers)}"
+    ledger.touch()
+    return Trial(seed, str(ledger), **more)
+
+
+def send_awaited_signal(trial: Trial, task: taskraft.Submitted, record) -> bool:
+    """Passes a position, and then ends one of the waits of a suspended task. False: it waits for no signal."""
+    waits = sorted((wait.name, wait.index) for wait in record.waits if wait.kind == "STEP_SIGNAL")
+    if not waits:
+        return False
+    Trial(trial.seed, trial.ledger, trial.cancel_at).pass_position(task.id)
+    name, index = random.Random(f"{trial.seed} {waits}").choice(waits)
+    try:
+        task.signal_sync(name, request_id=f"{name} {index}")
+    except taskraft.Refused as e:
+        assert e.reason == "TASK_ENDED"
+    return True
+
+
+def run_inline(definition, trial: Trial) -> int:
+    """Runs a trial to its end, checks it, and returns the number of its positions."""
+    with testing.record(raise_errors=False) as client:
+        task = definition.submit_sync(trial)
+        for turn in range(100):
+            client.drain_sync()
+            record = task.record_sync()
+            if record.state in FINISHED:
+                break
+            has_timer = any(wait.kind == "STEP_SLEEP" for wait in record.waits)
+            if (has_timer and (trial.seed + turn) % 2) or not send_awaited_signal(trial, task, record):
+                client.expire_timer_sync(task)
+    with invariant("S65"):
+        check_ledger(trial, record)
+    return trial.lines().count("position")
+
+
+@pytest.mark.parametrize("definition", [generated_on_loop, generated_on_thread], ids=lambda task: task.kind)
+def test_a_cancellation_at_any_position(tmp_path, definition):
+    for seed in range(150 if IS_FULL else 12):
+        for position in range(run_inline(definition, new_trial(tmp_path, seed))):
+            run_inline(definition, new_trial(tmp_path, seed, cancel_at=position))
+
+
+@pytest.mark.parametrize("has_kills", [False, True])
+def test_cancellations_and_killed_workers_under_a_real_master(tmp_path, has_kills):
+    (tmp_path / "jobs.py").write_text("import saga_programs\n")
+    rng, count = random.Random(0), 300 if IS_FULL else 30
+    options = {"has_kills": has_kills, "is_inline": False}
+    trials = [new_trial(tmp_path, seed, cancel_at=rng.randrange(-3, 12), is_long=rng.random() < 0.5, **options) for seed in range(count)]
+    for trial in rng.sample([trial for trial in trials if trial.cancel_at > 4], count // 15 * has_kills):
+        trial.kill_at = rng.randrange(2)
+    with testing.Master(flags=["--raft-timing", "lan"]) as master, Workers([master.http], tmp_path) as workers:
+        before = use(master.client)
+        try:
+            running = {rng.choice([generated_on_loop, generated_on_thread]).submit_sync(trial): trial for trial in trials}
+            worker, deaths, end = workers.start("--id", "only"), 0, time.monotonic() + 600
+            while running:
+                if worker.poll() is not None:
+                    worker, deaths = workers.start("--id", "only"), deaths + 1
+                for task, trial in list(running.items()):
+                    record = task.record_sync()
+                    assert time.monotonic() < end, f"{trial} does not finish: {record}"
+                    if record.state in FINISHED:
+                        del running[task]
+                        with invariant("S65"):
+                            check_ledger(trial, record)
+                    elif record.state == "SCHEDULED":
+                        send_awaited_signal(trial, task, record)
+                time.sleep(0.02)
+        finally:
+            use(before)
+    assert bool(deaths) == has_kills
