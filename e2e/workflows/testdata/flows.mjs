@@ -313,7 +313,7 @@ define("long", async ({ n, size }, a) => {
 
 function sell(attempt, item) {
   if (item === "declined") {
-    throw new RangeError("declined");
+    throw new Permanent("declined");
   }
   return effect(attempt, item);
 }
@@ -336,7 +336,7 @@ define("till", async (_, a) => {
       sold.push(await a.step(item, () => sell(a, item)));
       await answer();
     } catch (e) {
-      if (!(e instanceof RangeError)) {
+      if (!(e instanceof Permanent)) {
         throw e;
       }
       await reject("declined");

@@ -28,7 +28,7 @@ test("the event names the step", async (t) => {
   const cases = [
     [afterAStep(({ step }) => step("book", fail).catch((cause) => Promise.reject(new Error("no booking", { cause })))), "book"],
     [afterAStep(({ step }) => step("outer", () => step("inner", fail))), "inner"],
-    [afterAStep(({ step }) => step("first", fail).catch(() => step("second", fail))), "second"],
+    [afterAStep(({ step }) => step("first", fail).catch(() => step("second", fail))), "first"],
     [afterAStep(({ step }) => step("book", fail).catch(fail)), ""],
     [afterAStep(({ step, signal }) => step("hang", () => setTimeout(600_000, 0, { signal })), { timeout: 2 }), "hang"],
   ] as const;

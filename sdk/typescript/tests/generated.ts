@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { setTimeout } from "node:timers/promises";
 
-import { type Attempt, Permanent, signal, StepFailed, type StepPolicy, task } from "taskraft";
+import { type Attempt, Permanent, signal, type StepPolicy, task } from "taskraft";
 
 export const echo = task("echo", { queue: "echo" }, (name: string) => name);
 
@@ -31,16 +31,12 @@ const step = (p: Probe, name: string): Promise<string> => p.attempt.step(name, (
 const send = (p: Probe, name: string): Promise<unknown> => p.attempt.step(`send ${name}`, () => signal(p.attempt.task, name, name, { requestId: name }));
 const refuse = (p: Probe, name: string): Promise<unknown> => p.attempt.step(name, () => Promise.reject(new Permanent(act(p, name))), {});
 
-class Declined extends Error {
-  readonly code = 402;
-}
-
-/** Rejects a request, perhaps after a step has failed. With a policy, that step would succeed once the rejection is recorded. */
+/** Rejects a request, perhaps after a step has failed. That step would succeed once the rejection is recorded. */
 async function serve(p: Probe, name: string, fails: boolean, cleansUp: boolean, policy?: StepPolicy): Promise<unknown> {
   const [request] = await Promise.all([p.attempt.nextRequest(name), p.attempt.sleep(name, 0.002).then(() => send(p, name))]);
   const charge = (): void => {
-    if (!policy || !p.attempt.assignment.steps.some((one: Record<string, unknown>) => one.name === name && one.answered)) {
-      throw new Declined(name);
+    if (!p.attempt.assignment.steps.some((one: Record<string, unknown>) => one.name === name && one.answered)) {
+      throw policy ? new Error(name) : new Permanent(name);
     }
     p.effect(`charged for the rejected ${name}`);
   };
@@ -50,10 +46,10 @@ async function serve(p: Probe, name: string, fails: boolean, cleansUp: boolean, 
       return await request.answer(await (policy ? p.attempt.step(`charge ${name}`, charge, policy) : p.attempt.step(`charge ${name}`, charge)));
     }
   } catch (e) {
-    if (!(e instanceof Declined || e instanceof StepFailed)) {
+    if (!(e instanceof Permanent)) {
       throw e;
     }
-    reason = e instanceof Declined ? `${e.message} ${e.code}` : e.message;
+    reason = `${e.name}: ${e.message}`;
     if (cleansUp) {
       await step(p, `after ${name}`);
     }

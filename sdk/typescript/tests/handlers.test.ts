@@ -127,7 +127,7 @@ test("of the branches that a handler leaves behind, only steps settle", async (t
     void leave("sleep", sleep("day", "24h"));
     void leave("signal", waitSignal("never"));
     void saga(() => Promise.reject(new Permanent("unnoticed")));
-    void step("first", () => 0).then(() => step("second", () => Promise.reject(new Error("unnoticed"))));
+    void step("first", () => 0).then(() => step("second", () => Promise.reject(new Permanent("unnoticed"))));
     await sleep("nap", 0);
     void leave("step", step("slow", () => end().then(() => step("inner", () => 0)).finally(() => (cleanedUp = true))));
     void leave("later", end().then(() => sleep("later", 1)));
@@ -265,8 +265,7 @@ for (const caught of [false, true]) {
     const limited = flow(handler, { maxAttempts: 2, backoff: [0.01, 0.01] });
     serve(t, [limited]);
     const sent = await limited.submit();
-    assert.deepEqual(await sent.result({ timeout: 9 }), caught ? [2, 1, 1] : [2, 2, 2]);
-    assert.equal((await outputOf(sent)).includes("retry policy"), caught);
+    assert.deepEqual(await sent.result({ timeout: 9 }), [2, 2, 2]);
   });
 }
 

@@ -11,74 +11,12 @@ import { type Attempt, client, type IncomingRequest, NoAnswer, Permanent, Reques
 import { inline, replay } from "taskraft/testing";
 import { TIMES } from "../dist/workflow/times.js";
 import { flow, newKeys, PATIENCE, serve, useMaster } from "./flows.js";
-import { limiter } from "./generated.js";
 import { inProcess, inThread } from "./heavy.js";
 import { until } from "./mocks.js";
 
 useMaster();
 
 TIMES.stall = 0.5; // a worker that does not watch a handler's I/O waits so long for a rejection
-
-class Declined extends Error {
-  readonly response = { status: 402 };
-}
-
-/** A checkout whose steps have no policy, and fail for a bad card until that is repaired. */
-class Checkout {
-  readonly form: string;
-  isRepaired = false;
-  effects: string[] = [];
-
-  constructor(form: string) {
-    this.form = form;
-  }
-
-  async pay(card: string): Promise<void> {
-    await setTimeout(20);
-    if (card === "bad" && !this.isRepaired) {
-      throw new Declined();
-    }
-    this.effects.push(card);
-  }
-
-  readonly handle = async ({ nextRequest, step, sleep }: Attempt): Promise<void> => {
-    const { form } = this;
-    const limit = limiter();
-    const charge = async (name: string, card: string): Promise<unknown> => {
-      if (form === "nested") {
-        return step(name, async () => (await step(`${name} ${this.effects.length}`, () => 1)) && step(`${name} inner`, () => this.pay(card)));
-      }
-      if (form === "many") {
-        await Promise.allSettled(Array.from({ length: 150 }, (_, i) => step(`${name} ${i}`, () => this.pay("bad"))));
-      }
-      for (const i of ["loop", "fallback"].includes(form) && card === "bad" ? [0, 1] : []) {
-        await step(form === "loop" ? name : `${name} ${i}`, () => this.pay(card)).catch(() => sleep(`${name} pause ${i}`, 0.001));
-      }
-      return limit(() => step(name, () => this.pay(card)));
-    };
-    const carryOut = async ({ value, answer, reject }: IncomingRequest<string, unknown>, number: number): Promise<void> => {
-      try {
-        await charge(`charge ${number}`, value);
-      } catch (e) {
-        assert.ok(e instanceof Declined);
-        await limit(() => step(`release ${number}`, () => undefined));
-        return reject(`bank said ${e.response.status}`);
-      }
-      return answer(1);
-    };
-    for (let number = 0; ; number++) {
-      const branch = carryOut(await nextRequest<string>("pay"), number);
-      if (form !== "branches") {
-        await branch;
-      }
-    }
-  };
-}
-
-async function decline(sent: Submitted<unknown>): Promise<void> {
-  await assert.rejects(sent.ask("pay", "bad"), /bank said 402/);
-  await suspended(sent);
-}
 
 /** Stands for the deployed code of a cart, and collects its effects. */
 class Shop {
@@ -221,65 +159,6 @@ for (const [mode, start] of Object.entries({ served, inlined })) {
       assert.equal(await sent.ask("pay"), "paid");
     });
 
-    for (const form of ["plain", "nested", "loop", "fallback", "branches", "many"]) {
-      test(`a step that keeps failing leads to its rejection again: ${form}`, async (t) => {
-        const checkout = new Checkout(form);
-        const till = flow(checkout.handle, { keys: newKeys() });
-        start(t, [till]);
-        const sent = await till.submit();
-        for (let round = 0; round < 2; round++) {
-          await decline(sent);
-          await sent.ask("pay", "good");
-          await suspended(sent);
-        }
-        assert.deepEqual(checkout.effects, ["good", "good"]);
-        const report = await replay(till, await sent.record());
-        assert.equal(report.outcome, "pending", report.error);
-        assert.match(report.wouldRun[0]!, /^charge 0/);
-      });
-    }
-
-    test("a step that succeeds after its rejection stops the task", async (t) => {
-      const checkout = new Checkout("plain");
-      const till = flow(checkout.handle);
-      start(t, [till]);
-      const sent = await till.submit();
-      await decline(sent);
-      checkout.isRepaired = true;
-      await assert.rejects(sent.ask("pay", "good"), NoAnswer);
-      assert.match((await sent.record()).error, /step "charge 0" had failed and has now succeeded, so give that step a retry policy/);
-      assert.deepEqual(checkout.effects, ["bad"]);
-      assert.equal((await replay(till, await sent.record())).outcome, "failed"); // and so would another worker
-    });
-
-    test("a step may succeed for a later request", async (t) => {
-      const checkout = new Checkout("plain");
-      const payUntilPaid = async ({ nextRequest, step, waitSignal }: Attempt): Promise<string> => {
-        for (;;) {
-          const request = await nextRequest<string>("pay");
-          try {
-            await step("charge", () => checkout.pay(request.value));
-          } catch {
-            await request.reject("bank said 402");
-            continue;
-          }
-          await request.answer(1);
-          await waitSignal("shipped");
-          return "done";
-        }
-      };
-      const till = flow(payUntilPaid, { keys: newKeys() });
-      start(t, [till]);
-      const sent = await till.submit();
-      await decline(sent);
-      await decline(sent);
-      await sent.ask("pay", "good");
-      await suspended(sent);
-      await sent.signal("shipped");
-      assert.equal(await sent.result(PATIENCE), "done");
-      assert.deepEqual(checkout.effects, ["good"]);
-    });
-
     for (const [form, want] of Object.entries({ busy: undefined, idle: 0, silent: 1 })) {
       test(`a restart does not cut off a request: ${form}`, async (t) => {
         const warehouse = task(`warehouse-${mode}-${form}`, async (carried: number | null, { nextRequest, step, waitSignal, restart }) => {
@@ -317,8 +196,8 @@ for (const [mode, start] of Object.entries({ served, inlined })) {
       });
     }
 
-    for (const [asks, works, want] of [[true, true, [1, 2, 3]], [false, true, [1, 2, 3, 3]], [true, false, []]] as const) {
-      test(`an earlier restart before handled signals, with the effects [${want}]`, async (t) => {
+    for (const [asks, works, want] of [[true, true, [1, 2, 3]], [false, true, [1, 2, 3]], [true, false, []]] as const) {
+      test(`an earlier restart before handled signals, ${asks ? "with" : "without"} shouldRestart, has the effects [${want}]`, async (t) => {
         let perRound = 5;
         const effects: number[] = [];
         const tally = flow(async ({ waitSignal, step, shouldRestart, restart }) => {
@@ -342,7 +221,7 @@ for (const [mode, start] of Object.entries({ served, inlined })) {
         perRound = 2;
         await sent.signal("add", 0);
         const ended = sent.result(PATIENCE);
-        await (asks && works ? assert.rejects(ended, /signal "add" number 3 was handled, but this replay restarts before it/) : ended);
+        await (works ? assert.rejects(ended, /signal "add" number 3 was handled, but this replay restarts before it/) : ended);
         assert.deepEqual(effects, want);
       });
     }
@@ -474,15 +353,14 @@ async function checkDeployments(seed: number): Promise<boolean> {
   const alwaysValidates = seed % 2 === 1;
   const styles = Array.from({ length: between(1, 3) }, () => ["validates", "answers first", "acts first"][alwaysValidates ? 0 : between(0, 2)]);
   const code = { largest: 5, perRound: 6, declined: new Set<number>() }; // the steps of `declined` fail
-  const policy = seed % 3 === 0 ? { maxAttempts: 1 } : undefined;
-  const recovered = new Set<number>(); // the rejected requests whose steps have no policy, and would succeed now
+  const policy = seed % 3 === 0 ? undefined : { maxAttempts: 1 };
   const effects: number[] = [];
   const account = task(`account-${seed}`, { maxAttempts: 1 }, (balance: number, { nextRequest, step, restart }) => {
     let handled = 0;
     const check = (amount: number) => (amount > code.largest || balance + amount < 0 ? "no" : undefined);
     const book = (number: number): void => {
       if (code.declined.has(number)) {
-        throw new Declined();
+        throw policy ? new Error("declined") : new Permanent("declined");
       }
       effects.push(number);
     };
@@ -533,7 +411,6 @@ async function checkDeployments(seed: number): Promise<boolean> {
       const branch = between(0, styles.length - 1);
       const keepsFailing = seed % 3 === 2;
       if (!keepsFailing) {
-        code.declined.forEach((one) => policy || recovered.add(one));
         code.declined.clear();
       }
       if (between(1, 3) === 1 && styles[branch] !== "answers first") {
@@ -542,13 +419,7 @@ async function checkDeployments(seed: number): Promise<boolean> {
       const answer = await sent.ask(`branch ${branch}`, { number, amount }).catch((e) => e);
       if (answer instanceof NoAnswer) {
         const { error } = await sent.record();
-        const reruns = effects.splice(answered.length);
         assert.deepEqual(effects, answered, `seed ${seed}`);
-        if (reruns.length > 0) {
-          assert.ok(reruns.every((one) => recovered.has(one)), `seed ${seed}`);
-          assert.match(error, new RegExp(`"book ${reruns.at(-1)}" had failed and has now succeeded`), `seed ${seed}`);
-          return true;
-        }
         const mayFlip = changesRules && !alwaysValidates;
         assert.match(error, mayFlip ? /but this replay/ : /but this replay restarts before it/, `seed ${seed}`);
         assert.ok(lowered || mayFlip, `seed ${seed}`);
@@ -606,63 +477,4 @@ test("a restart warns of a request in hand", async (t) => {
   serve(t, [hasty], { log: (line) => void lines.push(line) });
   await assert.rejects((await hasty.submit(false)).ask("pay", null), NoAnswer);
   assert.match(lines.join("\n"), /restarts without answering the requests \["pay"\]/);
-});
-
-test("a retry runs a step again whose error did not cause the rejection", async (t) => {
-  let tries = 0;
-  const bystander = flow(
-    async ({ nextRequest, step }) => {
-      const { reject } = await nextRequest("loan");
-      const refusing = step("think", () => setTimeout(100)).then(() => reject("no"));
-      await step("sync", () => (++tries === 1 ? Promise.reject(new Error("reset")) : undefined)).finally(() => refusing);
-    },
-    { maxAttempts: 2, backoff: [0.01, 0.01] },
-  );
-  const sent = await bystander.submit();
-  await sent.signal("loan", null, { requestId: "first" });
-  served(t, [bystander]);
-  await sent.result(PATIENCE);
-  assert.ok((await sent.record()).steps.some(({ name }: any) => name === "loan first (rejected after errors)"));
-  assert.equal(tries, 2);
-});
-
-test("a step runs again to release a limiter that a rejection needs", async (t) => {
-  let tries = 0;
-  const limited = flow(async ({ nextRequest, step, waitSignal }) => {
-    const limit = limiter();
-    const sync = limit(() => step("sync", () => (++tries === 1 ? Promise.reject(new Error("reset")) : undefined))).catch(() => undefined);
-    const first = await nextRequest("loan");
-    await step("think", () => setTimeout(100));
-    await first.reject("no");
-    const second = await nextRequest("loan");
-    await limit(() => second.reject("no"));
-    await Promise.all([sync, waitSignal("end")]);
-  });
-  const sent = await limited.submit();
-  for (const requestId of ["first", "second"]) {
-    await sent.signal("loan", null, { requestId });
-  }
-  served(t, [limited]);
-  await suspended(sent);
-  await sent.signal("end");
-  await sent.result(PATIENCE);
-  assert.equal(tries, 2);
-});
-
-test("a rejection warns once of a step that has failed for its request", async (t) => {
-  const checkout = new Checkout("plain");
-  const till = flow(async (attempt) => {
-    await attempt.step("sync", () => checkout.pay("bad")).catch(() => undefined);
-    await (await attempt.nextRequest("pay")).reject("bank said 402");
-    await checkout.handle(attempt);
-  });
-  const lines: string[] = [];
-  serve(t, [till], { maxKept: 0, log: (line) => void lines.push(line) });
-  const sent = await till.submit();
-  for (let round = 0; round < 3; round++) {
-    await decline(sent);
-  }
-  const warnings = lines.filter((line) => line.includes("although the request was rejected"));
-  assert.equal(warnings.length, 1);
-  assert.match(warnings[0]!, /step "charge 0" has failed without a retry policy/);
 });

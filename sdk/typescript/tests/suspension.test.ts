@@ -228,19 +228,6 @@ describe("child calls", { concurrency: true }, () => {
     });
     assert.equal(new Set(await Promise.all(digests)).size, 3);
   });
-
-  test("a child that is left behind is named in the output and the log", async (t) => {
-    const unserved = flow(() => 0);
-    const hasty = flow(async ({ callTask, sleep }) => {
-      await Promise.race([callTask("loser", unserved.call()), sleep("limit", 0)]);
-      callTask("cancelled", unserved.call()).cancel();
-      void callTask("mail", unserved.call());
-    });
-    const { lines } = serve(t, [hasty]);
-    const sent = await hasty.submit();
-    await sent.result(PATIENCE);
-    [lines.join(), await outputOf(sent)].forEach((text) => assert.match(text, /\["mail"\], which are cancelled or never start.*inside a step/));
-  });
 });
 
 test("inline mode replays at every wait, and notices mixed-up calls", async (t) => {

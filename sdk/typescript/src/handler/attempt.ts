@@ -276,14 +276,16 @@ export class Attempt {
 
   /**
    * Runs a durable step: calls a function and records its result, which later attempts get instead. If the worker
-   * crashes before that, the function runs again, so pass `stepKey()` to external services. An error is not recorded,
-   * unless the step has a retry policy.
+   * crashes before that, the function runs again, so pass `stepKey()` to external services.
+   *
+   * Without a retry policy, no error is recorded except a plain Permanent. After any other error, the handler can throw,
+   * return or call the step again. If it starts another step, a wait or a reply, the attempt fails.
    */
   get step(): {
     <Result>(name: string, act: () => Result | Promise<Result>): Promise<Sent<Result>>;
     <Result>(name: string, act: Act<Result>, policy: StepPolicy): Promise<Sent<Result>>;
   } {
-    return (name: string, act: Act<unknown>, policy?: StepPolicy) => this.flow.step(name, act, policy);
+    return (name: string, act: Act<unknown>, policy?: StepPolicy) => this.#watchedFlow.step(name, act, policy);
   }
 
   /**

@@ -115,12 +115,12 @@ export class Execution {
     } else if (returned && flow.replay.owes) {
       flow.finishRejections().then(again, (error) => this.#conclude(false, error));
     } else {
-      const failure = flow.sagas.failure ?? (returned ? undefined : { error: outcome });
+      const forgotten = returned && !this.settled ? flow.checkOpenCalls("returned") : undefined;
+      const failure = flow.sagas.failure ?? (returned ? forgotten && { error: forgotten } : { error: outcome });
       this.leave();
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));
       } else if (!this.settled) {
-        flow.reportOpenCalls();
         this.#settle(true, flow.replay.signals.reportable ? flow.reportSignals().then(() => outcome) : outcome);
       }
     }

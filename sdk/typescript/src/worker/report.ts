@@ -59,7 +59,6 @@ export function threw(attempt: Attempt, error: unknown): Report {
 function classify(attempt: Attempt, error: unknown): Report {
   const stopping = attempt.stopReason;
   if (error instanceof Disagreement) {
-    // Only masters of feature level 7 have binding outcomes, and they know `elsewhere`.
     return failed(attempt, explain(error), { permanent: true, elsewhere: true });
   }
   if (error instanceof Permanent) {

@@ -7,10 +7,17 @@ const MAX_DEPTH = 32;
 
 const followed = new WeakMap<object, Combined>();
 
+/** A promise that a combinator depends on. */
+interface Member {
+  /** The handler may await it again. */
+  changed(): void;
+  /** The combinator has settled. See Trace.onSettled. */
+  raceEnded(isReplayable: boolean): void;
+}
+
 /** The promise of a combinator such as Promise.race, or a promise that `then` has derived from it. */
 export class Combined {
-  /** They are told when the handler may await it again. */
-  readonly #members: { changed(): void }[] = [];
+  readonly #members: Member[] = [];
   readonly #followers: Combined[] = [];
   #awaited = false;
   #lookedUp = false;
@@ -37,10 +44,12 @@ export class Combined {
   private constructor(
     readonly trace: Trace,
     readonly depth: number,
-  ) {}
+  ) {
+    trace.onSettled = (isReplayable) => this.#members.forEach((member) => member.raceEnded(isReplayable));
+  }
 
   /** Follows a promise that depends on a member. */
-  static of(promise: object | undefined, member: { changed(): void }, depth = 0): Combined | undefined {
+  static of(promise: object | undefined, member: Member, depth = 0): Combined | undefined {
     if (!promise || depth > MAX_DEPTH) {
       return undefined;
     }
@@ -70,6 +79,12 @@ export class Combined {
   changed(): void {
     if (this.#followers.length > 0 && !this.trace.settled) {
       this.#members.forEach((member) => member.changed());
+    }
+  }
+
+  raceEnded(isReplayable: boolean): void {
+    if (!this.trace.settled) {
+      this.#members.forEach((member) => member.raceEnded(isReplayable));
     }
   }
 

@@ -23,7 +23,8 @@ export function textOfTry(error: string): string {
   return error.split(HEADING, 1)[0]!;
 }
 
-function printed(error: unknown): string {
+/** Returns the text of whatever was thrown. */
+export function printed(error: unknown): string {
   try {
     const text = String(error);
     return !isError(error) && text.includes("[object ") ? describe(error) : text;

@@ -2,8 +2,7 @@
 
 import { createHash } from "node:crypto";
 
-import { Permanent } from "../core/errors.js";
-import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
+import type { Json } from "../core/values.js";
 import { AFTER_ERRORS, keyOf, MAX_NAME } from "./history.js";
 import { runningStep } from "./place.js";
 import { record } from "./step.js";
@@ -83,20 +82,7 @@ export class Markers {
     }
   }
 
-  /** Records that the handler continues after steps have failed without a record. See Replay.detours. */
-  async continuesAfter(steps: string[]): Promise<void> {
-    const { session } = this.flow;
-    for (const step of steps) {
-      const name = markerName(step, AGAIN);
-      if (!this.#used.has(name) && this.failedAt(step) === undefined) {
-        this.#used.add(name);
-        await session.reserve(step, 1);
-        await record(this.flow, { name, result: "", content_type: "" });
-      }
-    }
-  }
-
-  /** Returns the position of a step's marker from `continuesAfter`. */
+  /** Returns the position of the marker with which an earlier SDK has continued from a step's error. See Replay.detours. */
   failedAt(step: string): number | undefined {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, AGAIN) }));
   }
@@ -120,40 +106,12 @@ export class Markers {
     this.#consume(name);
   }
 
-  /** Records the names of the steps that a replay may need to repeat a rejection, and reports whether it has them. */
-  async recordReruns(request: Json): Promise<boolean> {
-    const { session } = this.flow;
-    const failed = session.reruns.unnamed();
-    if (failed.length === 0) {
-      return true;
-    }
-    // A run that ends before its rejection leaves a marker.
-    let name = requestMarker(request, AFTER_ERRORS);
-    for (let n = 2; session.history.positions.has(keyOf({ kind: "STEP_RUN", name })); n++) {
-      name = requestMarker(request, `${AFTER_ERRORS} ${n}`);
-    }
-    try {
-      await session.reserve(name, 1);
-      await this.record({ name, result: encode(failed, "the names of failed steps"), content_type: CONTENT_TYPE });
-    } catch (e) {
-      if (e instanceof Permanent) {
-        return false; // the history is full, which may be the very reason for the rejection
-      }
-      throw e;
-    }
-    session.reruns.noteMarker(failed);
-    if (name === requestMarker(request, AFTER_ERRORS)) {
-      this.#consume(name);
-    }
-    return true;
-  }
-
-  /** Returns the names that `recordReruns` has given first to the markers of the owed rejections. */
+  /** Returns the names that an earlier SDK has given first to the markers of the owed rejections. See reruns.ts. */
   ofOwed(): string[] {
     return [...this.flow.session.requests.owed].map((request) => requestMarker(request, AFTER_ERRORS));
   }
 
-  /** Counts the marker from `recordReruns` that an earlier run has left for a request. */
+  /** Counts the marker of reruns.ts that an earlier SDK has left for a request. */
   replayReruns(request: Json): void {
     const { rerunMarkers, positions } = this.flow.session.history;
     const name = rerunMarkers.length > 0 && requestMarker(request, AFTER_ERRORS);

@@ -62,6 +62,7 @@ export interface Owner {
   readonly running: Run | undefined;
   readonly finished: boolean;
   readonly stopping: StopReason | undefined;
+  readonly stopReason: StopReason | undefined;
   readonly signal: AbortSignal;
   stop(why: StopReason): void;
 

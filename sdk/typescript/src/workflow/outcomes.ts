@@ -53,12 +53,6 @@ export function describeAbandoned(requests: Json[]): string | undefined {
   return `the handler restarts without answering the requests ${JSON.stringify([...names])} that it has received: wait for all branches before a restart`;
 }
 
-/** Returns the warning for a rejection that follows the unrecorded failure of a step. */
-export function describeRerun(step: string): string {
-  const problem = `step "${step}" has failed without a retry policy, so a replay runs it again although the request was rejected`;
-  return `${problem}: give it a policy such as { maxAttempts: 1 }, which records the failure`;
-}
-
 /** `succeeded` has the steps that had failed before a rejection, and have a result now. Unchanged code gets here through them. */
 function remedyForRejection(succeeded: string[]): string {
   if (succeeded.length === 0) {

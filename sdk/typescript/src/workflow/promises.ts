@@ -1,5 +1,6 @@
 /** Finding the promise of a combinator over waits with V8's promise hooks. A runtime without these hooks finds none. */
 
+import { nextTick } from "node:process";
 import * as v8 from "node:v8";
 
 /** The state of a promise. */
@@ -7,6 +8,8 @@ export interface Trace {
   /** Higher for a promise that was traced later. */
   readonly serial: number;
   settled: boolean;
+  /** Called when it settles. `isReplayable`: a step or a wait has caused that, and not a timer or other I/O. */
+  onSettled?: (isReplayable: boolean) => void;
 }
 
 const MAX_UNSUBSCRIBED = 64;
@@ -16,6 +19,7 @@ const owned = new WeakSet<object>();
 let serial = 0;
 let internal = false;
 let unsubscribed: object[] = []; // pending promises since the microtask began, or the latest `own`
+let isDurableTurn = false;
 let supported: boolean | undefined;
 
 function init(promise: object, parent: object | undefined): void {
@@ -37,7 +41,20 @@ function settled(promise: object): void {
   forget(promise);
   if (trace) {
     trace.settled = true;
+    trace.onSettled?.(isDurableTurn);
   }
+}
+
+/** Notes that a step or a wait causes what happens until no microtask is left. */
+export function noteDurableTurn(): void {
+  if (!isDurableTurn) {
+    isDurableTurn = true;
+    queueMicrotask(endTurnAfterMicrotasks);
+  }
+}
+
+function endTurnAfterMicrotasks(): void {
+  nextTick(() => (isDurableTurn = false));
 }
 
 function forget(promise: object): void {

@@ -5,13 +5,12 @@ import { Permanent, Stopped } from "../core/errors.js";
 import { VALUES, VERDICTS } from "../core/feature.js";
 import { decodedSize, isLarge, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
-import { AFTER_ERRORS } from "./history.js";
-import { ANSWERED, describeRerun, REJECTED, replyDisagreement } from "./outcomes.js";
+import type { Admission } from "./admission.js";
+import { ANSWERED, REJECTED, replyDisagreement } from "./outcomes.js";
 import { insideStep, runningBlock, runningStep } from "./place.js";
 import type { Replay } from "./replay.js";
 import type { Session } from "./session.js";
 import { never } from "./wait.js";
-import { isNewWarning } from "./warned.js";
 
 const MAX_REASON = 4 << 10; // bytes
 
@@ -22,11 +21,11 @@ export const VALIDATOR = "the check of validate";
 interface Flow {
   readonly session: Session;
   readonly replay: Replay;
+  readonly admission: Admission;
   readonly draining: boolean;
   readonly markers: {
     replayVerdict(request: Json): boolean | undefined;
     recordVerdict(request: Json, accepted: boolean): Promise<void>;
-    recordReruns(request: Json): Promise<boolean>;
     replayReruns(request: Json): void;
   };
 }
@@ -165,9 +164,12 @@ export class Publisher {
 
   /** Is `#skippedByReplays` for a new reply or verdict, which must not rest on a request that was rejected. */
   async #afterRejections<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const { replay } = this.flow;
+    const { replay, admission } = this.flow;
     if (replay.owes) {
       await replay.rejectionsRepeated();
+    }
+    if (!admission.isOpen) {
+      await admission.admit(`a reply to request "${name}"`);
     }
     return this.#skippedByReplays(name, work);
   }
@@ -188,17 +190,10 @@ export class Publisher {
   }
 
   async #recordReply(signal: Json, outcome: Json): Promise<void> {
-    const { session, markers } = this.flow;
-    // A replay skips a reply inside a step, and so could not repeat it.
-    let binding = !runningStep() && (await session.has(VERDICTS, true));
-    if (binding && outcome.error) {
-      binding = await markers.recordReruns(signal);
-    }
+    const { session, admission } = this.flow;
+    // A replay skips a reply inside a step, and so could not repeat it. Nor could it repeat the cleanup of a cancelled task.
+    const binding = !runningStep() && admission.unrecorded.blocking() === undefined && (await session.has(VERDICTS, true));
     await this.#record({ name: signal.name, answers: signal.request_id, ...outcome, ...(binding && { binding }) });
-    const failed = outcome.error ? session.reruns.failedFor(signal) : undefined;
-    if (failed !== undefined && isNewWarning(session.attempt.assignment, AFTER_ERRORS)) {
-      session.warn(describeRerun(failed));
-    }
   }
 
   async #record(message: Json): Promise<void> {

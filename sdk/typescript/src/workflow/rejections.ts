@@ -4,7 +4,7 @@ import { nextTick } from "node:process";
 import { setTimeout } from "node:timers";
 import * as v8 from "node:v8";
 
-import { hasHooks, unobserved } from "./promises.js";
+import { hasHooks, isOwn, unobserved } from "./promises.js";
 
 const CLEANUP_LIMIT = 600; // seconds
 
@@ -28,8 +28,17 @@ function markAsHandled(): void {
   nextTick(() => {
     stop();
     expected.clear();
-    unobserved(() => settled.forEach((promise) => promise.constructor === Promise && promise.catch(() => undefined)));
+    unobserved(() => settled.forEach(silence));
   });
+}
+
+/** A Durable would take `catch` for a sign that the handler awaits it. */
+function silence(promise: Promise<unknown> & { silence?(): void }): void {
+  if (isOwn(promise) && promise.silence) {
+    promise.silence();
+  } else if (promise.constructor === Promise) {
+    promise.catch(() => undefined);
+  }
 }
 
 /** Also covers a branch that rethrows an error after an asynchronous cleanup. The application's listeners see that. */

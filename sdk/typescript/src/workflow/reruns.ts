@@ -1,11 +1,11 @@
 /**
  * The steps that have failed without a record before a rejection.
  *
- * A replay needs their errors to repeat the rejection, so it runs them although the rejection is owed. To tell them from
- * the steps of changed code, a rejection first records their names in a marker.
+ * Only the histories of earlier SDKs have such steps, and name them in a marker. A replay needs their errors to repeat the
+ * rejection, so it runs them although the rejection is owed.
  */
 
-import { decodeContent, type Json } from "../core/values.js";
+import { decodeContent } from "../core/values.js";
 import type { History } from "./history.js";
 
 /** The content type of a named step that has succeeded while a rejection was owed. */
@@ -17,12 +17,8 @@ export class Reruns {
   readonly succeeded: string[] = [];
   /** By step: the position of the first marker that names it. */
   readonly #named = new Map<string, number>();
-  /** The failed steps that no marker has. */
-  readonly #unnamed = new Set<string>();
   /** The named steps that have failed in this run. */
   readonly #failedAgain = new Set<string>();
-  /** By request: its last failed step without a policy. */
-  readonly #failedFor = new Map<Json | undefined, string>();
   #markersRead = 0;
 
   constructor(readonly history: History) {}
@@ -53,41 +49,17 @@ export class Reruns {
     return isBefore ? position : undefined;
   }
 
-  /** Notes that a step, which was made for this request, has failed without a record. */
-  noteFailure(step: string, request: Json | undefined, hasPolicy: boolean): void {
-    if (this.markerOf(step) === undefined) {
-      this.#unnamed.add(step);
-    } else {
+  /** Notes that a step has failed without a record. */
+  noteFailure(step: string): void {
+    if (this.markerOf(step) !== undefined) {
       this.#failedAgain.add(step);
-    }
-    if (!hasPolicy) {
-      this.#failedFor.set(request, step);
     }
   }
 
   /** Notes that a step has a recorded result. */
-  noteResult(step: string, request: Json | undefined): void {
-    this.#unnamed.delete(step);
-    if (this.#failedFor.get(request) === step) {
-      this.#failedFor.delete(request);
-    }
+  noteResult(step: string): void {
     if (this.markerOf(step) !== undefined) {
       this.succeeded.push(step);
     }
-  }
-
-  /** Returns a step without a policy that has failed for a request. */
-  failedFor(request: Json): string | undefined {
-    return this.#failedFor.get(request);
-  }
-
-  /** Returns the names that a marker has to record before the next rejection. */
-  unnamed(): string[] {
-    return [...this.#unnamed];
-  }
-
-  /** Notes that a marker has recorded these names. */
-  noteMarker(names: string[]): void {
-    names.forEach((name) => this.#unnamed.delete(name));
   }
 }

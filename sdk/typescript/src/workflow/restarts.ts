@@ -2,7 +2,7 @@
 
 import { VERDICTS } from "../core/feature.js";
 import type { Json } from "../core/values.js";
-import { countReceived, type History, keyOf } from "./history.js";
+import { countReceived, type History, isSignal, keyOf } from "./history.js";
 import { cutOffError, describeAbandoned, type Disagreement, owedDisagreement, restartDisagreement, signalDisagreement } from "./outcomes.js";
 import type { Replay } from "./replay.js";
 import type { Session } from "./session.js";
@@ -43,7 +43,7 @@ function findDisagreements(session: Session, left: Json[]): Finding[] {
 }
 
 /** Looks for a signal that would be carried over, although work that this run has not reached follows it. */
-function findHandledSignal({ history, hasAskedToRestart }: Session, left: Json[]): Finding[] {
+function findHandledSignal({ history }: Session, left: Json[]): Finding[] {
   const end = lastUnreachedWork(history);
   const suspects = left.filter((signal) => history.positions.get(keyOf(signal))! < end);
   if (!suspects[0]) {
@@ -51,12 +51,12 @@ function findHandledSignal({ history, hasAskedToRestart }: Session, left: Json[]
   }
   const received = countReceived(history.steps, [...history.open.values()]);
   const certain = suspects.find(({ name, index = 0 }) => index < (received.get(name) ?? 0));
-  if (!certain) {
-    return [{ error: signalDisagreement(suspects[0], false), isBinding: false }]; // new code may only have removed a step
+  if (certain) {
+    return [{ error: signalDisagreement(certain, true), isBinding: true }];
   }
-  // Neither of these exists below feature level 7, where a program may have relied on idempotent steps.
-  const isBinding = hasAskedToRestart || history.steps.some((step) => step.outcome_binding);
-  return [{ error: signalDisagreement(certain, true), isBinding }];
+  // If this run has reached later work, its code may only have removed a step.
+  const lastReached = history.steps.findLastIndex((step) => !isSignal(step) && history.asked.has(keyOf(step)));
+  return [{ error: signalDisagreement(suspects[0], false), isBinding: end > lastReached }];
 }
 
 /** Returns the position of the last step or child task that this run has not asked for, or -1. */

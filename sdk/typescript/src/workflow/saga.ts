@@ -13,36 +13,6 @@ import { read, record } from "./step.js";
 import { TIMES } from "./times.js";
 import type { OnFailure, Workflow } from "./workflow.js";
 
-/** @internal The unfinished sagas of one run of a handler. It does not end while one of them is compensating. */
-export class Sagas {
-  /** A compensation's error that a retry may cure. The attempt fails with it, whatever the handler does. */
-  failure: { error: unknown } | undefined;
-  readonly #blocks = new Set<Block>();
-  readonly #waiting: (() => void)[] = [];
-
-  /** An inner saga does not count once an outer one has taken over its compensations. */
-  get compensating(): boolean {
-    return [...this.#blocks].some((block) => block.stopped && !block.outwards[1]?.closed);
-  }
-
-  async track<Result>(block: Block, run: () => Promise<Result>): Promise<Result> {
-    this.#blocks.add(block);
-    try {
-      return await run();
-    } finally {
-      this.#blocks.delete(block);
-      this.#waiting.splice(0).forEach((wake) => wake());
-    }
-  }
-
-  /** Resolves when none is compensating. */
-  async finished(): Promise<void> {
-    while (this.compensating) {
-      await new Promise<void>((wake) => this.#waiting.push(wake));
-    }
-  }
-}
-
 /** @internal One call of `saga`. */
 export class Saga {
   readonly #block = new Block(runningBlock());
@@ -127,7 +97,6 @@ export class Saga {
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
     const texts = [same ? own : block.recorded];
     for (const [name, undo] of [...block.undos].reverse()) {
-      flow.unrecorded.clear(); // a failed saga does not continue
       try {
         await flow.step(name, async () => void (await undo()), undefined, true);
       } catch (e) {
@@ -176,6 +145,7 @@ export class Saga {
       for (const [name, failure] of permanent) {
         permanent.delete(name);
         await record(this.flow, failure);
+        session.consume(name + failure.error); // as a replay does
       }
       const [first] = block.undos.keys();
       if (first !== undefined && block.recorded === undefined) {

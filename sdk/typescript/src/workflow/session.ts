@@ -31,8 +31,6 @@ export class Session {
   readonly consumed = new Consumed();
   readonly requests = new RequestsInHand();
   readonly reruns = new Reruns(this.history);
-  /** Whether the handler has called shouldRestart. */
-  hasAskedToRestart = false;
   /** When the history was last brought up to date. */
   updated = now();
   /** Counts sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it. */
@@ -88,7 +86,6 @@ export class Session {
 
   /** Reports whether the handler has consumed so much of its history that it should restart here. */
   shouldRestart(): boolean {
-    this.hasAskedToRestart = true;
     return this.consumed.callsForRestart(this.requests.unreplied.size > 0);
   }
 

@@ -67,6 +67,12 @@ export class Signals {
     wait.promise.changed();
   }
 
+  /** Reports whether the history has the signal that a new wait would get, or has a wait for that signal. */
+  isRecorded(name: string): boolean {
+    const earlier = [...this.#waits.keys()].filter((wait) => wait.name === name && wait.promise.awaited).length;
+    return this.history.has(keyOf({ kind: SIGNAL, name, index: (this.#received.get(name)?.first ?? 0) + earlier }));
+  }
+
   /** Forgets all waits. */
   clear(): void {
     this.#waits.forEach((_, wait) => this.#remove(wait));

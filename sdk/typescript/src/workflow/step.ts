@@ -10,6 +10,7 @@ import { retrySeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import { describeTry, textOfTry } from "./failure.js";
+import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
 import { insideStep, runningStep } from "./place.js";
 import { RERUN } from "./reruns.js";
@@ -60,15 +61,14 @@ export class Step {
 
   /** Returns the recorded result. It runs the function if there is none. */
   async run(): Promise<unknown> {
-    const { reruns, requests } = this.flow.session;
-    const request = requests.serving;
+    const { reruns } = this.flow.session;
     try {
       const result = await this.#replay();
-      reruns.noteResult(this.name, request);
+      reruns.noteResult(this.name);
       return result;
     } catch (e) {
       if (this.#lacksRecord && !this.#nested) {
-        reruns.noteFailure(this.name, request, this.policy !== undefined);
+        reruns.noteFailure(this.name);
       }
       throw e;
     }
@@ -130,10 +130,10 @@ export class Step {
     return replay.owes && !this.promise.lost;
   }
 
-  /** Reports whether a try can start without `#wanted` and `#reasonToCatchUp`, as most can. */
+  /** Reports whether a try can start without `#wanted`, admission and `#reasonToCatchUp`, as most can. */
   #isClear(): boolean {
     const { flow, promise } = this;
-    return !(flow.replay.behind || flow.replay.owes || promise.lost || promise.block?.closed || flow.cancelling || flow.stale);
+    return flow.admission.isOpen && !(flow.replay.behind || flow.replay.owes || promise.lost || promise.block?.closed || flow.cancelling || flow.stale);
   }
 
   /** Resolves unless the history shows that the step's race is over, its saga has failed, or its handler has ended. */
@@ -144,7 +144,7 @@ export class Step {
     if (!this.#nested && replay.behind) {
       await replay.caughtUp();
     }
-    if (!this.#nested && session.history.steps.length > 0 && promise.lost && !promise.awaited) {
+    if (!this.#nested && session.history.steps.length > 0 && promise.abandoned) {
       replay.detours.delete(this.name);
       await promise.wanted();
     }
@@ -170,7 +170,7 @@ export class Step {
   /** Makes a try, and further ones if the handler lives until their backoff ends. */
   async #run(index: number, first: number): Promise<unknown> {
     const { policy } = this;
-    const { session, replay } = this.flow;
+    const { session, replay, admission } = this.flow;
     const isDue = this.#marker !== undefined && (await this.#awaitRerun(this.#marker));
     while (!isDue && !this.#isClear()) {
       await this.#wanted();
@@ -180,6 +180,10 @@ export class Step {
       if (replay.owes) {
         await replay.rejectionsRepeated();
         continue;
+      }
+      if (!this.compensation && !admission.isOpen) {
+        await admission.admit(`step "${this.name}"`, this.promise, this.name);
+        await this.#wanted();
       }
       const reason = await this.#reasonToCatchUp();
       if (!reason) {
@@ -254,8 +258,9 @@ export class Step {
     if (flushing) {
       await flushing;
     }
-    if (flow.unrecorded.size > 0 || this.#afterStop) {
-      await this.#followUnrecorded();
+    if (this.#afterStop) {
+      // A limiter starts its next step before the error has reached the handler.
+      await new Promise((resolve) => setImmediate(resolve));
     }
     if (this.promise.block?.closed) {
       session.history.count--;
@@ -285,41 +290,51 @@ export class Step {
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
       error = e;
       if (!policy || returned || session.attempt.stopping || e instanceof Snooze || e instanceof CannotRun || e instanceof Unwell) {
-        session.history.count--;
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
-        if (!policy) {
-          flow.unrecorded.add(name);
-          flow.replay.detours.delete(name);
+        const frontier = this.#nested || this.compensation ? undefined : new Frontier(session, flow.replay.signals);
+        if (returned || !frontier || !(await this.#recordsError(e, frontier))) {
+          this.#leaveUnrecorded(step, e, frontier);
+          throw e;
         }
-        if (e instanceof Permanent) {
-          flow.permanent.set(name, step);
-        }
-        throw e;
+      } else {
+        flow.attempt.stepFailed(name, e);
       }
-      flow.attempt.stepFailed(name, e);
     } finally {
       flow.attempt.noteStep(name, false);
     }
+    flow.admission.unrecorded.delete(name);
     step.elapsed = duration(now() - began);
     step.concurrent_failures = flow.failed - failed || undefined;
     return { step, error, ...(await record(flow, step)) };
   }
 
-  /** Warns of a fallback after a failure that a replay will not see: both steps may then have their effect. */
-  async #followUnrecorded(): Promise<void> {
-    const { unrecorded, attempt, markers } = this.flow;
-    // A limiter starts its next step before the error has reached the handler.
-    await new Promise((resolve) => setImmediate(resolve));
-    if (this.flow.draining || this.promise.block?.closed) {
-      return;
+  /**
+   * Reports whether the error of a step without a policy is recorded. A replay can make an equal Permanent, but no instance
+   * of another class. If the history goes further, the record would follow the results that have depended on it.
+   */
+  async #recordsError(error: unknown, frontier: Frontier): Promise<boolean> {
+    const { session } = this.flow;
+    const isPlain = error instanceof Permanent && error.name === "Permanent";
+    return isPlain && frontier.isEmpty && !this.#wasContinued && !session.attempt.stopping && session.has();
+  }
+
+  /** Whether an earlier SDK has recorded that the handler continued from this step's error. */
+  get #wasContinued(): boolean {
+    return this.flow.markers.failedAt(this.name) !== undefined;
+  }
+
+  /** Notes a failed try that the history does not get. Without a frontier, the handler may continue from its error. */
+  #leaveUnrecorded(failure: Json, error: unknown, frontier: Frontier | undefined): void {
+    const { flow, name, promise } = this;
+    flow.session.history.count--;
+    if (!this.policy) {
+      flow.replay.detours.delete(name);
     }
-    const others = [...unrecorded].filter((name) => name !== this.name);
-    for (const failed of others) {
-      attempt.write(`step "${failed}" failed and runs again in a replay, even after step "${this.name}": give it a retry policy\n`);
+    if (error instanceof Permanent && !this.compensation) {
+      flow.permanent.set(name, failure);
     }
-    unrecorded.clear();
-    if (!this.#nested && attempt.running) {
-      await markers.continuesAfter(others);
+    if (frontier && !this.#wasContinued) {
+      flow.admission.unrecorded.add({ step: name, error, promise, frontier });
     }
   }
 
@@ -371,9 +386,9 @@ export class Step {
   #giveUp({ index = 0, error }: Json, cause?: unknown): never {
     this.#lacksRecord = false;
     this.flow.tries.set(this.name, index + 1);
-    // Without a policy only a replay gets here, for an error that a saga has recorded.
-    if (this.policy) {
-      this.#consume(error, 0);
+    this.#consume(error, 0);
+    if (!this.policy) {
+      throw cause ?? new Permanent(textOfTry(error));
     }
     throw new StepFailed(this.name, textOfTry(error), cause === undefined ? undefined : { cause });
   }

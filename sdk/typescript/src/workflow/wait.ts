@@ -2,7 +2,7 @@
 
 import type { Block } from "./block.js";
 import { Combined, isResolver } from "./combined.js";
-import { combinator, own, unobserved } from "./promises.js";
+import { combinator, noteDurableTurn, own, unobserved } from "./promises.js";
 import { expectRejection } from "./rejections.js";
 
 /** A durable wait. It is an ordinary promise that can also be given up. */
@@ -37,6 +37,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   block: Block | undefined;
   /** Called when the handler may have begun to await it. */
   changed = (): void => undefined;
+  /** Called when a combinator that depends on it has settled. See Trace.onSettled. */
+  raceEnded = (_isReplayable: boolean): void => undefined;
   readonly #followers: (Group | Durable<unknown>)[] = []; // the newest last: in a loop, only that one is undecided
   #awaited = false;
   #lookedUp = false;
@@ -64,7 +66,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       let settle!: Pick<Durable<T>, "resolve" | "reject">;
       const made = Object.assign(new Durable<T>((resolve, reject) => (settle = { resolve, reject })), settle);
       if (quiet) {
-        made.#silence();
+        made.silence();
       }
       return own(made);
     });
@@ -79,6 +81,16 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   /** Whether it has been in a race that is over. */
   get lost(): boolean {
     return this.#followers.some((next) => (#followers in next ? next.lost : isOver(next)));
+  }
+
+  /** Whether it has lost a race, and nothing else depends on it. */
+  get abandoned(): boolean {
+    return this.lost && !this.awaited;
+  }
+
+  /** Whether it has been in a Promise.any that a step or a wait has won. */
+  get outdone(): boolean {
+    return this.#followers.some((next) => (#followers in next ? next.outdone : next.any && next.decided));
   }
 
   /** Whether it is in an undecided race with another durable wait. */
@@ -117,9 +129,10 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       const next = Durable.make<A | B>(false);
       this.#followers.push(next as Durable<unknown>);
       next.changed = () => void (next.#followers.length > 0 && this.changed());
+      next.raceEnded = (isReplayable) => this.raceEnded(isReplayable);
       const passOn = (error: unknown): never => {
         if (this.#quiet) {
-          next.#silence();
+          next.silence();
         }
         throw error;
       };
@@ -128,6 +141,9 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       return next;
     }
     const combined = this.#lookedUp ? Combined.of(combinator(), this) : undefined;
+    if (combined) {
+      noteDurableTurn(); // a member that has already settled decides the race in every replay
+    }
     const group = groups.get(fulfilled) ?? { decided: false, combined, reject: rejected, members: 0, any: false };
     groups.set(fulfilled, group);
     group.members++;
@@ -150,7 +166,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     );
   }
 
-  #silence(): void {
+  /** Keeps its rejection from being an unhandled one. */
+  silence(): void {
     this.#quiet = true;
     void unobserved(() => this.#subscribe(undefined, () => undefined));
   }

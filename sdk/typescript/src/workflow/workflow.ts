@@ -8,6 +8,7 @@ import { type Checked, isPending, listIssues, type StandardSchema } from "../cor
 import { decodedSize, SEALED } from "../core/sizes.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
+import { Admission } from "./admission.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
@@ -15,12 +16,13 @@ import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
 import type { Owner } from "./needs.js";
 import { runningBlock, runningStep } from "./place.js";
-import { own, unobserved } from "./promises.js";
+import { noteDurableTurn, own, unobserved } from "./promises.js";
 import { Publisher, VALIDATOR } from "./published.js";
 import { expectRejection } from "./rejections.js";
 import { Replay } from "./replay.js";
 import { checkRestart } from "./restarts.js";
-import { Saga, Sagas } from "./saga.js";
+import { Saga } from "./saga.js";
+import { Sagas } from "./sagas.js";
 import { Session } from "./session.js";
 import type { Decoded } from "./signals.js";
 import { type Act, read, Step, type StepPolicy } from "./step.js";
@@ -95,6 +97,7 @@ export class Workflow {
   readonly session: Session;
   readonly replay: Replay;
   readonly publisher: Publisher;
+  readonly admission: Admission;
   readonly markers = new Markers(this);
   readonly leftovers = new Leftovers();
   readonly sagas = new Sagas();
@@ -102,8 +105,6 @@ export class Workflow {
   readonly tries = new Map<string, number>();
   /** By step: a permanent error that is not recorded. */
   readonly permanent = new Map<string, Json>();
-  /** The steps without a policy whose last try has failed. */
-  readonly unrecorded = new Set<string>();
   /** How many failed tries it has recorded. */
   failed = 0;
   /** Set by the first saga. */
@@ -123,11 +124,12 @@ export class Workflow {
     this.#digests = new InputDigests(this.session, this.#used);
     this.replay = new Replay(this.session, this.leftovers);
     this.replay.over = attempt.finished;
+    this.admission = new Admission(this.session, this.replay, this.sagas);
     this.publisher = new Publisher(this);
   }
 
   step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation = false): Durable<any> {
-    const step = this.#work("effect", async (promise) => {
+    const step = this.#work("step", name, async (promise) => {
       const key = this.#take("STEP_RUN", name);
       try {
         return await new Step(this, promise, name, act, policy, compensation).run();
@@ -153,7 +155,7 @@ export class Workflow {
   }
 
   sleep(name: string, time: Duration): Durable<any> {
-    return this.#work("wait", async (promise) => {
+    return this.#work("wait", name, async (promise) => {
       this.#take("STEP_SLEEP", name);
       const seconds = toSeconds(time);
       const park = { kind: "STEP_SLEEP", name, patience: duration(Math.max(seconds, 0)) };
@@ -162,7 +164,7 @@ export class Workflow {
   }
 
   signal(name: string, { timeout, input }: SignalOptions<unknown>, convert: (signal: Signal<unknown>) => unknown): Durable<any> {
-    return this.#work("wait", async (promise) => {
+    return this.#work("wait", name, async (promise) => {
       const { step, decoded } = await this.#receive(promise, name, timeout, input, false);
       return convert(toSignal(step, decoded));
     });
@@ -209,10 +211,18 @@ export class Workflow {
     if (promise.block?.closed && !session.history.compensates) {
       return never();
     }
-    const checked = Promise.all([session.checkWait(name, seconds ?? 0), isRequest && session.need("nextRequest", VALUES)]);
-    replay.preparing(checked).catch((e) => (promise.cancel(), promise.fail(e)));
     const made = session.history.seen;
     const { serving } = session.requests;
+    if (!this.admission.isOpen && !replay.signals.isRecorded(name)) {
+      let cancelled = false;
+      promise.cancel = () => void (cancelled = true);
+      await this.admission.admit(`a wait for signal "${name}"`, promise);
+      if (cancelled || promise.block?.closed) {
+        return never();
+      }
+    }
+    const checked = Promise.all([session.checkWait(name, seconds ?? 0), isRequest && session.need("nextRequest", VALUES)]);
+    replay.preparing(checked).catch((e) => (promise.cancel(), promise.fail(e)));
     const [step, skipped] = await new Promise<[Json, Json[]]>((resolve) => {
       const deliver = (...delivered: [Json, Json[]]): void => resolve(delivered);
       replay.signals.add({ name, timeout: seconds, promise, made, takesUndecodable: isRequest, decode: decodeOnce, deliver });
@@ -255,15 +265,22 @@ export class Workflow {
     }
   }
 
-  /** Warns of the child calls that a successful handler leaves behind, apart from the losers of races. */
-  reportOpenCalls(): void {
-    const calls = [...this.#openCalls].flatMap(([promise, unfinished]) => (promise.lost ? [] : unfinished()));
-    if (calls.length > 0) {
-      const names = JSON.stringify(calls.slice(0, MAX_NAMED).map(({ name }) => name));
-      const more = calls.length > MAX_NAMED ? ` and ${calls.length - MAX_NAMED} more` : "";
-      const remedy = "to start a task that outlives its parent, submit it inside a step";
-      this.session.warn(`the handler has returned without awaiting the child tasks ${names}${more}, which are cancelled or never start: ${remedy}`);
+  /**
+   * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. It only
+   * warns of a child that a branch still awaits, because that branch may have lost a race.
+   */
+  checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
+    const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
+    const describe = (calls: typeof open): string | undefined => describeOpenCalls(ending, calls.flatMap(([, unfinished]) => unfinished()));
+    const forgotten = describe(open.filter(([promise]) => !promise.awaited));
+    if (forgotten) {
+      return new Permanent(forgotten);
     }
+    const left = ending === "returned" && describe(open);
+    if (left) {
+      this.session.warn(left);
+    }
+    return undefined;
   }
 
   /** Puts a signal's value, or its problem, into a map. A schema that throws, or a key that is missing, fails the attempt. */
@@ -305,7 +322,7 @@ export class Workflow {
   }
 
   callTask(name: string, call: Call<unknown>, { inherit = true, cancelSignal }: ChildOptions): Durable<any> {
-    return this.#work("effect", async (promise) => {
+    return this.#work("child task", name, async (promise) => {
       const level = inherit ? undefined : "a call without inheritance";
       const [done] = await this.#call(promise, name, [[name, call]], { no_inherit: !inherit || undefined, cancel_signal: cancelSignal }, level);
       return this.#called(done!, call);
@@ -313,7 +330,7 @@ export class Workflow {
   }
 
   fanOut(name: string, given: Iterable<Call<unknown>>, { limit = 0, inherit = true, cancelSignal, settled }: FanOutOptions): Durable<any> {
-    return this.#work("effect", async (promise) => {
+    return this.#work("child task", name, async (promise) => {
       const calls = [...given];
       if (!(limit >= 0) || (limit !== Infinity && !Number.isInteger(limit))) {
         throw new Permanent(`the limit of fan-out "${name}" is ${limit}, want a whole number`);
@@ -408,8 +425,8 @@ export class Workflow {
         await replay.rejectionsRepeated();
       }
     }
-    if (fresh.length > 0 && this.unrecorded.size > 0 && !promise.block?.closed && !replay.idle) {
-      await replay.running(() => this.markers.continuesAfter([...this.unrecorded]));
+    if (fresh.length > 0 && !this.admission.isOpen && isHandlerWait(fresh[0]!)) {
+      await this.admission.admit(`${fresh[0]!.call ? "child task" : "the wait"} "${name}"`, promise);
     }
     if (promise.block && history.compensates && missing().length > 0) {
       await replay.caughtUp(); // the replay first has to find out whether this saga has failed
@@ -511,6 +528,11 @@ export class Workflow {
       this.#check("STEP_RESTART", "restart");
       const cutOff = session.requests.cutOff();
       await replay.preparing(session.need("a restart"));
+      const forgotten = this.checkOpenCalls("restarted");
+      if (forgotten) {
+        session.fail(forgotten);
+        return never();
+      }
       if (this.sagas.compensating) {
         await this.finishSagas();
       }
@@ -567,15 +589,20 @@ export class Workflow {
   }
 
   /** Is `#operation` for a step or a wait that is part of the work for a request in hand, if there is one. */
-  #work(kind: "effect" | "wait", run: (promise: Durable<unknown>) => Promise<unknown>): Durable<any> {
+  #work(kind: "step" | "child task" | "wait", name: string, run: (promise: Durable<unknown>) => Promise<unknown>): Durable<any> {
     if (runningStep()) {
       return this.#operation(run);
     }
     return this.#operation(async (promise) => {
-      const end = this.session.requests.begin(promise, kind === "effect");
+      const end = this.session.requests.begin(promise, kind !== "wait");
+      let isUnfinished = true;
+      if (kind !== "wait") {
+        this.admission.watchRaces(promise, () => isUnfinished, () => `${kind} "${name}"`);
+      }
       try {
         return await run(promise);
       } finally {
+        isUnfinished = false;
         end();
       }
     });
@@ -596,11 +623,18 @@ export class Workflow {
     }
     // The branches that a handler leaves behind do not continue.
     const continues = (): boolean => this.#nested.delete(promise) || !(running?.settled || this.replay.over);
+    const settle = (act: () => void): void => {
+      if (continues()) {
+        this.leftovers.delete(promise);
+        noteDurableTurn();
+        act();
+      }
+    };
     this.replay.progress();
     void unobserved(() =>
       run(promise).then(
-        (value) => continues() && (this.leftovers.delete(promise), promise.resolve(value)),
-        (error) => continues() && (this.leftovers.delete(promise), promise.fail(error)),
+        (value) => settle(() => promise.resolve(value)),
+        (error) => settle(() => promise.fail(error)),
       ),
     );
     return promise;
@@ -636,6 +670,21 @@ export class Workflow {
     this.#used.add(key);
     return key;
   }
+}
+
+/** Reports whether the handler has asked for a wait. The SDK's own are its markers, and the steps that a replay test skips. */
+function isHandlerWait({ kind, name }: Json): boolean {
+  return kind !== "STEP_RUN" && !isMarker(name);
+}
+
+function describeOpenCalls(ending: string, calls: Json[]): string | undefined {
+  if (calls.length === 0) {
+    return undefined;
+  }
+  const names = JSON.stringify(calls.slice(0, MAX_NAMED).map(({ name }) => name));
+  const more = calls.length > MAX_NAMED ? ` and ${calls.length - MAX_NAMED} more` : "";
+  const remedy = "await them, call their cancel(), or submit a task inside a step so that it outlives its parent";
+  return `the handler has ${ending} without awaiting the child tasks ${names}${more}, which are cancelled or never start: ${remedy}`;
 }
 
 function toSignal({ sender = "", time }: Json, decoded: Decoded): Signal<unknown> {

@@ -1,0 +1,90 @@
+/** The rules that a handler has to pass before it starts a step, a wait or a reply that its history does not have. */
+
+import { Permanent } from "../core/errors.js";
+import { runningStep } from "./place.js";
+import type { Replay } from "./replay.js";
+import type { Sagas } from "./sagas.js";
+import type { Session } from "./session.js";
+import { TIMES } from "./times.js";
+import { explainUnrecorded, UnrecordedErrors } from "./unrecorded.js";
+import { type Durable, never } from "./wait.js";
+
+/** @internal Decides whether one run of a handler may do something new. */
+export class Admission {
+  readonly unrecorded = new UnrecordedErrors();
+  /** The steps and calls that have lost their last race to a timer or to other I/O, with their descriptions. */
+  readonly #outrun = new Map<Durable<unknown>, string>();
+
+  constructor(
+    readonly session: Session,
+    readonly replay: Replay,
+    readonly sagas: Sagas,
+  ) {}
+
+  /** Whether `admit` would resolve immediately, as it mostly does. */
+  get isOpen(): boolean {
+    return this.unrecorded.isEmpty && this.#outrun.size === 0 && !this.sagas.failure;
+  }
+
+  /** Follows the races of a step or a call. Its result is going to be recorded, and would win those races in a replay. */
+  watchRaces(promise: Durable<unknown>, isUnfinished: () => boolean, describe: () => string): void {
+    promise.raceEnded = (isReplayable) => {
+      if (isReplayable) {
+        this.#outrun.delete(promise);
+      } else if (isUnfinished() && !this.session.attempt.stopReason) {
+        this.#outrun.set(promise, describe());
+      }
+    };
+  }
+
+  /**
+   * Resolves if the handler may continue with `next`, which describes the new operation for an error. Otherwise it fails the
+   * attempt. `step` is the operation's name if it is a step, because a step that has failed may be called again.
+   */
+  async admit(next: string, promise?: Durable<unknown>, step?: string): Promise<void> {
+    const { attempt } = this.session;
+    if (runningStep() || !attempt.running || (step !== undefined && this.unrecorded.has(step))) {
+      return;
+    }
+    const mayPass = (): boolean => !attempt.running || promise?.block?.closed === true || this.#objection(next) === undefined;
+    while (!mayPass()) {
+      // An error may be about to end the handler, and a retry must not repeat the steps that still run.
+      await this.replay.until(({ gap, quiet }) => mayPass() || this.sagas.compensating || this.#isSettled(gap !== undefined, quiet));
+      if (this.sagas.compensating) {
+        await this.sagas.finished();
+      } else if (!mayPass()) {
+        this.session.fail(this.#objection(next)!.error);
+        return never();
+      }
+    }
+  }
+
+  /** A step that an ordinary timeout has given up may hang, so it gets a limited time. */
+  #isSettled(hasGap: boolean, quiet: boolean): boolean {
+    if (quiet) {
+      return !hasGap || this.replay.passesGaps();
+    }
+    return this.#outrun.size > 0 && this.replay.stalled(TIMES.stall);
+  }
+
+  /** Returns the error with which the attempt has to fail. */
+  #objection(next: string): { error: unknown } | undefined {
+    if (this.sagas.failure) {
+      return this.sagas.failure;
+    }
+    for (const [promise, loser] of this.#outrun) {
+      if (!promise.awaited && !promise.block?.closed) {
+        return { error: outrunError(loser, next) };
+      }
+      this.#outrun.delete(promise);
+    }
+    // A cancelled task is not replayed, so its handler may clean up.
+    const failure = this.session.attempt.stopReason === "cancelled" ? undefined : this.unrecorded.blocking();
+    return failure && { error: explainUnrecorded(failure, next) };
+  }
+}
+
+function outrunError(loser: string, next: string): Permanent {
+  const problem = `${loser} has lost a race to a timer or other I/O that is not recorded. It would win that race in a replay, so the handler cannot continue with ${next}.`;
+  return new Permanent(`${problem} Give a step a policy with a timeout, race a child task against sleep(), and put other I/O into a step.`);
+}

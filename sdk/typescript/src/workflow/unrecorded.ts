@@ -1,0 +1,68 @@
+/** The errors of steps that the history lacks. A replay runs such a step again, so the handler must not continue from its error. */
+
+import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from "../core/errors.js";
+import { printed } from "./failure.js";
+import type { Frontier } from "./frontier.js";
+import type { Durable } from "./wait.js";
+
+/** @internal A call of a step that has failed without a record. */
+export interface UnrecordedError {
+  readonly step: string;
+  readonly error: unknown;
+  readonly promise: Durable<unknown>;
+  /** The rest of the history when the step failed. */
+  readonly frontier: Frontier;
+}
+
+/** @internal The unrecorded errors of one run of a handler. */
+export class UnrecordedErrors {
+  readonly #byStep = new Map<string, UnrecordedError>();
+
+  get isEmpty(): boolean {
+    return this.#byStep.size === 0;
+  }
+
+  /** Notes an error, unless its step had already lost a race. A replay does not start such a step. */
+  add(failure: UnrecordedError): void {
+    const { step, promise } = failure;
+    if (promise.abandoned) {
+      this.#byStep.delete(step);
+    } else {
+      this.#byStep.set(step, failure);
+    }
+  }
+
+  has(step: string): boolean {
+    return this.#byStep.has(step);
+  }
+
+  /** Notes that a later call of a step is recorded. */
+  delete(step: string): void {
+    this.#byStep.delete(step);
+  }
+
+  /** Returns an error that keeps the handler from starting anything new, and forgets the errors that no longer do. */
+  blocking(): UnrecordedError | undefined {
+    for (const failure of this.#byStep.values()) {
+      const { step, promise, frontier } = failure;
+      // A replay starts neither a step of a failed saga, nor the loser of a Promise.any.
+      const neverRunsAgain = promise.block?.closed === true || (promise.outdone && !promise.awaited);
+      if (!neverRunsAgain && !frontier.isCrossed) {
+        return failure;
+      }
+      this.#byStep.delete(step);
+    }
+    return undefined;
+  }
+}
+
+/** @internal Returns the error of an attempt whose handler has tried to continue from an unrecorded error. `next` describes with what. */
+export function explainUnrecorded({ step, error }: UnrecordedError, next: string): unknown {
+  if ([RetryAfter, Snooze, CannotRun, Unwell].some((type) => error instanceof type)) {
+    return error; // it says what becomes of the task
+  }
+  const problem = `step "${step}" failed without a retry policy: ${printed(error)}\nA replay would run it again, so the handler cannot continue with ${next}.`;
+  const remedy = "Catch the error inside the step and return a value, or give the step a policy such as { maxAttempts: 1 } and catch StepFailed.";
+  const type = error instanceof Permanent ? Permanent : TaskraftError;
+  return new type(`${problem} ${remedy}`, { cause: error });
+}
