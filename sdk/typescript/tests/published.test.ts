@@ -129,7 +129,7 @@ for (const [mode, start] of Object.entries({ kept: served({}), replayed: served(
       assert.equal(await client().ask(sent.id, "echo", "pin", { task: secret }), `pin${large}`);
       const stored = (await sent.record()).steps.filter(({ error }: Json) => !error);
       assert.deepEqual(new Set(stored.map((step: Json) => step.content_type)), new Set(["application/vnd.taskraft.sealed"]));
-      await assert.rejects(client().ask(sent.id, "echo", "", { requestId: "keyless" }), /was carried out, .* "keyless"/);
+      await assert.rejects(client().ask(sent.id, "echo", "", { requestId: "keyless", task: flow(account) }), /was carried out, .* "keyless"/);
       await sent.result(PATIENCE);
     });
 
@@ -261,7 +261,7 @@ describe("with a master", { concurrency: true }, () => {
     t.after(() => mock.close());
     const through = new Client({ masters: [mock.address] });
     assert.equal(await through.value(7, "v"), 2);
-    await assert.rejects(through.ask({ uniqueKey: "k" }, "q", 1, { timeout: 0.2 }), (e) => e instanceof AskTimeout && e.id === 7);
+    await assert.rejects(through.ask({ uniqueKey: "k", kind: "plain" }, "q", 1, { timeout: 0.2 }), (e) => e instanceof AskTimeout && e.id === 7);
   });
 
   test("a large value or answer that is gone is named", async (t) => {
@@ -269,7 +269,7 @@ describe("with a master", { concurrency: true }, () => {
     const answer = { name: "book", result_blob: "00-1", request_id: "r" };
     const mock = await Mock.open((_, { path }) => (path.includes("/blobs/") ? [404, { reason: "BLOB_GONE" }] : [200, { id: "7", value, answer }]));
     t.after(() => mock.close());
-    const sent = new Client({ masters: [mock.address] }).task(7);
+    const sent = new Client({ masters: [mock.address] }).task(7, flow(account));
     await assert.rejects(sent.value("map"), { reason: "BLOB_GONE", message: /the value "map" of task 7 is gone/ });
     await assert.rejects(sent.ask("book"), { reason: "BLOB_GONE", message: /the request "book" was carried out, but the answer of task 7 is gone/ });
   });
@@ -277,7 +277,7 @@ describe("with a master", { concurrency: true }, () => {
   test("masters of earlier versions are named as the cause", async (t) => {
     const old = await Mock.open((_, { path }) => (path === "/v1/cluster/status" ? [200, { feature_level: 5 }] : [404, { reason: "NO_ROUTE" }]));
     t.after(() => old.close());
-    const sent = new Client({ masters: [old.address] }).task(7);
+    const sent = new Client({ masters: [old.address] }).task(7, flow(account));
     await assert.rejects(sent.ask("q"), /ask needs feature level 6/);
     await assert.rejects(sent.value("v"), /needs feature level 6/);
   });

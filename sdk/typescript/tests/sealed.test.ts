@@ -7,12 +7,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
-import { call, CannotDecrypt, type Client, connect, Keys, RequestRejected, type StandardSchema, task, TaskDead, Worker } from "taskraft";
+import { Call, call, CannotDecrypt, Client, connect, type Json, Keys, outboxInsert, Permanent, RequestRejected, type StandardSchema, task, TaskDead, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
 import { decodeContent } from "../dist/core/values.js";
 import { Siv } from "../dist/sealed/siv.js";
-import { all } from "./mocks.js";
-import { MASTER, REPOSITORY, TASKRAFT } from "./places.js";
+import { all, until } from "./mocks.js";
+import { MASTER, REPOSITORY, SECURE, TASKRAFT } from "./places.js";
+import { SecureMaster } from "./secure.js";
 
 const SEALED = "application/vnd.taskraft.sealed";
 const directory = mkdtempSync(join(tmpdir(), "taskraft-sealed-"));
@@ -86,8 +87,117 @@ test("the masters see no payload, step or result", async (t) => {
   assert.equal(await shout.run(), undefined);
   assert.deepEqual((await all((await client.batch([shout.call("a")])).results())).map(({ value }) => value), ["A"]);
   assert.deepEqual((await (await client.broadcast(shout.call("b"))).answers()).map(({ value }) => value), ["B"]);
-  const plain = await client.submit(call("shout", "open", { queue: "secret" }));
+  const plain = await client.submit(new Call("shout", "open", { queue: "secret" }));
   await assert.rejects(plain.result(), (e) => e instanceof TaskDead && e.reason === "permanent" && /not encrypted/.test(e.error));
+});
+
+/** Returns the content type of each payload, signal, step and result that the master stores, or its text if that has the secret. */
+function storedIn(message: Json): string[] {
+  const values = [message.payload, message.result].filter((data) => typeof data === "string").map((data) => Buffer.from(data, "base64").toString("latin1"));
+  const own = values.map((text) => (text.includes("4242") ? text : (message.content_type ?? message.result_content_type)));
+  return [...own, ...Object.values(message).filter((inner) => typeof inner === "object" && inner !== null).flatMap(storedIn)];
+}
+
+test("the masters see no signal or request, however its task is addressed", async (t) => {
+  const keys = Keys.read(newKeys("signals.json"));
+  const vault = task("vault", { queue: "vault", keys }, async (_: string, { nextRequest }) => {
+    const got: string[] = [];
+    for (;;) {
+      const { value, answer } = await nextRequest<string | undefined>("put");
+      await answer(value);
+      if (value === "end") {
+        return got;
+      }
+      got.push(value ?? "nothing");
+    }
+  });
+  const worker = new Worker([vault], { log });
+  t.after(() => worker.stop());
+  const uniqueKey = "ada";
+  const moved = vault.using({ uniqueKey });
+  const sent = await moved.signalWithStart("4242", "put", "4242 start");
+  const senders: Record<string, (value: string) => Promise<unknown>> = {
+    handle: (value) => sent.signal("put", value),
+    "handle by id": (value) => client.task(sent.id).signal("put", value),
+    found: async (value) => (await client.find(uniqueKey))!.signal("put", value),
+    id: (value) => client.signal(sent.id, "put", value),
+    "id and definition": (value) => client.signal(sent.id, "put", value, { task: vault }),
+    key: (value) => client.signal({ uniqueKey }, "put", value),
+    "key and kind": (value) => client.signal({ uniqueKey, kind: "vault" }, "put", value),
+    "call with start": (value) => client.signalWithStart(call("vault", "4242", { queue: "vault", uniqueKey }), "put", value),
+    "ask handle": (value) => sent.ask("put", value),
+    "ask handle by id": (value) => client.task(sent.id).ask("put", value),
+    "ask id": (value) => client.ask(sent.id, "put", value),
+    "ask key": (value) => client.ask({ uniqueKey }, "put", value),
+    "ask with start": (value) => moved.askWithStart("4242", "put", value),
+  };
+  for (const [how, send] of Object.entries(senders)) {
+    const reply = await send(`4242 ${how}`);
+    assert.ok(!how.startsWith("ask") || reply === `4242 ${how}`, how);
+  }
+  await sent.signal("put");
+  const stored = storedIn(await sent.record());
+  assert.deepEqual(new Set(stored), new Set([SEALED]));
+  assert.ok(stored.length > Object.keys(senders).length + 2);
+  const end = (): Promise<unknown> => client.ask({ uniqueKey }, "put", "end", { requestId: "last" });
+  await end();
+  assert.deepEqual(await sent.result(), ["4242 start", ...Object.keys(senders).map((how) => `4242 ${how}`), "nothing"]);
+  assert.equal(await end(), "end");
+
+  const open = await task("open", { queue: "vault-open" }, () => undefined).submit();
+  await client.signal(open.id, "put", "4242");
+  assert.deepEqual(storedIn(await open.record()), ['"4242"']);
+});
+
+test("the masters see no input of a retry, a restart, a child, a callback, a batch, a schedule or the outbox", async (t) => {
+  const keys = Keys.read(newKeys("inputs.json"));
+  const queue = "inputs";
+  const byKind = (input: string): Call<unknown> => call("card", input, { queue });
+  const card = task("card", { queue, keys }, async (input: string, { restart, waitSignal }): Promise<unknown> => {
+    if (input === "invalid") {
+      throw new Permanent("no such card");
+    }
+    return input === "restart" ? restart("4242 wait") : input.endsWith("wait") ? waitSignal("end") : input;
+  });
+  const parent = task("plain parent", { queue: "inputs-plain" }, async (_: undefined, { callTask }) => (await callTask("card", byKind("4242 child"))) === "4242 child");
+  const worker = new Worker([card, parent], { log });
+  t.after(() => worker.stop());
+
+  for (const payload of [card.call("4242 retry"), call("card", "4242 retry"), task("card", (_: string) => "").call("4242 retry")]) {
+    const dead = await card.using({ queue: "inputs-plain" }).submit("invalid");
+    await assert.rejects(dead.result(), TaskDead);
+    await client.task(dead.id).retry({ payload });
+    assert.equal(await dead.result(), "4242 retry");
+  }
+  const restarted = await card.submit("restart");
+  await until(() => restarted.parkedFor(), "the wait after the restart");
+  assert.equal(await parent.using({ onSuccess: [byKind("4242 callback")] }).run(), true);
+  await (await client.batch([byKind("4242 batch")], { followUp: [byKind("4242 follow-up")] })).wait();
+  const schedule = await client.schedule("cards", "@yearly", byKind("4242 schedule"));
+  await client.trigger("cards");
+  const { values } = await outboxInsert("sqlite", byKind("4242 outbox"));
+  const { payload, contentType } = JSON.parse(values[0]);
+
+  await until(async () => (await client.tasks.count("kind=card state=SUCCEEDED")) === 8, "all tasks have run");
+  const tasks = [...(await all(client.tasks.list("kind=card"))), ...(await all(client.tasks.list("queue=inputs-plain")))];
+  const records = await Promise.all(tasks.map(({ id }) => client.task(id).record()));
+  const stored = records.filter(({ spec }) => spec.kind === "card").flatMap(storedIn);
+  assert.deepEqual(new Set([...stored, ...storedIn(schedule), ...storedIn({ payload, content_type: contentType })]), new Set([SEALED]));
+  assert.deepEqual(records.flatMap(storedIn).filter((text) => text?.includes("4242")), []);
+});
+
+test("a token that cannot see a task has to name its definition", async (t) => {
+  const secure = await SecureMaster.open(SECURE);
+  t.after(() => secure.close());
+  const vault = task("locked vault", { keys: Keys.read(newKeys("token.json")) }, () => undefined);
+  const sent = await secure.master.client.submit(vault.using({ uniqueKey: "ada" }).call());
+  const approver = new Client({ masters: [secure.address], token: secure.token("approver", "signal") });
+  t.after(() => approver.close());
+  for (const which of [sent.id, { uniqueKey: "ada" }]) {
+    await assert.rejects(approver.signal(which, "put", "4242"), /was not sent, .* pass the task's definition/);
+    await approver.signal(which, "put", "4242", { task: vault });
+  }
+  assert.deepEqual(storedIn(await sent.record()), [SEALED, SEALED, SEALED]);
 });
 
 test("a key is rotated while a worker runs", async (t) => {
@@ -103,7 +213,7 @@ test("a key is rotated while a worker runs", async (t) => {
   await assert.rejects(young.run(1), (e) => e instanceof TaskDead && e.reason === "max_attempts" && /which is not in/.test(e.error));
   copyFileSync(producers, workers);
   assert.deepEqual([await young.run(2), await old.run(3)], [2, 3]);
-  const plain = await client.submit(call("echo", 4, { queue: "rotate" }));
+  const plain = await client.submit(new Call("echo", 4, { queue: "rotate" }));
   assert.equal(await plain.result(), 4);
   await assert.rejects(client.task(plain.id, old).result(), (e) => e instanceof CannotDecrypt && e.reason === "not_encrypted");
 });

@@ -23,9 +23,10 @@ import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tas
 import { type Call, checkInputs, type Definition } from "../tasks/call.js";
 import { type ByKey, inScope, type KeyScope, keyOf, SCOPE, toByKey } from "../tasks/key-scope.js";
 import { callbacksOf, type Duration, duration, OPTIONS } from "../tasks/options.js";
+import { findKeys } from "../tasks/recipient-keys.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "../tasks/recipient.js";
 import { createSchedule, SCHEDULE, type ScheduleOptions, scheduleSpec } from "../tasks/schedule.js";
-import { type SendSignalOptions, Submitted, toSignal } from "../tasks/submitted.js";
+import { SEND_SIGNAL, type SendSignalOptions, Submitted, toSignal } from "../tasks/submitted.js";
 import { checked, named, query, toId } from "../transport/api.js";
 import { sendBatch } from "../transport/batch-submit.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
@@ -40,7 +41,7 @@ import { warnOfOwnTask, withSubmitter } from "./running-task.js";
 /** The result of a call. For calls of different tasks, it is a union. */
 type ResultOf<One> = One extends Call<infer Result> ? Result : never;
 
-/** Names the definition of an encrypted task, which has its keys. */
+/** Names the definition of an encrypted task, which has its keys. Without it, a signal or a request has to look for them. */
 export interface WithDefinition {
   task?: Definition<unknown> | undefined;
 }
@@ -268,13 +269,18 @@ export class Client {
   }
 
   /** Sends a signal to a task, or to the unfinished task that has a unique key: see Submitted.signal. */
-  async signal(task: number | ByKey, name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
-    if (typeof task !== "object") {
-      return new Submitted(this.masters, task).signal(name, value, options);
+  async signal(task: number | ByKey, name: string, value?: unknown, options?: SendSignalOptions & WithDefinition): Promise<void> {
+    const request = bounds("signal()", options, { ...SEND_SIGNAL, ...DEFINITION });
+    const definition = options?.task;
+    const which = typeof task === "object" ? toByKey(task, definition?.kind) : task;
+    const keys = definition ? definition.handling?.keys : await findKeys(this.masters, which, name, request);
+    const body = toSignal(name, value, options, keys);
+    if (typeof which !== "object") {
+      await this.masters.change("POST", `/v1/tasks/${which}:signal`, body, request);
+      return;
     }
-    const [body, request] = toSignal(name, value, options);
-    const { uniqueKey, ...scope } = toByKey(task);
-    await inScope(scope, (fields) => this.masters.change("POST", "/v1/tasks:signal", { ...body, uniqueKey, ...fields }, request));
+    const { uniqueKey } = which;
+    await inScope(which, (fields) => this.masters.change("POST", "/v1/tasks:signal", { ...body, uniqueKey, ...fields }, request));
   }
 
   /**
@@ -285,7 +291,8 @@ export class Client {
     await checkInputs([call]);
     const uniqueKey = keyOf(call.options.uniqueKey);
     const masters = this.#of([call]);
-    const [body, request] = toSignal(name, value, options);
+    const request = bounds("signal()", options, SEND_SIGNAL);
+    const body = toSignal(name, value, options, call.keys);
     const send = (trace: Json | undefined): Promise<Json> => {
       const start = { ...trace, ...call.spec() };
       return new Payloads(masters, masters.limit(request)).post("/v1/tasks:signal", start, () => ({ ...body, uniqueKey, start }));
@@ -309,7 +316,11 @@ export class Client {
   /** Sends a task a request, and returns its answer: see Submitted.ask. By a unique key, a repeated request also finds a finished task. */
   async ask<Answer = unknown>(task: number | ByKey, name: string, value?: unknown, options: AskOptions & WithDefinition = {}): Promise<Answer> {
     checked("ask()", options, { ...ASK, ...DEFINITION });
-    return this.#recipient(task, options).ask(name, value, options.requestId) as Promise<Answer>;
+    const recipient = this.#recipient(task, options);
+    if (!options.task) {
+      await recipient.findKeys(name);
+    }
+    return recipient.ask(name, value, options.requestId) as Promise<Answer>;
   }
 
   /** Asks the unfinished task that has the call's `uniqueKey`, and submits the call first if there is none. It does both or neither. */
@@ -348,7 +359,8 @@ export class Client {
    * definition gives the result its type, and has the keys of an encrypted task.
    */
   task<Result = unknown>(id: number | string | bigint, definition?: Definition<Result>): Submitted<Sent<Result>> {
-    return new Submitted<Sent<Result>>(this.masters, toId(id)).withKeys(definition?.handling.keys);
+    const task = new Submitted<Sent<Result>>(this.masters, toId(id));
+    return definition ? task.withKeys(definition.handling.keys) : task;
   }
 
   /** Yields the events of the cluster in order, and waits for more. */
@@ -446,7 +458,7 @@ export function signal(
   task: number | ByKey,
   name: string,
   value?: unknown,
-  options?: SendSignalOptions,
+  options?: SendSignalOptions & WithDefinition,
 ): Promise<void> {
   return client().signal(task, name, value, options);
 }

@@ -2,7 +2,7 @@
 
 /**
  * Copies of different versions meet here: add fields, and never change one. Each field is declared beside its type,
- * in client/client.ts, client/tracing.ts, core/tracking.ts, handler/task.ts and worker/periodic.ts.
+ * in client/client.ts, client/tracing.ts, core/tracking.ts, handler/task.ts, sealed/registry.ts and worker/periodic.ts.
  */
 export interface Shared {}
 

@@ -9,6 +9,7 @@ import { check, type StandardSchema } from "../core/schema.js";
 import { shared } from "../core/shared.js";
 import type { Sent } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
+import { defineKeys } from "../sealed/registry.js";
 import { Call } from "../tasks/call.js";
 import { checkTaskOptions, KEYS, mergeOptions, OPTIONS, type Options, SCHEMA, type StoredOptions } from "../tasks/options.js";
 import type { AskOptions } from "../tasks/recipient.js";
@@ -36,7 +37,7 @@ export interface HandlingOptions {
   isolate?: "thread" | "process" | undefined;
   /** The module that defines this task, which the thread or process imports: `import.meta.url` or `__filename`. */
   module?: string | URL | undefined;
-  /** Encrypts payloads, results and steps end to end. */
+  /** Encrypts payloads, results, steps and signals end to end. */
   keys?: Keys | undefined;
 }
 
@@ -192,6 +193,9 @@ export function task(
   }
   const made = new Task(kind, options, third!, input ?? undefined);
   made.handling = { isolate, module, keys };
+  if (keys) {
+    defineKeys({ kind, queue: options.queue }, keys);
+  }
   if (isolate) {
     shared.isolate?.tasks.set(kind, made);
   }

@@ -8,6 +8,7 @@ import { type Checked, describeIssues, isPending, type StandardSchema } from "..
 import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encodeInput, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
+import { keysInQueue } from "../sealed/registry.js";
 import { callbacksOf, checkTaskOptions, KEYS, OPTIONS, type Options, type StoredOptions, toSpec } from "./options.js";
 
 /** A Task, as far as its calls and their results depend on it. */
@@ -67,10 +68,13 @@ export class Call<Result> {
     return createHash("sha256").update(words.sort().join(" ")).digest().readUInt32BE();
   }
 
-  /** @internal Encrypts with these keys, and the callbacks that have none of their own too. `key` is one's id. */
-  specWith(keys: Keys | undefined, key?: number): Json {
+  /** @internal Encrypts with these keys, and the callbacks that have none of their own too. `key` is one's id. `queue` replaces the call's own. */
+  specWith(keys: Keys | undefined, key?: number, queue?: string): Json {
     const spec = toSpec(this.options, (callback) => checkInline(keys && !callback.keys ? callback.specWith(keys) : callback.spec(), "a callback"));
     spec.kind = this.kind;
+    if (queue !== undefined) {
+      spec.queue = queue;
+    }
     const plain = { data: this.#payload, type: this.#payload && CONTENT_TYPE, key };
     const { data, type } = keys ? keys.seal("payload", spec, plain) : plain;
     if (data !== undefined) {
@@ -86,12 +90,15 @@ export type CallOptions = Options & { keys?: Keys | undefined };
 
 const CALL: Shape<CallOptions> = { ...OPTIONS, keys: KEYS };
 
-/** Returns a task of a kind that another program handles, in whatever language. */
+/**
+ * Returns a task of a kind that another program handles, in whatever language. Without the option `keys`, it has the keys of
+ * this process's definition with the same kind and queue, if there is one.
+ */
 export function call<Result = unknown>(kind: string, value?: unknown, options: CallOptions = {}): Call<Result> {
   checkTaskOptions(`call("${kind}")`, options, CALL);
   const { keys, ...rest } = options;
   const made = new Call<Result>(kind, value, rest);
-  made.keys = keys;
+  made.keys = keys ?? keysInQueue({ kind, queue: rest.queue });
   return made;
 }
 

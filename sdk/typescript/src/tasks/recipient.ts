@@ -17,6 +17,7 @@ import { uniqueHex } from "../transport/numbers.js";
 import { Payloads } from "../transport/payloads.js";
 import { hasEnded } from "../transport/watcher.js";
 import { type ByKey, inScope, type KeyScope } from "./key-scope.js";
+import { findKeys } from "./recipient-keys.js";
 
 const FIRST_WAIT = 1; // seconds. A numbered call stays short, and a timeout can then name the task.
 const GRACE = 1; // seconds after a wait for the masters' response to arrive
@@ -42,6 +43,14 @@ export interface AskOptions {
 /** @internal */
 export const ASK: Shape<AskOptions> = { ...REQUEST, requestId: text };
 
+/** @internal Returns the name and the value of a signal or a request as the API's JSON has them. With keys, the value is encrypted. */
+export function signalFields(noun: "signal" | "request", name: string, value: unknown, keys: Keys | undefined): Json {
+  const payload = encodeInput(value, `the ${noun} ${name}`) ?? "";
+  const plain = { data: payload, type: payload && CONTENT_TYPE };
+  const { data, type } = keys?.seal("signal", { kind: name }, plain) ?? plain;
+  return checkInline({ name, payload: data, contentType: type }, `a ${noun}`);
+}
+
 /** @internal A task, by its id or its unique key, for one call. It keeps to the task that it has found. */
 export class Recipient {
   #id = 0;
@@ -55,7 +64,7 @@ export class Recipient {
   constructor(
     readonly masters: Masters,
     task: number | ByKey,
-    readonly keys: Keys | undefined,
+    private keys: Keys | undefined,
     { timeout, signal }: ValueOptions,
   ) {
     if (typeof task === "object") {
@@ -97,13 +106,16 @@ export class Recipient {
     }
   }
 
+  /** Looks for the task's keys before a request, if the caller has not named its definition. */
+  async findKeys(name: string): Promise<void> {
+    const task = this.#id || { ...this.#scope, uniqueKey: this.#uniqueKey! };
+    this.keys ??= await findKeys(this.masters, task, name, { timeout: this.#hasTimeout ? this.#left + GRACE : undefined, signal: this.#signal });
+  }
+
   /** Sends a request, and returns its answer. `start` is the task to submit if none has the unique key. */
   async ask(name: string, value: unknown, requestId: string | undefined, start?: Json): Promise<unknown> {
     const request_id = requestId || uniqueHex(16);
-    const payload = encodeInput(value, `the request ${name}`) ?? "";
-    const plain = { data: payload, type: payload && CONTENT_TYPE };
-    const { data, type } = this.keys?.seal("signal", { kind: name }, plain) ?? plain;
-    const request = checkInline({ name, payload: data, contentType: type, requestId: request_id }, "a request");
+    const request = { ...signalFields("request", name, value, this.keys), requestId: request_id };
     const late = (why: string): Error => new AskTimeout(`${why}; repeat request "${name}" with the requestId "${request_id}" to get its answer`, this.#id, request_id);
     let response: Json | undefined;
     try {

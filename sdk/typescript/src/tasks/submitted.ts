@@ -4,10 +4,11 @@ import { hintAtMethods } from "../core/bullmq.js";
 import { boolean, reasonOf, requireOptions, rule, type Shape, text } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
-import { checkInline } from "../core/sizes.js";
+import { SEALED } from "../core/sizes.js";
 import { waitingForTask } from "../core/tracking.js";
-import { CONTENT_TYPE, encodeInput, type Json } from "../core/values.js";
+import type { Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
+import { keysOfEncrypted } from "../sealed/registry.js";
 import { fill, fillTask } from "../transport/blobs.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
@@ -17,7 +18,8 @@ import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.j
 import { follow, type FollowOptions, type Update } from "./follow.js";
 import { resultOf, type TaskInfo, toInfo } from "./info.js";
 import { type Output, type OutputOptions, readOutput } from "./output.js";
-import { ASK, type AskOptions, Recipient, type ValueOptions } from "./recipient.js";
+import { findKeys } from "./recipient-keys.js";
+import { ASK, type AskOptions, Recipient, signalFields, type ValueOptions } from "./recipient.js";
 
 declare module "../core/errors.js" {
   interface TaskraftError {
@@ -57,13 +59,12 @@ export interface SendSignalOptions extends RequestOptions {
   requestId?: string | undefined;
 }
 
-const SEND_SIGNAL: Shape<SendSignalOptions> = { ...REQUEST, requestId: text };
+/** @internal */
+export const SEND_SIGNAL: Shape<SendSignalOptions> = { ...REQUEST, requestId: text };
 
-/** @internal Returns the body of a signal's request, and its bounds. */
-export function toSignal(name: string, value: unknown, options: SendSignalOptions | undefined): [Json, RequestOptions] {
-  const payload = encodeInput(value, `the signal ${name}`) ?? "";
-  const body = { name, payload, contentType: payload ? CONTENT_TYPE : "", requestId: options?.requestId };
-  return [checkInline(body, "a signal"), bounds("signal()", options, SEND_SIGNAL)];
+/** @internal Returns the body of a signal's request. */
+export function toSignal(name: string, value: unknown, options: SendSignalOptions | undefined, keys: Keys | undefined): Json {
+  return { ...signalFields("signal", name, value, keys), requestId: options?.requestId };
 }
 
 /** What a task waits for without a worker. */
@@ -81,6 +82,8 @@ export interface ParkedFor {
 export class Submitted<Result> {
   readonly #masters: Masters;
   #keys: Keys | undefined;
+  /** Whether the task's call or definition is known, and with it whether the task is encrypted. */
+  #knowsKeys = false;
 
   constructor(
     masters: Masters,
@@ -93,9 +96,10 @@ export class Submitted<Result> {
     this.#masters = masters;
   }
 
-  /** @internal Sets the keys that decrypt the result. */
+  /** @internal Sets the keys of the task's call or definition, which may have none. */
   withKeys(keys: Keys | undefined): this {
     this.#keys = keys;
+    this.#knowsKeys = true;
     return this;
   }
 
@@ -156,7 +160,9 @@ export class Submitted<Result> {
    * order. Below feature level 4 a task takes one signal for each name, and another is Refused with SIGNAL_TAKEN.
    */
   async signal(name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
-    await this.#masters.change("POST", `/v1/tasks/${this.id}:signal`, ...toSignal(name, value, options));
+    const request = bounds("signal()", options, SEND_SIGNAL);
+    const keys = this.#knowsKeys ? this.#keys : await findKeys(this.#masters, this.id, name, request);
+    await this.#masters.change("POST", `/v1/tasks/${this.id}:signal`, toSignal(name, value, options, keys), request);
   }
 
   /**
@@ -183,7 +189,11 @@ export class Submitted<Result> {
    */
   async ask<Answer = unknown>(name: string, value?: unknown, options: AskOptions = {}): Promise<Answer> {
     requireOptions("ask()", options, ASK);
-    return this.#recipient(options).ask(name, value, options.requestId) as Promise<Answer>;
+    const recipient = this.#recipient(options);
+    if (!this.#knowsKeys) {
+      await recipient.findKeys(name);
+    }
+    return recipient.ask(name, value, options.requestId) as Promise<Answer>;
   }
 
   #recipient(options: ValueOptions): Recipient {
@@ -210,15 +220,14 @@ export class Submitted<Result> {
     const body: Json = { ...rest, changes: changed && toChanges("retry()", changed) };
     if (payload) {
       await checkInputs([payload]);
-      const spec = payload.spec();
-      const { spec: { kind = "", queue = "default" } = {} } = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
-      if (kind !== (spec.kind ?? "")) {
-        throw new TypeError(`retry(): task ${this.id} has the kind "${kind}", not "${spec.kind}"`);
+      const { spec: stored = {} } = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
+      const { kind = "", queue = "default" } = stored;
+      if (kind !== payload.kind) {
+        throw new TypeError(`retry(): task ${this.id} has the kind "${kind}", not "${payload.kind}"`);
       }
       const target = changed?.queue ?? queue;
-      if (payload.keys && target !== (spec.queue || "default")) {
-        throw new TypeError(`retry(): the payload is encrypted for another queue: add using({ queue: "${target}" })`);
-      }
+      const keys = payload.keys ?? (stored.content_type === SEALED ? (this.#keys ?? keysOfEncrypted(stored)) : undefined);
+      const spec = payload.specWith(keys, undefined, target);
       const given = { payload: spec.payload ?? "", contentType: spec.contentType ?? "", queue: target };
       const payloads = new Payloads(this.#masters, this.#masters.limit({ timeout, signal }));
       const record = await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined }), { warnsInHeader: true });

@@ -1,0 +1,48 @@
+/** Finding the keys for a signal or a request whose sender has not named the task's definition. */
+
+import { Refused } from "../core/errors.js";
+import { SEALED } from "../core/sizes.js";
+import type { Json } from "../core/values.js";
+import type { Keys } from "../sealed/keys.js";
+import { hasDefinedKeys, keysOfEncrypted } from "../sealed/registry.js";
+import { query } from "../transport/api.js";
+import type { RequestOptions } from "../transport/limit.js";
+import type { Masters } from "../transport/masters.js";
+import { type ByKey, inScope } from "./key-scope.js";
+
+/**
+ * @internal Returns the keys that this process has for a task, if the task is encrypted. It reads the task's record, unless
+ * no definition with keys could be the task's. `name` is the name of the signal.
+ */
+export async function findKeys(masters: Masters, task: number | ByKey, name: string, options: RequestOptions): Promise<Keys | undefined> {
+  if (!hasDefinedKeys(typeof task === "object" ? task.kind : undefined)) {
+    return undefined;
+  }
+  try {
+    const { spec = {} } = await (typeof task === "object" ? readByKey(masters, task, name, options) : masters.get(`/v1/tasks/${task}`, options));
+    return spec.content_type === SEALED ? keysOfEncrypted(spec) : undefined;
+  } catch (e) {
+    // A look-up by unique key does not find a task that the token may not see.
+    if (e instanceof Refused && (e.reason === "NO_RIGHT" || (e.reason === "TASK_NOT_FOUND" && typeof task === "object"))) {
+      const advice = "if this token may not read the task's record, pass the task's definition as the option task";
+      const detail = `${e.detail}; "${name}" was not sent, because its task may be encrypted: ${advice}`;
+      throw new Refused(e.status, { reason: e.reason, detail, metadata: e.metadata });
+    }
+    throw e;
+  }
+}
+
+async function readByKey(masters: Masters, task: ByKey, name: string, options: RequestOptions): Promise<Json> {
+  const get = (verb: string, more: Json = {}): Promise<Json> =>
+    inScope(task, (scope) => masters.get(`/v1/tasks:${verb}?${query({ unique_key: task.uniqueKey, ...scope, ...more })}`, options));
+  try {
+    return await get("find");
+  } catch (e) {
+    if (!(e instanceof Refused && e.reason === "TASK_NOT_FOUND")) {
+      throw e;
+    }
+    // A repeated request also reaches a finished task. Only the look-up of a value finds that by its key.
+    const { id } = await get("value", { name }).catch(() => Promise.reject(e));
+    return masters.get(`/v1/tasks/${id}`, options);
+  }
+}
