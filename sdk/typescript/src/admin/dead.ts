@@ -48,10 +48,10 @@ export class DeadLetters {
     return this.#retry({ filter, validateOnly: true }, checked("dead.count()", options));
   }
 
-  /** Retries the matching tasks, and returns their number. `dependents` adds the tasks that were cancelled for them. */
+  /** Retries the matching tasks, and returns their number. The tasks that were cancelled for them follow, unless `dependents` is false. */
   async retry(filter: DeadFilter, options: RequestOptions & { dependents?: boolean } = {}): Promise<number> {
     requireExact("dead.retry()", filter);
-    return this.#retry({ filter, dependents: options.dependents }, checked("dead.retry()", options, { dependents: boolean }));
+    return this.#retry({ filter, dependents: options.dependents ?? true }, checked("dead.retry()", options, { dependents: boolean }));
   }
 
   async #retry(body: Json, request: RequestOptions): Promise<number> {

@@ -68,6 +68,13 @@ export class Tasks {
     return begun(await this.#masters.change("POST", "/v1/tasks:cancel", body, request));
   }
 
+  /** Moves the unfinished tasks that match a filter to the dead-letter queue, without compensating. Needs feature level 8. */
+  async kill(filter: string, options: RequestOptions & { reason?: string; dryRun?: boolean } = {}): Promise<Cancellation> {
+    const request = checked("tasks.kill()", options, { reason: text, dryRun: boolean });
+    const body = { filter: filterOf(filter), reason: options.reason, validateOnly: options.dryRun, kill: true };
+    return begun(await this.#masters.change("POST", "/v1/tasks:cancel", body, request));
+  }
+
   /** Changes the waiting tasks that match a filter. `dryRun` only counts them. */
   async update(filter: string, changes: Changes, options: RequestOptions & { dryRun?: boolean } = {}): Promise<BulkChange> {
     const request = checked("tasks.update()", options, { dryRun: boolean });
@@ -75,11 +82,14 @@ export class Tasks {
     return begun(await this.#masters.change("POST", "/v1/tasks:update", body, request));
   }
 
-  /** Retries the tasks that match a filter: DEAD ones, unless it names a state. Needs feature level 4. */
+  /**
+   * Retries the tasks that match a filter: DEAD ones, unless it names a state. The tasks that were cancelled for them follow,
+   * unless `dependents` is false. Needs feature level 4.
+   */
   async retry(filter: string, options: RequestOptions & { changes?: Changes; dependents?: boolean; dryRun?: boolean } = {}): Promise<BulkChange> {
     const request = checked("tasks.retry()", options, { changes: changesRule, dependents: boolean, dryRun: boolean });
     const changes = options.changes && toChanges("tasks.retry()", options.changes);
-    const body = { filter: filterOf(filter), changes, dependents: options.dependents, validateOnly: options.dryRun };
+    const body = { filter: filterOf(filter), changes, dependents: options.dependents ?? true, validateOnly: options.dryRun };
     return begun(await this.#masters.change("POST", "/v1/tasks:retry", body, request));
   }
 

@@ -38,12 +38,17 @@ export interface Waiting {
 
 /** How to retry a task. */
 export interface RetryOptions extends RequestOptions {
-  /** Also retry the tasks that were cancelled because this task did not succeed. */
+  /** Also retry the tasks that were cancelled because this task did not succeed. Default: true. */
   dependents?: boolean | undefined;
   /** Run without waiting for the task's own dependencies. */
   atOnce?: boolean | undefined;
   /** Redo the workflow step with this name, and all that the handler did after it. Needs feature level 4. */
   fromStep?: string | undefined;
+  /**
+   * Whether a workflow keeps its recorded steps, as it does by default. With false it runs from its start, which needs feature
+   * level 8. A new payload for a workflow with recorded steps needs this option or `fromStep`.
+   */
+  keepSteps?: boolean | undefined;
   /** Options for the new attempts. Needs feature level 4. */
   changes?: Changes | undefined;
   /** A call with a new input, such as `send.call({ to: "ada@example.org" })`. Options from `using` count as changes. Needs feature level 4. */
@@ -51,7 +56,7 @@ export interface RetryOptions extends RequestOptions {
 }
 
 const call = rule("a call, from task.call(…)", (value) => typeof value?.spec === "function");
-const RETRY: Shape<RetryOptions> = { ...REQUEST, dependents: boolean, atOnce: boolean, fromStep: text, changes: changesRule, payload: call };
+const RETRY: Shape<RetryOptions> = { ...REQUEST, dependents: boolean, atOnce: boolean, fromStep: text, keepSteps: boolean, changes: changesRule, payload: call };
 
 /** How to send a signal. */
 export interface SendSignalOptions extends RequestOptions {
@@ -200,13 +205,13 @@ export class Submitted<Result> {
     return new Recipient(this.#masters, this.id, this.#keys, options);
   }
 
-  /** Cancels the task; a running one is told to stop. false: it had ended already. */
+  /** Cancels the task; a running one is told to stop. An open saga compensates first. false: it had ended already. */
   async cancel(reason = "", options?: RequestOptions): Promise<boolean> {
     const body = { reason: reasonOf("cancel", reason) };
     return unlessFinished(this.#masters.change("POST", `/v1/tasks/${this.id}:cancel`, body, bounds("cancel()", options)));
   }
 
-  /** Moves a waiting task to the dead-letter queue. false: it had finished already. */
+  /** Moves the task to the dead-letter queue, without compensating. A running task needs feature level 8. false: it had finished already. */
   async kill(reason = "", options: RequestOptions = {}): Promise<boolean> {
     requireOptions("kill()", options, REQUEST);
     return unlessFinished(this.#masters.change("POST", `/v1/tasks/${this.id}:kill`, { reason: reasonOf("kill", reason) }, options));
@@ -215,9 +220,10 @@ export class Submitted<Result> {
   /** Runs a DEAD or CANCELLED task again, with new attempts. */
   async retry(options: RetryOptions = {}): Promise<TaskInfo<Result>> {
     requireOptions("retry()", options, RETRY);
-    const { timeout, signal, changes, payload, ...rest } = options;
+    const { timeout, signal, changes, payload, dependents = true, ...rest } = options;
     const changed = payload ? withOptionsOf(payload, changes) : changes;
-    const body: Json = { ...rest, changes: changed && toChanges("retry()", changed) };
+    const body: Json = { ...rest, dependents, changes: changed && toChanges("retry()", changed) };
+    const path = `/v1/tasks/${this.id}:retry`;
     if (payload) {
       await checkInputs([payload]);
       const { spec: stored = {} } = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
@@ -230,10 +236,10 @@ export class Submitted<Result> {
       const spec = payload.specWith(keys, undefined, target);
       const given = { payload: spec.payload ?? "", contentType: spec.contentType ?? "", queue: target };
       const payloads = new Payloads(this.#masters, this.#masters.limit({ timeout, signal }));
-      const record = await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined }), { warnsInHeader: true });
-      return toInfo(record, this.#keys);
+      const post = (fields: Json): Promise<Json> => payloads.post(path, given, () => ({ ...fields, ...given, queue: undefined }), { warnsInHeader: true });
+      return toInfo(await sendRetry(body, post), this.#keys);
     }
-    const record = await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { timeout, signal, warnsInHeader: true });
+    const record = await sendRetry(body, (fields) => this.#masters.change("POST", path, fields, { timeout, signal, warnsInHeader: true }));
     return toInfo(record, this.#keys);
   }
 
@@ -260,6 +266,18 @@ hintAtMethods(Submitted, {
   changeDelay: "update({ delay })",
   changePriority: "update({ priority })",
 });
+
+/** Sends a retry, and again without `keepSteps: true` to masters that lack the field. They always keep the steps. */
+async function sendRetry(body: Json, send: (fields: Json) => Promise<Json>): Promise<Json> {
+  try {
+    return await send(body);
+  } catch (e) {
+    if (body.keepSteps === true && e instanceof Refused && e.reason === "MALFORMED_REQUEST" && e.detail.includes('"keepSteps"')) {
+      return send({ ...body, keepSteps: undefined });
+    }
+    throw e;
+  }
+}
 
 async function unlessFinished(change: Promise<Json>): Promise<boolean> {
   try {
