@@ -53,6 +53,12 @@ async function handle({ act, file = "" }: { act: string; file?: string }, attemp
       await attempt.sleep("nap", 0.01);
       return [first, attempt.number, await attempt.waitSignal("go")];
     }
+    case "saga":
+      return attempt.saga(async (onFailure) => {
+        await attempt.step("charge", () => appendFileSync(file, "charge "));
+        onFailure("refund", () => appendFileSync(file, "refund"));
+        await attempt.waitSignal("approve");
+      });
     case "failing step":
       await attempt.step("validate", () => 1);
       return attempt.step("book", () => Promise.reject(new Error("broken")));

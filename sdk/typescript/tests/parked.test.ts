@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 
-import { client, connect, NoAnswer, Permanent, type Submitted, task, Worker } from "taskraft";
+import { client, connect, NoAnswer, Permanent, type Submitted, task, TaskCancelled, Worker } from "taskraft";
 import { Master, replay } from "taskraft/testing";
 import { PATIENCE } from "./flows.js";
 import { until } from "./mocks.js";
@@ -44,6 +44,15 @@ describe("a parked workflow", { concurrency: true }, () => {
     await sent.signal("go");
     assert.equal(await sent.result(PATIENCE), "ship");
     assert.deepEqual(world.effects.get("approved order"), ["ship"]);
+  });
+
+  test("compensates for a cancellation once it has run again", async () => {
+    const sent = await find("cancelled order");
+    await sent.signal("approve");
+    await waitsFor(sent, "go");
+    await sent.cancel();
+    await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+    assert.deepEqual(world.effects.get("cancelled order"), ["refund"]);
   });
 
   for (const form of FALLBACK_FORMS) {

@@ -8,6 +8,7 @@ import type { Content, Keys } from "../sealed/keys.js";
 import type { Call } from "../tasks/call.js";
 import { type Duration, seconds } from "../tasks/options.js";
 import { FailedSteps, type Try } from "../workflow/failed-steps.js";
+import { isSagaWait } from "../workflow/history.js";
 import type { Input } from "../workflow/inputs.js";
 import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { waitOptions } from "../workflow/options.js";
@@ -115,6 +116,8 @@ export class Attempt {
   sealer: Sealer | undefined;
   /** @internal The fields of the report that suspends or restarts the task, once the attempt has ended for that. */
   park: Json | undefined;
+  /** @internal Set when a compensating run has undone everything. Its report is then a completion, although the task does not succeed. */
+  compensated = false;
   /** @internal The `signals` of its completion. */
   signals: Json[] | undefined;
   /** @internal Set while the handler runs. */
@@ -383,8 +386,11 @@ export class Attempt {
    *
    * Before the first compensation, the function's running steps end, and its waits and child tasks are cancelled. From
    * then on it starts no other step or wait, even after a manual retry.
+   *
+   * A saga also compensates if it loses a race, if you call its `cancel`, and if it is still open when the handler returns
+   * or restarts. From feature level 8, it does so when its task is cancelled or passes its deadline.
    */
-  get saga(): <Result>(body: (onFailure: OnFailure) => Result | Promise<Result>) => Promise<Result> {
+  get saga(): <Result>(body: (onFailure: OnFailure) => Result | Promise<Result>) => Wait<Result> {
     const flow = this.#watchedFlow;
     return (body) => flow.saga(body);
   }
@@ -458,7 +464,7 @@ export class Attempt {
       return answer;
     };
     const answered = host.record({ task: assignment.task, fence: assignment.fence, ...request });
-    const isProgress = !request.publish && !request.answers;
+    const isProgress = !request.publish && !request.answers && !request.start?.every(isSagaWait);
     return this.#failures > 0 && isProgress ? answered.then(reset) : answered;
   }
 

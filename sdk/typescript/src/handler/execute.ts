@@ -1,9 +1,10 @@
 /** Calling a handler, on whichever thread or process it runs. */
 
-import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
+import { CannotDecrypt, Parked, Permanent, Stopped } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
 import { asRunningTask } from "../core/tracking.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
+import { isFinal } from "../workflow/failure.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
 import { useHooks } from "../workflow/promises.js";
@@ -87,6 +88,12 @@ export class Execution {
     }
   }
 
+  /** Ends a compensating run that has nothing left to undo. Middleware gets the error of a cancelled attempt. */
+  endCompensated(): void {
+    this.attempt.compensated = true;
+    this.fail(new Stopped("cancelled"));
+  }
+
   /** Stops following the handler. It returns false if that has happened before. */
   leave(): boolean {
     const running = this.attempt.running === this;
@@ -110,10 +117,21 @@ export class Execution {
       this.#settle(returned, outcome);
     } else if (flow.replay.suspender.suspended) {
       void flow.replay.until(() => true).then(again);
+    } else if (flow.session.history.cancelledAt !== undefined) {
+      if (returned) {
+        flow.cancellation.noteReturn();
+      } else {
+        flow.cancellation.noteError(outcome);
+      }
     } else if (flow.sagas.compensating) {
       void flow.finishSagas().then(again);
     } else if (returned && flow.replay.owes) {
       flow.finishRejections().then(again, (error) => this.#conclude(false, error));
+    } else if (returned && flow.sagas.hasOpen && !flow.sagas.failure && !this.settled) {
+      flow.closeSagas().then(again, (error) => this.#conclude(false, error));
+    } else if (!returned && flow.sagas.hasAbandoned && isFinal(outcome) && !this.settled) {
+      flow.sagas.interruptAbandoned();
+      again();
     } else {
       const forgotten = returned && !this.settled ? flow.checkOpenCalls("returned") : undefined;
       const failure = flow.sagas.failure ?? (returned ? forgotten && { error: forgotten } : { error: outcome });

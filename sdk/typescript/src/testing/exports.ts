@@ -7,7 +7,7 @@ import { CannotReplay } from "../core/errors.js";
 import { absent } from "../core/sizes.js";
 import { decodeText } from "../core/textfile.js";
 import type { Json } from "../core/values.js";
-import { countReceived, isMarker, isSignal } from "../workflow/history.js";
+import { countReceived, isMarker, isSagaWait, isSignal } from "../workflow/history.js";
 
 const HOW = "export it with `taskraft task get ID -o json`";
 const DATA = ["payload", "payload_blob", "result", "result_blob"];
@@ -107,7 +107,7 @@ export function checkLargeValues({ id, spec, steps }: Json, canDownload: boolean
 
 /** @internal Returns the signals that the handler is known to have received. Only an answer or a later wait reveals that of an early one. */
 export function receivedSignals({ steps, waits }: Json): Json[] {
-  const signals: Json[] = steps.filter(isSignal);
+  const signals: Json[] = steps.filter((step: Json) => isSignal(step) && !isSagaWait(step));
   const counts = countReceived(steps, waits);
   return signals.filter(({ name, index = 0 }) => index < (counts.get(name) ?? 0));
 }

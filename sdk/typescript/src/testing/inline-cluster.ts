@@ -1,7 +1,7 @@
 /** The life of tasks in inline mode: a small model of the masters, whose clock jumps instead of waiting. */
 
 import { Refused, TaskraftError } from "../core/errors.js";
-import { VERDICTS } from "../core/feature.js";
+import { COMPENSATIONS } from "../core/feature.js";
 import { log } from "../core/log.js";
 import { now, onAbort, pause } from "../core/pause.js";
 import { limitBeforeStart } from "../core/spec-checks.js";
@@ -80,12 +80,20 @@ export class InlineCluster {
     return task.record.id;
   }
 
-  async signal(id: number, { name, payload, contentType, requestId }: Json): Promise<void> {
+  /** `passesOn`: the signal starts a successor if the task succeeds without it. */
+  async signal(id: number, signal: Json, passesOn = false): Promise<void> {
     const task = this.#task(id);
-    if (!task.hasReceived(name, requestId)) {
-      task.signal(name, { result: payload, content_type: contentType, request_id: requestId });
+    if (!task.hasReceived(signal.name, signal.requestId)) {
+      this.#deliver(task, signal, passesOn);
       await this.#run(task);
     }
+  }
+
+  #deliver(task: InlineTask, { name, payload, contentType, requestId }: Json, passesOn: boolean): void {
+    if (task.record.compensating) {
+      throw new Refused(409, { reason: "TASK_ENDED", detail: `task ${task.record.id} is cancelled, and runs only its compensations` });
+    }
+    task.signal(name, { result: payload, content_type: contentType, request_id: requestId, passes_on: passesOn || undefined });
   }
 
   exported(id: number): Json {
@@ -97,7 +105,7 @@ export class InlineCluster {
     const { name, requestId } = request;
     id ??= this.#tasks.findLast((task) => task.hasKey(keyOf(request)) && task.hasReceived(name, requestId))?.record.id;
     if (id === undefined) {
-      id = Number((await this.signalByKey(request)).id);
+      id = Number((await this.signalByKey(request, true)).id);
     } else if (!hasEnded(this.record(id))) {
       await this.signal(id, request);
     }
@@ -181,24 +189,58 @@ export class InlineCluster {
   }
 
   /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
-  async signalByKey(signal: Json): Promise<Json> {
+  async signalByKey(signal: Json, isRequest = false): Promise<Json> {
     const { start } = signal;
     const key = keyOf(signal);
     this.#checkNotDead(key);
     const found = start ? this.#holder(key) : this.find(key);
-    const { id } = found ?? this.#add(start, {}).record;
-    await this.signal(id, signal);
+    const task = found ? this.#task(found.id) : this.#add(start, {});
+    const { id, spec } = task.record;
+    const passesOn = start !== undefined && !isRequest;
+    if (start && (start.uniqueUntil ?? "resolved") === "resolved" && spec.unique_until !== "start") {
+      spec.unique_until = "resolved";
+    }
+    if (found) {
+      await this.signal(id, signal, passesOn);
+    } else {
+      this.#deliver(task, signal, passesOn);
+      task.noteStartingSignals();
+      await this.#run(task);
+    }
     return { id, started: !found };
   }
 
-  /** false: it had finished already. */
+  /** A task that is inside a saga compensates first, even if it is DEAD. false: it had finished already. */
   async cancel(id: number, reason: string): Promise<boolean> {
+    const task = this.#task(id);
+    const { record } = task;
+    if (hasEnded(record) && !(record.state === "DEAD" && task.inSaga)) {
+      return false;
+    }
+    if (!task.inSaga) {
+      task.attempt?.stop("cancelled");
+      await this.#finish(task, { state: "CANCELLED", reason });
+    } else if (!record.compensating) {
+      task.beginCompensation(reason);
+      task.attempt?.stop("cancelled");
+      this.#kept.get(id)?.drop();
+      await this.#cancelAll(task.children);
+      await this.#run(task);
+    }
+    return true;
+  }
+
+  /** Makes a task DEAD. Neither it nor its child tasks compensate. false: it had finished already. */
+  async kill(id: number, reason: string): Promise<boolean> {
     const task = this.#task(id);
     if (hasEnded(task.record)) {
       return false;
     }
+    for (const descendant of this.#family(task).slice(1)) {
+      descendant.inSaga = false;
+    }
     task.attempt?.stop("cancelled");
-    await this.#finish(task, { state: "CANCELLED", reason });
+    await this.#finish(task, { state: "DEAD", reason });
     return true;
   }
 
@@ -246,6 +288,8 @@ export class InlineCluster {
     while (!hasEnded(record)) {
       if (task.unstarted.length > 0) {
         await this.#run(this.#task(task.unstarted.shift()!));
+      } else if (record.compensating && task.children.length > 0) {
+        break; // they compensate first, and the last of them runs this task again
       } else if (task.woken) {
         await this.#attempt(task, handler);
       } else {
@@ -289,7 +333,9 @@ export class InlineCluster {
       }
     });
     task.attempt = undefined;
-    if (!hasEnded(task.record)) {
+    if (task.record.state === "STOPPING") {
+      task.record.state = "READY";
+    } else if (!hasEnded(task.record)) {
       task.record.state = "READY";
       await this.#apply(task, report);
     }
@@ -341,7 +387,7 @@ export class InlineCluster {
   /** Answers a request of a workflow. */
   #answer(task: InlineTask, { ask, start = [] }: Json): Json {
     if (ask === "waits") {
-      this.#start(task, start);
+      this.#start(task, task.record.state === "STOPPING" || hasEnded(task.record) ? [] : start);
       return { outcome: "STEP_RECORDED" };
     }
     if (ask === "inputs") {
@@ -349,7 +395,7 @@ export class InlineCluster {
       const inputs = ((follows ? [follows] : (spec.after ?? [])) as string[]).map((id) => this.record(Number(id)));
       return { inputs: inputs.map((input) => ({ ...input.spec, ...input })) };
     }
-    return { level: VERDICTS };
+    return { level: COMPENSATIONS };
   }
 
   #start(task: InlineTask, parks: Json[]): void {
@@ -369,9 +415,13 @@ export class InlineCluster {
     if (to === "releases" || body.error !== undefined) {
       task.unsettled.clear();
     }
-    if (to === "completions") {
+    if (to === "completions" && record.compensating) {
+      await this.#finish(task, { state: "CANCELLED", reason: task.cancelReason });
+    } else if (to === "completions") {
       if (task.complete(body.signals)) {
+        const successor = this.#addSuccessor(task);
         await this.#finish(task, { state: "SUCCEEDED", result: body.result, result_content_type: body.content_type });
+        await (successor && this.#run(successor));
       }
     } else if (record.attempts >= MAX_RUNS) {
       await endless(`${MAX_RUNS} runs`);
@@ -393,15 +443,32 @@ export class InlineCluster {
     }
   }
 
+  /** Adds a task with the input and the options of one that succeeds, if that leaves signals of signal-with-start. */
+  #addSuccessor(task: InlineTask): InlineTask | undefined {
+    const signals = task.signalsForSuccessor();
+    if (signals.length === 0) {
+      return undefined;
+    }
+    const successor = this.#add({ ...task.record.spec, request_id: undefined, after: undefined }, { follows: task.record.id });
+    for (const signal of signals) {
+      const { name, result, content_type, request_id } = signal;
+      successor.signal(name, { result, content_type, request_id, passes_on: true });
+      signal.task = successor.record.id;
+    }
+    successor.noteStartingSignals();
+    task.record.successor = successor.record.id;
+    return successor;
+  }
+
   async #cancelAll(children: number[]): Promise<void> {
     for (const id of children) {
       const name = this.#cancelSignals.get(id);
-      await (name && this.record(id).attempts > 0 ? this.signal(id, { name }) : this.cancel(id, "parent"));
+      await (name && this.record(id).attempts > 0 && !this.record(id).compensating ? this.signal(id, { name }) : this.cancel(id, "parent"));
     }
   }
 
   async #finish(task: InlineTask, outcome: Json): Promise<void> {
-    const record = Object.assign(task.record, outcome, { parked_for: undefined, finish_time: this.#clock.read() });
+    const record = Object.assign(task.record, outcome, { parked_for: undefined, compensating: undefined, finish_time: this.#clock.read() });
     const { state, id, spec } = record;
     this.#kept.get(id)?.drop();
     await this.#cancelAll(task.giveUp(record.waits));

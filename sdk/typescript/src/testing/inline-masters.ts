@@ -63,7 +63,7 @@ export class InlineMasters implements InlineHost {
 
   async change(method: string, path: string, sent: string | Json): Promise<Json> {
     const body: Json = typeof sent === "string" ? JSON.parse(sent) : sent;
-    const [, id, verb] = /^\/v1\/tasks(?:\/(\d+))?(:batch|:cancel|:signal|:ask)?$/.exec(path) ?? unsupported(path);
+    const [, id, verb] = /^\/v1\/tasks(?:\/(\d+))?(:batch|:cancel|:kill|:signal|:ask)?$/.exec(path) ?? unsupported(path);
     if (id && method === "PATCH") {
       const { keepStart, ...changes } = JSON.parse(JSON.stringify(body));
       checkSpecs({ "changes.": keepStart ? body : changes }, this.maxPayload); // only a retry has keepStart
@@ -91,9 +91,9 @@ export class InlineMasters implements InlineHost {
     }
     if (id && verb === ":signal") {
       await this.inline.signal(Number(id), body);
-    } else if (!id || verb !== ":cancel") {
+    } else if (!id || (verb !== ":cancel" && verb !== ":kill")) {
       unsupported(path);
-    } else if (!(await this.inline.cancel(Number(id), body.reason))) {
+    } else if (!(await this.inline[verb === ":kill" ? "kill" : "cancel"](Number(id), body.reason))) {
       throw new Refused(409, {});
     }
     return {};
@@ -115,5 +115,5 @@ export class InlineMasters implements InlineHost {
 }
 
 function unsupported(path: string): never {
-  throw new TaskraftError(`inline mode can only submit, read, find, update, signal, ask and cancel single tasks: ${path} needs Master.open()`);
+  throw new TaskraftError(`inline mode can only submit, read, find, update, signal, ask, cancel and kill single tasks: ${path} needs Master.open()`);
 }

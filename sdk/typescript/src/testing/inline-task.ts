@@ -6,7 +6,7 @@ import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import type { Report } from "../worker/report.js";
-import { isSignal, SIGNAL } from "../workflow/history.js";
+import { isSagaWait, isSignal, SAGA_WAIT, SIGNAL } from "../workflow/history.js";
 import { ANSWERED, REJECTED } from "../workflow/outcomes.js";
 
 const MAX_ATTEMPTS = 3; // the masters' default
@@ -26,7 +26,7 @@ export class InlineTask {
   readonly record: Json;
   /** The queue and the kind that its unique key belongs to. A task that moves keeps them. */
   readonly keyScope: KeyScope;
-  readonly finished: Promise<Json>;
+  finished: Promise<Json>;
   finish!: (record: Json) => void;
   attempt: Attempt | undefined;
   /** Takes the report of that attempt. */
@@ -38,11 +38,17 @@ export class InlineTask {
   /** A dropped handler has asked for more, so later ones are kept. */
   secondRun = false;
   snoozes = 0;
+  /** It waits for its cancellation, because a saga is open. */
+  inSaga = false;
+  /** Set when it is cancelled inside a saga: the reason with which it finishes after its compensations. */
+  cancelReason: string | undefined;
   /** The child tasks that have not been run yet. */
   readonly unstarted: number[] = [];
   #arrived: Json[] = []; // steps that no attempt has seen: they stand behind those of a running attempt
   #input: Json;
   #round = 0;
+  #startingSignals = new Set<Json>();
+  #hasReceivedBeforeRestart = false;
   #restart: Json[] = []; // its step, for `exported`
   /** By name: the API's Published. */
   readonly #published = new Map<string, Json>();
@@ -116,8 +122,9 @@ export class InlineTask {
     this.woken = false;
     this.#settle();
     const which = { task: id, fence: String(fence), attempt: ++record.attempts, round: this.#round, submit_time };
+    const open = this.inSaga && this.cancelReason === undefined ? [...waits, SAGA_WAIT] : [...waits];
     const known = { failures: record.failures, max_attempts: this.maxAttempts, labels: spec.labels };
-    return { ...which, ...known, ...this.#input, queue: spec.queue, kind: spec.kind, steps: [...steps], waits: [...waits], published: [...this.#published.values()] };
+    return { ...which, ...known, ...this.#input, queue: spec.queue, kind: spec.kind, steps: [...steps], waits: open, published: [...this.#published.values()] };
   }
 
   /** Records a step of the running attempt. */
@@ -179,7 +186,9 @@ export class InlineTask {
   /** Starts a wait, unless it has been started before. `addChild` creates the task that it calls, at `callTime`. */
   start(park: Json, callTime: string, addChild: () => number): void {
     const { kind, name, index, patience, call, input_digest } = park;
-    if (!call && this.#history.some((step) => same(step, park))) {
+    if (isSagaWait(park)) {
+      this.inSaga = true;
+    } else if (!call && this.#history.some((step) => same(step, park))) {
       this.woken = true;
     } else if (!this.#waits.some((wait) => same(wait, park))) {
       const since = call ? callTime : this.clock.read();
@@ -193,11 +202,41 @@ export class InlineTask {
 
   /** Drops waits, and returns the ids of their child tasks. */
   giveUp(parks: Json[]): number[] {
+    this.inSaga &&= !parks.some(isSagaWait);
     const dropped = this.#waits.filter((wait) => parks.some((park) => same(wait, park)));
     this.record.waits = this.#waits.filter((wait) => !dropped.includes(wait));
     const calls = dropped.filter(({ task }) => task);
     this.#arrived.push(...calls.map((wait) => ({ ...wait, error: "CANCELLED", time: this.clock.read() })));
     return calls.map(({ task }) => task);
+  }
+
+  /** Records the cancellation of a task that is inside a saga, and closes its waits except those for child tasks. */
+  beginCompensation(reason: string): void {
+    const { record } = this;
+    if (record.state === "DEAD") {
+      this.finished = new Promise((resolve) => (this.finish = resolve));
+    }
+    const time = this.clock.read();
+    const signal = { ...SAGA_WAIT, result: Buffer.from(reason).toString("base64"), time, since: time };
+    if (this.cancelReason === undefined) {
+      record.steps.push(signal); // before the steps of a stopping attempt, and the events that no attempt has seen
+    }
+    this.cancelReason ??= reason;
+    this.woken = true;
+    const state = this.attempt ? "STOPPING" : "READY";
+    Object.assign(record, { state, compensating: true, failures: 0, waits: this.#waits.filter(({ task }) => task), parked_for: undefined, finish_time: undefined });
+  }
+
+  /** Returns the signals of signal-with-start that it has succeeded without. Each successor uses one up, so every chain ends. */
+  signalsForSuccessor(): Json[] {
+    const signals = this.#history.filter((step) => isSignal(step) && !step.error);
+    const hasReceived = this.#hasReceivedBeforeRestart || signals.some((signal) => !signal.unreceived);
+    return signals.filter((signal) => signal.unreceived && signal.passes_on && (hasReceived || !this.#startingSignals.has(signal)));
+  }
+
+  /** Notes that the signals which it has now have come with its submit. */
+  noteStartingSignals(): void {
+    this.#startingSignals = new Set(this.#history);
   }
 
   suspend(): void {
@@ -212,13 +251,19 @@ export class InlineTask {
     this.#arrived = [];
     this.#input = { payload, content_type };
     this.#round++;
+    this.#hasReceivedBeforeRestart ||= Object.values(received).some(Boolean);
+    this.inSaga = false;
     this.#restart = [{ kind: "STEP_RESTART", result: payload, content_type, time: this.clock.read() }];
     this.#published.clear();
     this.unsettled.clear();
     this.#lasting.forEach((step) => (step.position = 0));
     this.woken = true;
-    for (const { name, result, content_type, request_id, answered, outcome, outcome_binding } of kept) {
-      this.signal(name, { result, content_type, request_id, answered, outcome, outcome_binding });
+    for (const signal of kept) {
+      const { name, result, content_type, request_id, answered, outcome, outcome_binding, passes_on } = signal;
+      this.signal(name, { result, content_type, request_id, answered, outcome, outcome_binding, passes_on });
+      if (this.#startingSignals.has(signal)) {
+        this.#startingSignals.add(this.#arrived.at(-1)!);
+      }
     }
   }
 

@@ -3,7 +3,7 @@
 import { type Client, client as defaultClient } from "../client/client.js";
 import { callable, listOf, requireOptions, rule } from "../core/checks.js";
 import { CannotReplay } from "../core/errors.js";
-import { VERDICTS } from "../core/feature.js";
+import { COMPENSATIONS } from "../core/feature.js";
 import { log } from "../core/log.js";
 import { SEALED } from "../core/sizes.js";
 import { decode, type Json, type Sent } from "../core/values.js";
@@ -16,7 +16,7 @@ import type { Middleware } from "../worker/middleware.js";
 import type { Report } from "../worker/report.js";
 import { readInput } from "../worker/requests.js";
 import { Runner } from "../worker/runner.js";
-import { isMarker, keyOf } from "../workflow/history.js";
+import { isMarker, isSagaWait, keyOf } from "../workflow/history.js";
 import { hasHooks } from "../workflow/promises.js";
 import { checkLargeValues, checkWhole, readExport, receivedSignals } from "./exports.js";
 
@@ -35,6 +35,8 @@ export interface ReplayOptions {
 export interface ReplayReport<Result> {
   /** "pending": it has reached a step or a wait whose result the history does not have. */
   outcome: "returned" | "failed" | "restarted" | "pending";
+  /** Set with "returned" if the task was cancelled or has passed its deadline, and the history has all its compensations. */
+  compensated?: true;
   /** Whether the handler did not fail. */
   ok: boolean;
   /** What it returned. */
@@ -164,7 +166,7 @@ class DryRun {
   /** Answers a request of worker/requests.ts. */
   async #answer(request: Json): Promise<Json> {
     if (request.ask === "level") {
-      return { level: VERDICTS };
+      return { level: COMPENSATIONS };
     }
     if (request.ask === "waits") {
       this.#noteWaits(request.start);
@@ -183,7 +185,7 @@ class DryRun {
 
   /** A step that a dry run skips looks like a wait. */
   #noteWaits(started: Json[]): void {
-    started.filter(({ kind, name }) => kind !== "STEP_RUN" && !isMarker(name)).forEach(({ name }) => this.#wouldWait.add(name));
+    started.filter((park) => park.kind !== "STEP_RUN" && !isMarker(park.name) && !isSagaWait(park)).forEach(({ name }) => this.#wouldWait.add(name));
   }
 
   /** Applies a suspension. true: the SDK has only suspended the task for a moment, and the handler would continue. */
@@ -208,11 +210,12 @@ class DryRun {
     const { to, body = {} } = report ?? {};
     const failed = to === "releases" || (body.error !== undefined && !body.snooze);
     const given = { data: body.result, type: body.content_type };
-    const { data, type } = (to === "completions" && attempt.sealer?.keys.open("result", attempt.assignment, given)) || given;
+    const { data, type } = (to === "completions" && !attempt.compensated && attempt.sealer?.keys.open("result", attempt.assignment, given)) || given;
     const unused = this.#unused(attempt);
     attempt.finish();
     return {
       outcome: failed ? "failed" : to === "completions" ? "returned" : body.restart ? "restarted" : "pending",
+      ...(attempt.compensated && { compensated: true }),
       ok: !failed,
       result: decode(data, type),
       error: failed ? (body.error ?? body.detail) : undefined,

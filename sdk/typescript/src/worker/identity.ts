@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 
 import { NoMaster, type TaskraftError } from "../core/errors.js";
-import { APP_SCHEDULES, DECLARATIONS, SUPERVISION } from "../core/feature.js";
+import { APP_SCHEDULES, COMPENSATIONS, DECLARATIONS, SUPERVISION } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type Amounts, seconds } from "../tasks/options.js";
@@ -75,6 +75,9 @@ export class Identity {
     const fields: Json = {};
     if (this.level >= SUPERVISION) {
       fields.supervises = true;
+    }
+    if (this.level >= COMPENSATIONS) {
+      fields.compensates = true;
     }
     if (announced && this.level >= DECLARATIONS) {
       fields.declarations = { schedules: announced };

@@ -100,7 +100,7 @@ export class Isolate {
   async execute(attempt: Attempt, assignment: Json): Promise<unknown> {
     attempt.isolate = this;
     this.#hosts.set(attempt.cluster, attempt.host);
-    const { result, error, culprit, park, signals, broken, outputFailure } = await this.#run(attempt, assignment);
+    const { result, error, culprit, park, compensated = false, signals, broken, outputFailure } = await this.#run(attempt, assignment);
     if (outputFailure && attempt.output) {
       attempt.output.failure ||= outputFailure;
       attempt.output.truncated = true;
@@ -112,6 +112,7 @@ export class Isolate {
       this.neededUntil = now() + TIMES.secondRun;
     }
     attempt.park = park;
+    attempt.compensated = compensated;
     attempt.signals = signals;
     if (!error) {
       return decode(result);
@@ -120,7 +121,7 @@ export class Isolate {
     if (culprit) {
       attempt.noteStepError({ name: culprit.name, began: now() - culprit.elapsed }, undefined, thrown);
     }
-    if (thrown instanceof Stopped) {
+    if (thrown instanceof Stopped && !compensated) {
       attempt.stop(thrown.why);
     }
     throw thrown;

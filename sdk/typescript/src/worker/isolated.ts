@@ -44,6 +44,7 @@ export interface Finished {
   /** The step that has caused the error, and the seconds since it began. */
   culprit?: { name: string; elapsed: number } | undefined;
   park?: Json | undefined;
+  compensated?: boolean;
   signals?: Json[] | undefined;
   /** Why it has dropped complete output. */
   outputFailure?: string;
@@ -161,7 +162,7 @@ async function run(found: Promise<AnyTask>, attempt: Attempt): Promise<Finished>
   } catch (e) {
     const failed = attempt.failedSteps?.culprit(e);
     const culprit = failed && { name: failed.name, elapsed: now() - failed.began };
-    return { finished: true, error: flatten(e), culprit, park: attempt.park, broken: !task };
+    return { finished: true, error: flatten(e), culprit, park: attempt.park, compensated: attempt.compensated, broken: !task };
   } finally {
     attempt.finish();
   }

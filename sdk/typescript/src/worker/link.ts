@@ -5,7 +5,7 @@ import { Refused, TaskraftError } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Attempt, Host } from "../handler/attempt.js";
 import type { OutputBuffer } from "../handler/buffer.js";
-import { mayHaveRetryGaps } from "../workflow/history.js";
+import { isCompensatingRun, mayHaveRetryGaps } from "../workflow/history.js";
 import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { Clock } from "./clock.js";
 import { Heart } from "./heart.js";
@@ -112,7 +112,7 @@ export class Link implements Host {
 
   watchesIo(attempt: Attempt): boolean {
     const { kind, assignment } = attempt;
-    const expectsGaps = (assignment.steps?.length > 0 && this.#changedKinds.has(kind)) || mayHaveRetryGaps(assignment);
+    const expectsGaps = (assignment.steps?.length > 0 && this.#changedKinds.has(kind)) || mayHaveRetryGaps(assignment) || isCompensatingRun(assignment);
     return expectsGaps || this.#level4Kinds.has(kind) || this.suspensions.isSecondRun(attempt);
   }
 

@@ -35,6 +35,11 @@ export function returned(attempt: Attempt, value: unknown): Report {
   return { to: "completions", body: attempt.sealer?.seal(body) ?? body };
 }
 
+/** The sagas of a cancelled task have compensated. The masters ignore the result, and finish the cancellation. */
+export function compensated(attempt: Attempt): Report {
+  return { to: "completions", body: name(attempt) };
+}
+
 /** The handler waits for something, and starts again when that is there. */
 export function parked(attempt: Attempt, park: Json): Report {
   return { to: "failures", body: { ...name(attempt), ...park } };

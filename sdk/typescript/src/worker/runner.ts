@@ -14,7 +14,7 @@ import type { Emitter } from "./events.js";
 import type { Isolates } from "./isolates.js";
 import type { KeptLimits } from "./kept-limits.js";
 import { type Middleware, wrap } from "./middleware.js";
-import { parked, type Report, returned, threw } from "./report.js";
+import { compensated, parked, type Report, returned, threw } from "./report.js";
 import type { Transfers } from "./transfers.js";
 
 /** @internal Runs the attempts of a worker. */
@@ -61,6 +61,14 @@ export class Runner {
       report = parked(attempt, attempt.park); // also if a middleware has caught what ended the handler
     }
     const seconds = now() - attempt.began;
+    if (attempt.compensated) {
+      // Like any cancelled attempt, it counts as failed.
+      const cancelled = new Stopped("cancelled");
+      span?.fail(cancelled);
+      span?.end();
+      this.events.emit("failed", { attempt, seconds, error: cancelled, permanent: false, dead: false });
+      return compensated(attempt);
+    }
     const uploading = transfers?.shrink(attempt, report);
     if (uploading) {
       report = await uploading;

@@ -1,7 +1,9 @@
 /** The rules that a handler has to pass before it starts a step, a wait or a reply that its history does not have. */
 
-import { Permanent } from "../core/errors.js";
-import { runningStep } from "./place.js";
+import { Permanent, Stopped } from "../core/errors.js";
+import type { Block } from "./block.js";
+import type { Cancellation } from "./cancellation.js";
+import { runningBlock, runningStep } from "./place.js";
 import type { Replay } from "./replay.js";
 import type { Sagas } from "./sagas.js";
 import type { Session } from "./session.js";
@@ -19,11 +21,24 @@ export class Admission {
     readonly session: Session,
     readonly replay: Replay,
     readonly sagas: Sagas,
+    readonly cancellation: Cancellation,
   ) {}
 
   /** Whether `admit` would resolve immediately, as it mostly does. */
   get isOpen(): boolean {
-    return this.unrecorded.isEmpty && this.#outrun.size === 0 && !this.sagas.failure;
+    const { sagas } = this;
+    return this.unrecorded.isEmpty && this.#outrun.size === 0 && !sagas.failure && !sagas.hasAbandoned && !this.isEnding && !this.#isCancelledInSaga;
+  }
+
+  /** Whether the run only has its sagas left to compensate. */
+  get isEnding(): boolean {
+    return this.sagas.closing || this.session.history.cancelledAt !== undefined;
+  }
+
+  /** Whether a compensating run is going to follow this attempt. */
+  get #isCancelledInSaga(): boolean {
+    const { attempt, history } = this.session;
+    return attempt.stopReason === "cancelled" && (history.inSaga === true || history.hasSagaWait);
   }
 
   /** Follows the races of a step or a call. Its result is going to be recorded, and would win those races in a replay. */
@@ -42,11 +57,67 @@ export class Admission {
    * attempt. `step` is the operation's name if it is a step, because a step that has failed may be called again.
    */
   async admit(next: string, promise?: Durable<unknown>, step?: string): Promise<void> {
-    const { attempt } = this.session;
-    if (runningStep() || !attempt.running || (step !== undefined && this.unrecorded.has(step))) {
+    const block = promise ? promise.block : runningBlock();
+    while (this.#appliesTo(block)) {
+      if (this.isEnding) {
+        return this.#holdForever();
+      }
+      if (this.#isCancelledInSaga) {
+        throw new Stopped("cancelled");
+      }
+      if (step === undefined || !this.unrecorded.has(step)) {
+        await this.#checkObjections(next, block);
+      }
+      if (!this.sagas.hasAbandoned && !this.isEnding) {
+        return;
+      }
+      await this.#awaitAbandonedSagas(next, block);
+    }
+  }
+
+  /** Resolves if the handler may publish a new value. That is no effect, so it may follow any error. */
+  async admitValue(): Promise<void> {
+    if (this.isEnding && this.#appliesTo(runningBlock())) {
+      await this.#holdForever();
+    }
+  }
+
+  /** The rules concern neither middleware nor the inside of a step. A closed block starts nothing anyway. */
+  #appliesTo(block: Block | undefined): boolean {
+    return !runningStep() && this.session.attempt.running !== undefined && !block?.closed;
+  }
+
+  #holdForever(): Promise<never> {
+    if (this.session.history.cancelledAt !== undefined) {
+      this.cancellation.reach();
+    }
+    return never();
+  }
+
+  /**
+   * Has the sagas compensate that have lost a race. The branches of such a saga only wait, because the race may have ended
+   * with an error after which the task is retried.
+   */
+  async #awaitAbandonedSagas(next: string, block: Block | undefined): Promise<void> {
+    const { replay, sagas } = this;
+    // Meanwhile the handler may await the saga again, or end.
+    await replay.until(({ gap }) => !gap || replay.passesGaps());
+    if (!this.#appliesTo(block) || this.isEnding) {
       return;
     }
-    const mayPass = (): boolean => !attempt.running || promise?.block?.closed === true || this.#objection(next) === undefined;
+    if (sagas.isInAbandoned(block)) {
+      await sagas.changed();
+    } else if (this.#objection(next) === undefined) {
+      sagas.interruptAbandoned();
+      await sagas.finished();
+    } else {
+      await this.#checkObjections(next, block);
+    }
+  }
+
+  async #checkObjections(next: string, block: Block | undefined): Promise<void> {
+    const { attempt } = this.session;
+    const mayPass = (): boolean => !attempt.running || block?.closed === true || this.#objection(next) === undefined;
     while (!mayPass()) {
       // An error may be about to end the handler, and a retry must not repeat the steps that still run.
       await this.replay.until(({ gap, quiet }) => mayPass() || this.sagas.compensating || this.#isSettled(gap !== undefined, quiet));

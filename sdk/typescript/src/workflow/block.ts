@@ -9,6 +9,10 @@ export class Block {
   stopped = false;
   /** The error for which an earlier attempt began to compensate. */
   recorded: string | undefined;
+  /** The position of the marker that has this error. */
+  recordedAt: number | undefined;
+  /** Whether it has got a result that was recorded after the task's cancellation. */
+  outlastsCancellation = false;
   /** Called when `recorded` is set. */
   resume = (): void => undefined;
 

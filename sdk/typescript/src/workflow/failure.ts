@@ -1,7 +1,7 @@
 /** The error of a step's failed try, as the history has it. */
 
 import { cut, describe, isError } from "../core/describe.js";
-import { Permanent, RetryAfter } from "../core/errors.js";
+import { NotInTime, Permanent, RetryAfter, TaskFailed } from "../core/errors.js";
 import type { Session } from "./session.js";
 
 export const MAX_ERROR = 4 << 10; // bytes
@@ -21,6 +21,12 @@ export function describeTry(error: unknown, { attempt, history }: Session): stri
 /** Returns the part that the handler gets. */
 export function textOfTry(error: string): string {
   return error.split(HEADING, 1)[0]!;
+}
+
+/** Reports whether retrying the task cannot help. */
+export function isFinal(error: unknown): error is Error {
+  const all = error instanceof AggregateError && error.errors.length > 0 && error.errors.every(isFinal); // from Promise.any
+  return all || error instanceof Permanent || error instanceof TaskFailed || error instanceof NotInTime;
 }
 
 /** Returns the text of whatever was thrown. */

@@ -5,7 +5,7 @@
  */
 
 import type { Json } from "../core/values.js";
-import { isSignal, keyOf } from "./history.js";
+import { isSagaWait, isSignal, keyOf } from "./history.js";
 import type { Session } from "./session.js";
 import type { Signals } from "./signals.js";
 
@@ -21,7 +21,7 @@ export class Frontier {
     const wasAwaited = (step: Json): boolean => (isSignal(step) ? Boolean(step.since || step.answered) : history.expects(step));
     this.#session = session;
     this.#signals = signals;
-    this.#entries = [...history.steps, ...history.open.values()].filter((step) => wasAwaited(step) && !this.#isReached(step));
+    this.#entries = [...history.steps, ...history.open.values()].filter((step) => wasAwaited(step) && !isSagaWait(step) && !this.#isReached(step));
     this.#answeredRequests = [...requests.unreplied.keys()].filter((request) => request.answered);
   }
 
@@ -30,10 +30,11 @@ export class Frontier {
     return this.#entries.length + this.#answeredRequests.length === 0;
   }
 
-  /** Whether the run has since asked for one of these entries. A step that the code no longer has is never asked for. */
+  /** Whether the handler has since asked for one of these entries. A step that the code no longer has is never asked for. */
   get isCrossed(): boolean {
-    const { unreplied } = this.#session.requests;
-    return this.#entries.some((step) => this.#isReached(step)) || this.#answeredRequests.some((request) => !unreplied.has(request));
+    const { requests, compensations } = this.#session;
+    const isContinuation = (step: Json): boolean => this.#isReached(step) && !(step.kind === "STEP_RUN" && compensations.has(step.name));
+    return this.#entries.some(isContinuation) || this.#answeredRequests.some((request) => !requests.unreplied.has(request));
   }
 
   #isReached(step: Json): boolean {

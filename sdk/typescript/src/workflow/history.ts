@@ -23,6 +23,19 @@ const NOTES = `started|compensating|after cancelling|checking waits|runs again|v
 /** The names of markers.ts. */
 const MARKER = new RegExp(` \\((${NOTES})( \\d+)?\\)$`);
 
+/** While a task waits for this signal, a cancellation or the deadline sends it instead of finishing the task. */
+export const SAGA_WAIT: Readonly<Json> = { kind: SIGNAL, name: "saga (cancelled)" };
+
+/** Reports whether a step or a wait is SAGA_WAIT, or its signal. */
+export function isSagaWait(step: Json): boolean {
+  return step.name === SAGA_WAIT.name && isSignal(step);
+}
+
+/** Reports whether an assignment is for a compensating run. See cancellation.ts. */
+export function isCompensatingRun({ steps }: Json): boolean {
+  return steps?.some(isSagaWait) === true;
+}
+
 /** Reports whether the SDK has added the step with this name by itself. */
 export function isMarker(name: string): boolean {
   return MARKER.test(name);
@@ -93,6 +106,10 @@ export class History {
   failures = 0;
   /** Whether a saga may have begun to compensate in an earlier attempt. */
   compensates = false;
+  /** Whether a saga is open, so that the task needs SAGA_WAIT. It is undefined until the first saga, and below that feature level. */
+  inSaga: boolean | undefined;
+  /** The position of the signal of SAGA_WAIT. With it, the task runs only to compensate. */
+  cancelledAt: number | undefined;
   /** The positions of the markers of reruns.ts. */
   readonly rerunMarkers: number[] = [];
   /** The position of the last step that succeeded at its first try. */
@@ -128,6 +145,8 @@ export class History {
     if (kind === "STEP_RUN" && !this.positions.has(keyOf({ kind: "STEP_FAILURE", name }))) {
       this.#acted = step.since ? this.#acted : position; // with `since`, it began before a failure
       this.compensates ||= name.includes(" (compensating");
+    } else if (isSagaWait(step)) {
+      this.cancelledAt = position;
     } else if (isSignal(step) && !step.error) {
       this.sent.set(name, Math.max(this.sent.get(name) ?? 0, index + 1));
     }
@@ -181,6 +200,21 @@ export class History {
   timeOf({ time, own }: Moment): string {
     const ownTime = own ? sortable(this.steps[this.positions.get(own) ?? -1]?.time ?? "9999") : "";
     return ownTime > time ? ownTime : time;
+  }
+
+  /** Whether the masters know of an open saga, or are being told. */
+  get hasSagaWait(): boolean {
+    return this.open.has(keyOf(SAGA_WAIT));
+  }
+
+  /** Whether the masters have yet to learn of an open saga. */
+  get lacksSagaWait(): boolean {
+    return this.inSaga === true && this.cancelledAt === undefined && !this.hasSagaWait;
+  }
+
+  /** Whether all sagas have finished. A replay that is behind may still find one that is open. */
+  get hasSpareSagaWait(): boolean {
+    return this.inSaga === false && this.hasSagaWait && this.unreached().length === 0;
   }
 
   /** Gives up a sleep or a call. */

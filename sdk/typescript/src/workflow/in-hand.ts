@@ -66,7 +66,7 @@ export class RequestsInHand {
   cutOff(): Json | undefined {
     for (const [request, { hasEffect, unfinished }] of this.unreplied) {
       const isAwaited = request.request_id && !request.answered;
-      if (isAwaited && hasEffect && [...unfinished].some((promise) => promise.awaited)) {
+      if (isAwaited && hasEffect && [...unfinished].some((promise) => promise.awaited && !promise.block?.closed)) {
         return request;
       }
     }

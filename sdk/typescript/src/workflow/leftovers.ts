@@ -23,6 +23,11 @@ export class Leftovers {
     return [...waits].some((wait) => this.#names.has(wait));
   }
 
+  /** Whether a branch awaits one of the steps. */
+  get isAwaited(): boolean {
+    return [...this.#names.keys()].some((step) => step.awaited);
+  }
+
   add(step: Durable<unknown>, name: string): void {
     this.#names.set(step, name);
     this.#reject(step);

@@ -47,6 +47,7 @@ export interface Run {
   readonly sagaIo: IoWatch;
   suspend(name: string, failure: Json): void;
   fail(error: unknown): void;
+  endCompensated(): void;
 }
 
 /** @internal The attempt in which a workflow runs. */

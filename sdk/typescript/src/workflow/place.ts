@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Block } from "./block.js";
 
-const places = new AsyncLocalStorage<{ step?: string; block?: Block }>();
+const places = new AsyncLocalStorage<{ step?: string; block?: Block | undefined }>();
 let users = 0;
 
 /** Keeps track of where code runs until the returned function is called. */
@@ -35,8 +35,8 @@ export async function insideStep(step: string, act: () => unknown): Promise<unkn
   }
 }
 
-/** @internal Runs the function of a saga. It needs keepPlaces for as long as its branches live. */
-export function insideBlock<T>(block: Block, body: () => T): T {
+/** @internal Runs the function of a saga, or without a block its compensation. It needs keepPlaces for as long as its branches live. */
+export function insideBlock<T>(block: Block | undefined, body: () => T): T {
   return places.run({ ...places.getStore(), block }, body);
 }
 

@@ -158,7 +158,11 @@ export class Publisher {
     }
   }
 
-  #send(message: Json): Promise<void> {
+  async #send(message: Json): Promise<void> {
+    const { admission } = this.flow;
+    if (admission.isEnding) {
+      await admission.admitValue();
+    }
     return this.#skippedByReplays(message.name, () => this.#record(message));
   }
 

@@ -42,6 +42,8 @@ export class Replay {
   readonly barriers = new Map<string, number>();
   /** Whether a replay test has skipped a step of reruns.ts, on whose error a rejection may depend. */
   hasSkippedRerun = false;
+  /** Is called before a compensating run would be suspended. It returns false if that may happen after all. */
+  reachCancellation = (): boolean => false;
   readonly signals: Signals;
   readonly suspender: Suspender;
   readonly #ready: Result[] = []; // the earliest last
@@ -50,6 +52,7 @@ export class Replay {
   readonly #held: (() => void)[] = []; // until the handler has repeated its rejections
   #checked = 0; // there is no gap before this position
   #codeChanged = false;
+  #hasFailedToFlush = false;
   #preparing = 0; // waits that are not in their place yet
   #running = 0;
   #progressed = now();
@@ -250,11 +253,21 @@ export class Replay {
     if (isStuck && this.#awaitsRejection(matches)) {
       return false;
     }
+    if (isStuck && session.history.cancelledAt !== undefined && suspender.awaited(matches) && this.reachCancellation()) {
+      return false;
+    }
     const suspends = isStuck && suspender.suspend(matches);
-    if (!suspends && !next && session.attempt.running) {
-      session.flush()?.catch((e) => session.fail(e)); // timers and children need not wait
+    if (!suspends && !next && session.attempt.running && !this.#hasFailedToFlush) {
+      session.flush()?.catch((e) => this.#failAfterSteps(e)); // timers and children need not wait
     }
     return false;
+  }
+
+  /** The masters start no wait for a stopping attempt, but they still record its running steps. */
+  async #failAfterSteps(error: unknown): Promise<void> {
+    this.#hasFailedToFlush = true;
+    await this.until(({ quiet }) => quiet);
+    this.session.fail(error);
   }
 
   /**

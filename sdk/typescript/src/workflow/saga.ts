@@ -1,79 +1,271 @@
-/** Compensation: undoing earlier steps when a later one fails permanently. */
+/** Compensation: undoing earlier steps when a later one fails permanently, or the saga is cancelled. */
 
 import { cut } from "../core/describe.js";
-import { NotInTime, Permanent, Stopped, TaskFailed } from "../core/errors.js";
+import { Permanent, Stopped } from "../core/errors.js";
+import { COMPENSATIONS } from "../core/feature.js";
 import { CONTENT_TYPE, encode } from "../core/values.js";
 import { Block } from "./block.js";
-import { MAX_ERROR, textOfTry } from "./failure.js";
+import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
+import { Frontier } from "./frontier.js";
 import { keyOf } from "./history.js";
 import { markerName } from "./markers.js";
 import { insideBlock, keepPlaces, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
+import { CANCELLED, LOST, type OpenSaga } from "./sagas.js";
 import { read, record } from "./step.js";
 import { TIMES } from "./times.js";
+import { type Durable, never } from "./wait.js";
 import type { OnFailure, Workflow } from "./workflow.js";
 
+const LOST_ADVICE = "it has compensated, and cannot be awaited again: to let a saga continue beside the winner, call it in an async function";
+
+/** How the function of a saga has ended. */
+type Ending = { value: unknown } | { error: unknown };
+
+type Body = (onFailure: OnFailure) => unknown;
+
 /** @internal One call of `saga`. */
-export class Saga {
-  readonly #block = new Block(runningBlock());
-  readonly #nested = runningStep() !== undefined;
+export class Saga implements OpenSaga {
+  readonly block = new Block(runningBlock());
+  readonly isNested = runningStep() !== undefined;
   #compensating = false;
+  /** Why the SDK has made it compensate. */
+  #interruption: string | undefined;
+  #wake = (): void => undefined;
+  /** Whether the handler has called `cancel`. */
+  #isCancelled = false;
+  /** Whether the handler has its outcome, although it may still have to compensate. */
+  #hasSettled = false;
+  /** Whether its function has returned in a compensating run, and the handler has not asked for anything since. */
+  #isProvisional = false;
+  /** The rest of the history when it lost its race. */
+  #frontier: Frontier | undefined;
+  /** Names its marker if it has no compensations. It comes from its first step or wait. */
+  #name: string | undefined;
+  /** The position of that marker. */
+  #markerPosition: number | undefined;
 
-  constructor(readonly flow: Workflow) {}
-
-  run<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
-    return this.flow.sagas.track(this.#block, () => this.#run(body));
+  constructor(
+    readonly flow: Workflow,
+    readonly promise: Durable<unknown>,
+  ) {
+    promise.changed = () => {
+      this.#frontier = undefined;
+      flow.sagas.noteChange();
+    };
+    promise.cancel = () => {
+      if (!this.#hasSettled && !this.block.outwards[1]?.closed) {
+        this.#isCancelled = true;
+        this.interrupt(CANCELLED);
+      }
+    };
   }
 
-  async #run<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
-    const block = this.#block;
-    const { running } = this.flow.attempt;
-    const { session, replay } = this.flow;
-    this.flow.releasePlaces ??= keepPlaces(); // branches outlive the function, and must still find their block
-    if (!session.knows()) {
-      // Without that level, a retry could continue after the compensations.
-      await replay.preparing(session.need("a saga"));
+  get isAbandoned(): boolean {
+    return !this.isNested && (this.#isCancelled || this.#interruption !== undefined || (this.#hasLost && !this.wasLeftBehind));
+  }
+
+  get wasLeftBehind(): boolean {
+    return !this.block.stopped && this.#frontier?.isCrossed === true;
+  }
+
+  get #hasLost(): boolean {
+    return !this.#hasSettled && !this.isNested && this.promise.abandoned;
+  }
+
+  noteOperation(name: string | undefined): void {
+    const { session, replay, sagas } = this.flow;
+    const { block } = this;
+    if (!sagas.closing) {
+      this.confirm();
     }
-    let error: unknown;
+    if (this.#name !== undefined && !block.stopped && this.#hasLost) {
+      this.#frontier ??= new Frontier(session, replay.signals);
+    }
+    if (name !== undefined && this.#name === undefined && !this.isNested) {
+      this.#name = sagas.claimName(name);
+      this.#markerPosition = this.#findMarker(block, this.#name);
+      this.#followMarker(block, this.#markerPosition);
+    }
+  }
+
+  confirm(): void {
+    if (this.#isProvisional) {
+      this.#isProvisional = false;
+      this.flow.sagas.remove(this);
+      this.#wake();
+    }
+  }
+
+  interrupt(reason: string): void {
+    if (!this.block.closed) {
+      this.block.stopped = true;
+      this.#interruption = reason;
+      this.#wake();
+      this.flow.sagas.noteChange();
+    }
+  }
+
+  /** Returns the result of the function. The promise of a saga that was cancelled never settles. */
+  async run(body: Body): Promise<unknown> {
+    const { sagas, attempt } = this.flow;
+    let ending: Ending;
+    sagas.add(this);
     try {
-      const call = async (): Promise<Result> => body((name, undo) => this.#add(name, undo));
-      const result = await new Promise<Result | undefined>((resolve, reject) => {
-        // In a replay of a failed saga, the function may be left waiting for steps that must not start.
-        block.resume = () => void unobserved(() => this.#settled().then(() => resolve(undefined)));
-        insideBlock(block, () => (running && !this.#nested ? running.sagaIo.watch(call) : call())).then(resolve, reject);
-      });
-      if (block.recorded === undefined) {
-        if (!block.closed) {
-          block.undos.forEach((_, name) => block.forget(name));
-        }
-        return result as Result;
-      }
-    } catch (e) {
-      if (block.recorded === undefined && !isFinal(e)) {
-        throw e;
-      }
-      error = e;
+      ending = { value: await this.#run(body) };
+    } catch (error) {
+      ending = { error };
     }
+    this.#hasSettled = true;
+    sagas.remove(this);
+    if (this.#isCancelled || (sagas.closing && !this.isNested && attempt.running)) {
+      return never();
+    }
+    if ("error" in ending) {
+      throw ending.error;
+    }
+    return ending.value;
+  }
+
+  async #run(body: Body): Promise<unknown> {
+    const { block, flow } = this;
+    const { session, replay } = flow;
+    flow.releasePlaces ??= keepPlaces(); // branches outlive the function, and must still find their block
+    if (!session.knows(COMPENSATIONS)) {
+      await replay.preparing(this.#checkLevel());
+    }
+    const ending = await this.#runBlock(body);
+    const hasFailed = ending !== undefined && "error" in ending && isFinal(ending.error);
+    if (ending && "value" in ending && !block.stopped && this.#isTakenOver && block.undos.size > 0 && !this.#hasRecordedUndo) {
+      // Without a marker, a replay would take it for a saga that had completed in time.
+      const [first] = block.undos.keys();
+      await replay.running(() => this.#mark(first!, CANCELLED));
+      return never();
+    }
+    if (ending && !block.stopped && !hasFailed) {
+      await this.#stayOpen(ending);
+    }
+    if (ending && !block.stopped && !hasFailed) {
+      return this.#complete(ending);
+    }
+    const cause = ending && "error" in ending ? ending.error : undefined;
     session.compensating++;
     try {
-      throw await this.#compensate(error);
+      throw await this.#compensate(this.#interruption === undefined ? cause : new Permanent(this.#interruption));
     } finally {
       session.compensating--;
+    }
+  }
+
+  async #checkLevel(): Promise<void> {
+    const { session, sagas } = this.flow;
+    // Without that level, a retry could continue after the compensations.
+    await session.need("a saga");
+    await session.has(COMPENSATIONS, true);
+    sagas.noteWhetherOpen();
+  }
+
+  /** Returns undefined if the saga has to compensate before its function has ended. */
+  #runBlock(body: Body): Promise<Ending | undefined> {
+    const { block } = this;
+    const { running } = this.flow.attempt;
+    const call = async (): Promise<unknown> => body((name, undo) => this.#add(name, undo));
+    return new Promise((resolve) => {
+      this.#wake = () => resolve(undefined);
+      // In a replay of a failed saga, the function may be left waiting for steps that must not start.
+      block.resume = () => void unobserved(() => this.#settled().then(() => this.#wake()));
+      insideBlock(block, () => (running && !this.isNested ? running.sagaIo.watch(call) : call())).then(
+        (value) => resolve({ value }),
+        (error: unknown) => resolve({ error }),
+      );
+      if (this.#interruption !== undefined) {
+        this.#wake();
+      }
+    });
+  }
+
+  /**
+   * Keeps the compensations of a function that has ended for as long as they may be needed. That is until the run ends after a
+   * retryable error, or if the task was cancelled first. After a lost race, it is until the handler awaits the saga again.
+   *
+   * A saga that is the last work of a cancelled task also compensates, because the task's caller never gets its result.
+   */
+  async #stayOpen(ending: Ending): Promise<void> {
+    const { block, promise } = this;
+    const { sagas, attempt, session } = this.flow;
+    if (this.isNested || !attempt.running) {
+      return;
+    }
+    while (this.#hasLost && !block.stopped && !this.#isTakenOver) {
+      await sagas.changed();
+    }
+    if (block.stopped || this.#isTakenOver) {
+      return;
+    }
+    if ("value" in ending && !block.outlastsCancellation && !sagas.closing) {
+      this.#isProvisional = session.history.cancelledAt !== undefined && block.outwards.length === 1;
+      if (!this.#isProvisional) {
+        return;
+      }
+    }
+    this.#hasSettled = true;
+    if ("error" in ending) {
+      promise.fail(ending.error);
+    } else if (!sagas.closing) {
+      promise.resolve(ending.value);
+    }
+    await new Promise<void>((wake) => (this.#wake = wake));
+  }
+
+  /** Passes on the outcome of a function. The inner sagas that a success leaves open keep their compensations. */
+  #complete(ending: Ending): unknown {
+    const { block } = this;
+    if ("error" in ending) {
+      throw ending.error;
+    }
+    if (block.closed && (this.#isTakenOver || this.#hasRecordedUndo)) {
+      return ending.value;
+    }
+    const inner = this.flow.sagas.inside(block);
+    for (const name of block.undos.keys()) {
+      if (!inner.some((saga) => saga.block.undos.has(name))) {
+        block.forget(name);
+      }
+    }
+    return ending.value;
+  }
+
+  /** Whether an outer saga has begun to compensate by this point of the history. A replay stops the outer block earlier. */
+  get #isTakenOver(): boolean {
+    const { given } = this.flow.session.history;
+    return this.block.outwards.slice(1).some(({ stopped, recordedAt = -1 }) => stopped && given >= recordedAt);
+  }
+
+  get #hasRecordedUndo(): boolean {
+    return [...this.block.undos.keys()].some((name) => this.#isRecorded(name));
+  }
+
+  /** Returns the position of a block's marker, if the history has it under this name. */
+  #findMarker(block: Block, name: string): number | undefined {
+    return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(name, block.note) }));
+  }
+
+  /** Stops a block that has begun to compensate in an earlier attempt. */
+  #followMarker(block: Block, position: number | undefined): void {
+    if (position !== undefined) {
+      block.stopped = true;
+      block.recordedAt = position;
+      block.recorded = String(read(this.flow.session.history.steps[position]!));
+      block.resume();
     }
   }
 
   #add(given: string, undo: () => unknown): void {
     const uses = this.flow.claimCompensation(given);
     const name = uses > 1 ? markerName(given, String(uses)) : given; // the saga fails, and must still run it
-    const { positions, steps } = this.flow.session.history;
-    for (const block of this.#block.outwards) {
+    for (const block of this.block.outwards) {
       block.undos.set(name, undo);
-      const at = positions.get(keyOf({ kind: "STEP_RUN", name: markerName(name, block.note) }));
-      if (at !== undefined) {
-        block.stopped = true;
-        block.recorded = String(read(steps[at]!));
-        block.resume();
-      }
+      this.#followMarker(block, this.#findMarker(block, name));
     }
     if (uses > 1) {
       throw new Permanent(`the name of compensation "${given}" is used twice in one attempt`);
@@ -83,22 +275,28 @@ export class Saga {
   /** Runs the compensations, and returns the saga's error. */
   async #compensate(error: unknown): Promise<Error> {
     const { flow } = this;
-    const block = this.#block;
+    const block = this.block;
     if (flow.attempt.stopping) {
-      return new Stopped(flow.attempt.stopping); // the next attempt decides
+      const stopped = new Stopped(flow.attempt.stopping); // the next attempt decides
+      flow.sagas.failure ??= { error: stopped };
+      return stopped;
     }
     const own = isFinal(error) ? error.message : undefined;
     // Of a step's own error, a replay has only the text.
     const fromStep = [...flow.permanent.values()].some((failure) => textOfTry(failure.error) === cut(own ?? "", MAX_ERROR));
     await this.#stop(own ?? "");
-    if (block.undos.size === 0 && flow.cancelling && !this.#nested) {
+    if (block.undos.size === 0 && flow.cancelling && !this.isNested) {
       await flow.applyCancels("saga"); // a child that has succeeded unnoticed adds its compensation in the replay
+    }
+    if (block.undos.size === 0 && this.#interruption !== undefined && this.#name !== undefined && !flow.sagas.closing) {
+      // A replay has to end the block at the same point, although there is nothing to undo.
+      await flow.replay.running(() => this.#mark(this.#name!, this.#interruption!));
     }
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
     const texts = [same ? own : block.recorded];
     for (const [name, undo] of [...block.undos].reverse()) {
       try {
-        await flow.step(name, async () => void (await undo()), undefined, true);
+        await this.#undo(name, undo);
       } catch (e) {
         if (!(e instanceof Permanent)) {
           flow.sagas.failure = { error: e };
@@ -109,32 +307,59 @@ export class Saga {
       }
       block.forget(name);
     }
+    const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
+    if (texts.length > 1 && (isInterrupted || flow.session.history.cancelledAt !== undefined)) {
+      flow.sagas.failure ??= { error: new Permanent(texts.join("\n")) }; // no branch would get the saga's error
+    }
+    if (texts[0] === LOST && texts.length === 1) {
+      return new Permanent(`${LOST}, so ${LOST_ADVICE}`);
+    }
     return same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
+  }
+
+  /** Runs one compensation as a step. Once an outer saga has taken over, this saga only replays its recorded ones. */
+  #undo(name: string, undo: () => unknown): Promise<unknown> {
+    const { flow } = this;
+    const started = flow.session.compensations;
+    if (!started.has(name)) {
+      if (this.block.outwards[1]?.closed && !this.#isRecorded(name)) {
+        return never();
+      }
+      started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, true)));
+    }
+    return started.get(name)!;
+  }
+
+  #isRecorded(step: string): boolean {
+    return this.flow.session.history.positions.has(keyOf({ kind: "STEP_RUN", name: step }));
   }
 
   /** Resolves when the block's branches have added all their compensations, which ordinary I/O may delay. */
   #settled(): Promise<void> {
     const { replay, attempt, session } = this.flow;
-    const { undos } = this.#block;
+    const { undos } = this.block;
+    if (this.#markerPosition !== undefined) {
+      return replay.turn(this.#markerPosition);
+    }
     return replay.until(({ gap, quiet }) => {
       const passedBefore = gap && (undos.size > 0 ? undos.has(gap.name) : !session.history.compensates);
       if (this.#compensating || passedBefore) {
         return true;
       }
-      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.#block) || replay.stalled(TIMES.stall));
+      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(TIMES.stall));
     });
   }
 
   /** Ends the block's other branches, and records that the saga is compensating. */
   async #stop(text: string): Promise<void> {
-    const { session, replay, markers, permanent } = this.flow;
-    const block = this.#block;
+    const { session, replay, permanent } = this.flow;
+    const block = this.block;
     block.stopped = true;
     if (replay.suspender.suspended) {
       await replay.until(() => true);
     }
     block.waits.forEach((wait) => wait.abandon());
-    if (!this.#nested) {
+    if (!this.isNested) {
       await this.#settled();
     }
     block.waits.forEach((wait) => wait.cancel());
@@ -148,16 +373,19 @@ export class Saga {
         session.consume(name + failure.error); // as a replay does
       }
       const [first] = block.undos.keys();
-      if (first !== undefined && block.recorded === undefined) {
-        session.history.count++;
-        await markers.record({ name: markerName(first, block.note), result: encode(cut(text, MAX_ERROR), "the saga's error"), content_type: CONTENT_TYPE });
+      if (first !== undefined) {
+        await this.#mark(first, text);
       }
     });
   }
-}
 
-/** Reports whether retrying the task cannot help. */
-function isFinal(error: unknown): error is Error {
-  const all = error instanceof AggregateError && error.errors.length > 0 && error.errors.every(isFinal); // from Promise.any
-  return all || error instanceof Permanent || error instanceof TaskFailed || error instanceof NotInTime;
+  /** Records that the saga is compensating, and why, unless an earlier attempt has done that. */
+  async #mark(name: string, text: string): Promise<void> {
+    const { session, markers } = this.flow;
+    const { block } = this;
+    if (block.recorded === undefined) {
+      session.history.count++;
+      await markers.record({ name: markerName(name, block.note), result: encode(cut(text, MAX_ERROR), "the saga's error"), content_type: CONTENT_TYPE });
+    }
+  }
 }

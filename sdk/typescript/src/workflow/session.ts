@@ -6,7 +6,7 @@ import { now } from "../core/pause.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import { Consumed, NEARLY_FULL } from "./consumed.js";
-import { History, keyOf } from "./history.js";
+import { History, keyOf, SAGA_WAIT } from "./history.js";
 import { RequestsInHand } from "./in-hand.js";
 import type { Owner } from "./needs.js";
 import { type Disagreement, owedDisagreement } from "./outcomes.js";
@@ -35,7 +35,10 @@ export class Session {
   updated = now();
   /** Counts sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it. */
   compensating = 0;
+  /** By name: the compensations that have been started. A saga that takes over from an inner one awaits the same step. */
+  readonly compensations = new Map<string, Promise<unknown>>();
   #flushing: Promise<void> | undefined;
+  #announcing: Promise<void> | undefined;
   #sendsAhead = true;
   #warnedOfDisagreement = false;
 
@@ -164,6 +167,26 @@ export class Session {
     }
   }
 
+  /** Tells the masters of an open saga, unless they know of it. It returns the request that is under way, if there is one. */
+  announceSaga(): Promise<void> | undefined {
+    if (this.history.lacksSagaWait) {
+      this.#announcing = this.#announceSaga().finally(() => (this.#announcing = undefined));
+    }
+    return this.#announcing;
+  }
+
+  async #announceSaga(): Promise<void> {
+    const { open } = this.history;
+    open.set(keyOf(SAGA_WAIT), SAGA_WAIT);
+    try {
+      const { outcome } = await this.ask({ ask: "waits", start: [SAGA_WAIT] });
+      this.confirm(SAGA_WAIT.name, outcome);
+    } catch (e) {
+      open.delete(keyOf(SAGA_WAIT));
+      throw e;
+    }
+  }
+
   /** Starts waits while the attempt continues, if the feature level allows it. */
   flush(): Promise<void> | undefined {
     if (this.history.starts.size > 0) {
@@ -175,6 +198,9 @@ export class Session {
   async #flush(): Promise<void> {
     const { starts, open } = this.history;
     while ((await this.has()) && starts.size > 0) {
+      if (this.history.lacksSagaWait) {
+        starts.set(keyOf(SAGA_WAIT), SAGA_WAIT); // a child task may have an effect that the saga has to undo
+      }
       const start = fitting(starts, MAX_START_BYTES);
       const move = (from: Map<string, Json>, to: Map<string, Json>): void => start.forEach((park) => from.delete(keyOf(park)) && to.set(keyOf(park), park));
       move(starts, open);

@@ -2,7 +2,7 @@
 
 import { duration, seconds } from "../core/durations.js";
 import type { Json } from "../core/values.js";
-import { type History, isSignal, keyOf, type Moment, SIGNAL, sortable } from "./history.js";
+import { type History, isSignal, keyOf, type Moment, SAGA_WAIT, SIGNAL, sortable } from "./history.js";
 import type { Durable } from "./wait.js";
 
 /** What became of a signal's payload. */
@@ -162,7 +162,7 @@ export class Signals {
   /** Reports whether a signal has ended a wait that this run of the handler has yet to make. */
   expects({ name, index = 0, since }: Json, matches: readonly Match[]): boolean {
     const settled = this.#has(name, index) || index <= (this.#abandoned.get(name) ?? -1);
-    return since !== undefined && !settled && !matches.some(({ wait }) => wait.name === name);
+    return since !== undefined && name !== SAGA_WAIT.name && !settled && !matches.some(({ wait }) => wait.name === name);
   }
 
   /** Gives the handler a signal, or its timeout. */
@@ -220,21 +220,40 @@ export class Signals {
   }
 
   /** Returns the `signals` of a completion, and the names of the signals that it would drop. */
-  summary(): { signals: Json[]; dropped: string[] } {
+  summary({ submit_time, round }: Json): { signals: Json[]; dropped: string[] } {
     const names = [...new Set([...this.history.sent.keys(), ...this.#nonePending])];
+    // A task that has received no signal passes on only those that came after its submit.
+    const passesOnAfter = this.#received.size > 0 || round ? "" : sortable(submit_time);
     return {
       signals: names.map((name) => ({ name, count: this.#read(name).count, none_pending: this.#nonePending.has(name) })),
-      dropped: names.filter((name) => this.#read(name).left && !this.#nonePending.has(name)),
+      dropped: names.filter((name) => !this.#nonePending.has(name) && this.#dropsAny(name, passesOnAfter)),
     };
+  }
+
+  /** Reports whether a success would lose a signal. The masters pass those of signal-with-start on to a successor. */
+  #dropsAny(name: string, passesOnAfter: string): boolean {
+    for (let index = this.#read(name).count; index < (this.history.sent.get(name) ?? 0); index++) {
+      const signal = this.#unreceived(name, index);
+      if (signal && !(signal.passes_on && sortable(signal.time) > passesOnAfter)) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** Returns a signal that was sent, and was neither received nor skipped. */
+  #unreceived(name: string, index: number): Json | undefined {
+    const { positions, steps } = this.history;
+    const step = steps[positions.get(keyOf({ kind: SIGNAL, name, index })) ?? -1];
+    return step && !step.error && !this.#undecodable.has(step) && !this.#has(name, index) ? step : undefined;
   }
 
   /** Returns the index of the first signal that was neither received nor skipped, and whether it has been sent. */
   #read(name: string): { count: number; left: boolean } {
-    const { positions, steps, sent } = this.history;
+    const { sent } = this.history;
     let count = this.#received.get(name)?.first ?? 0;
     for (; count < (sent.get(name) ?? 0); count++) {
-      const step = steps[positions.get(keyOf({ kind: SIGNAL, name, index: count })) ?? -1];
-      if (step && !step.error && !this.#undecodable.has(step) && !this.#has(name, count)) {
+      if (this.#unreceived(name, count)) {
         return { count, left: true };
       }
     }

@@ -258,6 +258,13 @@ export class Step {
     if (flushing) {
       await flushing;
     }
+    // A saga's first step need not wait for the masters, unless its compensation was added before it.
+    const announcing = session.announceSaga();
+    if (announcing && flow.sagas.hasCompensations) {
+      await announcing;
+    } else {
+      announcing?.catch(() => undefined); // the next step repeats the request
+    }
     if (this.#afterStop) {
       // A limiter starts its next step before the error has reached the handler.
       await new Promise((resolve) => setImmediate(resolve));
@@ -429,6 +436,10 @@ export class Step {
 /** @internal Has the masters record a step. `turn` resolves when the handler may see it. */
 export async function record(flow: Workflow, step: Json): Promise<{ turn: Promise<void> }> {
   const { session, replay } = flow;
+  const announcing = replay.over ? undefined : session.announceSaga();
+  if (announcing) {
+    await announcing.catch(() => undefined); // the step has had its effect, and must be recorded all the same
+  }
   if (replay.over) {
     return { turn: new Promise(() => undefined) };
   }

@@ -9,7 +9,7 @@ import { Permanent } from "../core/errors.js";
 import { HANDLER_REPORTS, KEPT_HANDLERS } from "../core/feature.js";
 import { now, onAbort } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { keyOf } from "./history.js";
+import { keyOf, SAGA_WAIT } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
 import * as level4 from "./level4.js";
 import type { Run, SuspendAnswer, SuspendRequest } from "./needs.js";
@@ -177,8 +177,14 @@ export class Suspender {
   }
 
   #changes(matches: Match[]): SuspendRequest["changes"] {
-    const { starts, cancels } = this.session.history;
+    const { history } = this.session;
+    const { starts, cancels } = history;
     const { start, cancel } = this.replay.signals.changes(matches);
+    if (history.lacksSagaWait && !starts.has(keyOf(SAGA_WAIT))) {
+      start.push(SAGA_WAIT);
+    } else if (history.hasSpareSagaWait) {
+      cancel.push(SAGA_WAIT);
+    }
     return { start: [...starts.values(), ...start], cancel: [...cancels, ...cancel] };
   }
 

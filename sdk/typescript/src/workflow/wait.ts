@@ -7,7 +7,7 @@ import { expectRejection } from "./rejections.js";
 
 /** A durable wait. It is an ordinary promise that can also be given up. */
 export interface Wait<T> extends Promise<T> {
-  /** Gives the wait up, and cancels its child tasks. The promise then never settles. */
+  /** Gives the wait up, and cancels its child tasks. A saga compensates. The promise then never settles. */
   cancel(): void;
 }
 

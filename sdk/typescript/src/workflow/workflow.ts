@@ -9,6 +9,7 @@ import { decodedSize, SEALED } from "../core/sizes.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { Admission } from "./admission.js";
+import { Cancellation } from "./cancellation.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
@@ -16,9 +17,8 @@ import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
 import type { Owner } from "./needs.js";
 import { runningBlock, runningStep } from "./place.js";
-import { noteDurableTurn, own, unobserved } from "./promises.js";
+import { noteDurableTurn, unobserved } from "./promises.js";
 import { Publisher, VALIDATOR } from "./published.js";
-import { expectRejection } from "./rejections.js";
 import { Replay } from "./replay.js";
 import { checkRestart } from "./restarts.js";
 import { Saga } from "./saga.js";
@@ -100,7 +100,8 @@ export class Workflow {
   readonly admission: Admission;
   readonly markers = new Markers(this);
   readonly leftovers = new Leftovers();
-  readonly sagas = new Sagas();
+  readonly sagas: Sagas;
+  readonly cancellation: Cancellation;
   /** By step: the index of its next failure. */
   readonly tries = new Map<string, number>();
   /** By step: a permanent error that is not recorded. */
@@ -124,7 +125,9 @@ export class Workflow {
     this.#digests = new InputDigests(this.session, this.#used);
     this.replay = new Replay(this.session, this.leftovers);
     this.replay.over = attempt.finished;
-    this.admission = new Admission(this.session, this.replay, this.sagas);
+    this.sagas = new Sagas(this.session);
+    this.cancellation = new Cancellation(this.session, this.replay, this.sagas);
+    this.admission = new Admission(this.session, this.replay, this.sagas, this.cancellation);
     this.publisher = new Publisher(this);
   }
 
@@ -192,7 +195,7 @@ export class Workflow {
         }
         left = left === undefined ? undefined : toSeconds(left) - waited;
       }
-    });
+    }, name);
   }
 
   /** Waits for the next signal. `waited` is the seconds of the timeout that it has used. */
@@ -256,7 +259,7 @@ export class Workflow {
   /** Has the completion say how far the handler has read its signals, and warns of the rest. */
   async reportSignals(): Promise<void> {
     const { attempt, session } = this;
-    const { signals, dropped } = this.replay.signals.summary();
+    const { signals, dropped } = this.replay.signals.summary(attempt.assignment);
     if (dropped.length > 0) {
       session.warn(`the handler has returned without receiving the signals ${JSON.stringify(dropped)}`);
     }
@@ -267,12 +270,17 @@ export class Workflow {
 
   /**
    * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. It only
-   * warns of a child that a branch still awaits, because that branch may have lost a race.
+   * warns if a branch is still waiting, because that branch may have lost a race before it got to await its child.
    */
   checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
     const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
+    if (open.length === 0) {
+      return undefined;
+    }
+    const { suspender, signals } = this.replay;
     const describe = (calls: typeof open): string | undefined => describeOpenCalls(ending, calls.flatMap(([, unfinished]) => unfinished()));
-    const forgotten = describe(open.filter(([promise]) => !promise.awaited));
+    const hasBranch = this.sagas.hasOpen || this.leftovers.isAwaited || suspender.awaited(signals.match()) !== undefined;
+    const forgotten = !hasBranch && describe(open.filter(([promise]) => !promise.awaited));
     if (forgotten) {
       return new Permanent(forgotten);
     }
@@ -498,6 +506,7 @@ export class Workflow {
     if (!this.replay.over) {
       this.draining = true;
       await this.replay.until(({ quiet }) => quiet);
+      await this.session.announceSaga()?.catch(() => undefined); // the task may be cancelled before its next attempt
       this.draining = false;
     }
   }
@@ -507,6 +516,16 @@ export class Workflow {
     this.draining = true;
     await this.sagas.finished();
     this.draining = false;
+  }
+
+  /** Resolves when the sagas that a handler leaves open have compensated. It rejects if the attempt is stopped before that. */
+  async closeSagas(): Promise<void> {
+    this.draining = true;
+    await this.sagas.closeAll();
+    this.draining = false;
+    if (this.sagas.hasOpen) {
+      throw new Stopped(this.attempt.stopping!);
+    }
   }
 
   /** Resolves when a handler that has returned has repeated its rejections, in branches that it has not awaited. */
@@ -526,8 +545,17 @@ export class Workflow {
     return this.#operation(async () => {
       const { attempt, session, replay } = this;
       this.#check("STEP_RESTART", "restart");
+      if (session.history.cancelledAt !== undefined) {
+        this.cancellation.reach();
+        return never();
+      }
       const cutOff = session.requests.cutOff();
-      await replay.preparing(session.need("a restart"));
+      const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
+      this.sagas.closing = true;
+      await replay.preparing(session.need("a restart")).catch((e: unknown) => {
+        this.sagas.closing = false;
+        throw e;
+      });
       const forgotten = this.checkOpenCalls("restarted");
       if (forgotten) {
         session.fail(forgotten);
@@ -540,8 +568,9 @@ export class Workflow {
         await replay.until(() => true);
       }
       await checkRestart(session, replay, cutOff);
-      const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
-      attempt.running?.suspend("restart", { restart: { payload, content_type: contentType, received: replay.signals.received() } });
+      const received = replay.signals.received(); // the input lacks the signals that other branches get from now on
+      await this.closeSagas().catch((e: unknown) => session.fail(e));
+      attempt.running?.suspend("restart", { restart: { payload, content_type: contentType, received } });
       return never();
     });
   }
@@ -559,16 +588,8 @@ export class Workflow {
     } while (token);
   }
 
-  saga<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
-    this.replay.suspender.noteActivity();
-    if (this.replay.over) {
-      return never();
-    }
-    const fail = (error: unknown): never => {
-      expectRejection(error);
-      throw error;
-    };
-    return own(unobserved(() => new Saga(this).run(body).catch(fail)));
+  saga(body: (onFailure: OnFailure) => unknown): Durable<any> {
+    return this.#operation((promise) => new Saga(this, promise).run(body));
   }
 
   /** Ends the run, after its middleware. */
@@ -605,11 +626,13 @@ export class Workflow {
         isUnfinished = false;
         end();
       }
-    });
+    }, name);
   }
 
-  #operation(run: (promise: Durable<unknown>) => Promise<unknown>): Durable<any> {
+  /** `name` is that of a step or a wait of the handler. */
+  #operation(run: (promise: Durable<unknown>) => Promise<unknown>, name?: string): Durable<any> {
     const { running } = this.attempt;
+    const { history } = this.session;
     const promise = Durable.make();
     promise.block = runningBlock();
     promise.block?.outwards.forEach((block) => block.waits.push(promise));
@@ -626,11 +649,17 @@ export class Workflow {
     const settle = (act: () => void): void => {
       if (continues()) {
         this.leftovers.delete(promise);
+        if (history.given > (history.cancelledAt ?? Infinity)) {
+          promise.block?.outwards.forEach((block) => (block.outlastsCancellation = true));
+        }
         noteDurableTurn();
         act();
       }
     };
     this.replay.progress();
+    if (this.releasePlaces) {
+      this.sagas.noteOperation(promise.block, name);
+    }
     void unobserved(() =>
       run(promise).then(
         (value) => settle(() => promise.resolve(value)),

@@ -1,0 +1,94 @@
+/**
+ * The compensating run of a task that was cancelled, or has passed its deadline, inside a saga.
+ *
+ * The handler is replayed, and whatever it newly asks for never settles. When it can get no further, its open sagas
+ * compensate and the run ends.
+ */
+
+import { Stopped } from "../core/errors.js";
+import { isFinal } from "./failure.js";
+import type { Replay } from "./replay.js";
+import type { Sagas } from "./sagas.js";
+import type { Session } from "./session.js";
+import { TIMES } from "./times.js";
+
+/** @internal Ends one compensating run. */
+export class Cancellation {
+  #hasBegun = false;
+  /** Whether a branch has got as far as the history goes. */
+  #isReached = false;
+  #hasReturned = false;
+  #handlerFailure: { error: unknown } | undefined;
+
+  constructor(
+    readonly session: Session,
+    readonly replay: Replay,
+    readonly sagas: Sagas,
+  ) {
+    // A wait is left open if the history has only signals for it that it skips.
+    replay.reachCancellation = () => {
+      const isFirst = !this.#hasBegun;
+      this.reach();
+      return isFirst;
+    };
+  }
+
+  /** Notes that a branch has asked for something that the history lacks. */
+  reach(): void {
+    this.#isReached = true;
+    this.#begin();
+  }
+
+  noteReturn(): void {
+    this.#hasReturned = true;
+    this.reach();
+  }
+
+  /** Notes the handler's error, which may be its reaction to a cancelled child task. */
+  noteError(error: unknown): void {
+    this.#isReached ||= isFinal(error);
+    this.#handlerFailure = { error };
+    this.#begin();
+  }
+
+  #begin(): void {
+    if (!this.#hasBegun) {
+      this.#hasBegun = true;
+      this.#compensate().catch((e: unknown) => this.session.fail(e));
+    }
+  }
+
+  async #compensate(): Promise<void> {
+    const { session, replay, sagas } = this;
+    const { attempt, history } = session;
+    // The handler may continue after a saga that has failed, and then replay more sagas.
+    do {
+      await sagas.finished();
+      await replay.until(({ gap, quiet }) => sagas.compensating || (quiet && this.#hasReplayedAll(gap !== undefined)));
+    } while (sagas.compensating);
+    if (!this.#isReached && history.unreached().length > 0) {
+      throw this.#handlerFailure!.error; // the replay has failed before it has found all compensations
+    }
+    if (!this.#hasReturned) {
+      sagas.confirmAll();
+    }
+    await sagas.closeAll();
+    if (sagas.failure) {
+      throw sagas.failure.error;
+    }
+    if (attempt.stopReason) {
+      throw new Stopped(attempt.stopReason);
+    }
+    attempt.running?.endCompensated();
+  }
+
+  /** Ordinary I/O may delay a branch on its way to a recorded step, or to a compensation. */
+  #hasReplayedAll(hasGap: boolean): boolean {
+    const { replay } = this;
+    const { running, began, deadline } = this.session.attempt;
+    if (running?.io?.busy) {
+      return replay.stalled(Math.min(hasGap ? TIMES.firstRun : TIMES.stall, (deadline - began) / 2));
+    }
+    return !hasGap || replay.passesGaps();
+  }
+}

@@ -1,0 +1,435 @@
+/** An open saga compensates when its task is cancelled, when it loses a race, and when its handler ends without it. */
+
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { type Attempt, Client, client, Permanent, type Submitted, type Task, task, TaskCancelled, TaskDead, type Wait } from "taskraft";
+import { inline, replay } from "taskraft/testing";
+import { flow, newKeys, PATIENCE, serve, useMaster } from "./flows.js";
+import { inProcess, inThread } from "./heavy.js";
+import { until, withoutStreams } from "./mocks.js";
+import { MASTER } from "./places.js";
+
+useMaster();
+
+const RETRIED = { maxAttempts: 3, backoff: [0.001, 0.001] } as const;
+
+/** The effects of one test's workflows. */
+class Shop {
+  readonly effects: string[] = [];
+
+  step({ step }: Attempt, name: string): Promise<number> {
+    return step(name, () => this.effects.push(name));
+  }
+
+  /** Starts a saga that has an effect, adds its compensation, and continues with `rest`. */
+  saga<Result>(attempt: Attempt, name: string, rest: () => Result | Promise<Result>): Wait<Result> {
+    return attempt.saga(async (onFailure) => {
+      await this.step(attempt, name);
+      onFailure(`undo ${name}`, () => this.effects.push(`undo ${name}`));
+      return rest();
+    });
+  }
+
+  readonly order = (attempt: Attempt): Wait<unknown> => this.saga(attempt, "charge", () => attempt.waitSignal("approve"));
+}
+
+async function waitsFor(sent: Submitted<unknown>, name: string): Promise<void> {
+  const isWaiting = async (): Promise<boolean> => {
+    const { state, waits } = await sent.get();
+    return state === "SCHEDULED" && waits.some((wait) => wait.name === name);
+  };
+  await until(isWaiting, `the wait for ${name}`);
+}
+
+async function cancel(sent: Submitted<unknown>): Promise<void> {
+  assert.ok(await sent.cancel("no longer wanted"));
+  await assert.rejects(sent.result(PATIENCE), (e) => e instanceof TaskCancelled && e.reason === "no longer wanted");
+}
+
+type Handler = (attempt: Attempt, shop: Shop) => Promise<unknown>;
+
+/** Handlers that are cancelled while they wait for "approve", with their effects. */
+const cancelled: Record<string, [Handler, string[]]> = {
+  "an open saga": [(a, shop) => shop.order(a), ["charge", "undo charge"]],
+  "nested sagas, innermost first": [(a, shop) => shop.saga(a, "reserve", () => shop.order(a)), ["reserve", "charge", "undo charge", "undo reserve"]],
+  "sagas in two branches": [
+    (a, shop) => Promise.all([shop.saga(a, "reserve", () => a.sleep("hold", "1h").then(() => a.waitSignal("late"))), a.step("first", () => 0).then(() => shop.order(a))]),
+    ["reserve", "charge", "undo charge", "undo reserve"],
+  ],
+  "only the second of two sagas in a row": [(a, shop) => shop.saga(a, "reserve", () => 0).then(() => shop.order(a)), ["reserve", "charge", "undo charge"]],
+  "a saga after one that has failed": [
+    (a, shop) => shop.saga(a, "reserve", () => Promise.reject(new Permanent("sold out"))).catch(() => shop.order(a)),
+    ["reserve", "undo reserve", "charge", "undo charge"],
+  ],
+  "nothing after the saga has completed": [(a, shop) => shop.saga(a, "charge", () => 0).then(() => a.waitSignal("approve")), ["charge"]],
+  "without the handler's own cleanup": [(a, shop) => shop.order(a).finally(() => shop.step(a, "cleanup")), ["charge", "undo charge"]],
+  "what is added after ordinary I/O": [
+    (a, shop) =>
+      a.saga(async (onFailure) => {
+        const charge = async (): Promise<void> => {
+          await shop.step(a, "charge");
+          await setTimeout(30);
+          onFailure("undo charge", () => shop.effects.push("undo charge"));
+        };
+        await Promise.all([charge(), a.waitSignal("approve")]);
+      }),
+    ["charge", "undo charge"],
+  ],
+  "although the wait skips a signal": [
+    async (a, shop) => {
+      const never = { "~standard": { version: 1, vendor: "test", validate: () => ({ issues: [{ message: "no" }] }) } } as const;
+      await a.step("send", () => client().signal(a.task, "approve", 1, { requestId: "first" }));
+      await shop.saga(a, "charge", () => a.waitSignal("approve", { input: never }));
+    },
+    ["charge", "undo charge"],
+  ],
+};
+
+/** Makes a handler lose a race by a signal, once its saga waits. */
+const late = (attempt: Attempt): Promise<unknown> => attempt.waitSignal("late");
+
+/** Handlers that get the signal "late" while they wait for "approve", with their effects. They end after a replay. */
+const raced: Record<string, [Handler, string[]]> = {
+  "before the next step": [(a, shop) => Promise.race([shop.order(a), late(a)]).then(() => shop.step(a, "invoice")), ["charge", "undo charge", "invoice"]],
+  "in Promise.any, behind then": [(a, shop) => Promise.any([shop.order(a).then(String), late(a)]).then(() => shop.step(a, "invoice")), ["charge", "undo charge", "invoice"]],
+  "in a group that loses": [
+    (a, shop) => Promise.race([Promise.all([shop.order(a), a.waitSignal("other")]), late(a)]).then(() => shop.step(a, "invoice")),
+    ["charge", "undo charge", "invoice"],
+  ],
+  "when it is cancelled": [
+    async (a, shop) => {
+      const order = shop.order(a);
+      void order.finally(() => shop.effects.push("settled"));
+      await late(a);
+      order.cancel();
+      await shop.step(a, "invoice");
+    },
+    ["charge", "undo charge", "invoice"],
+  ],
+  "inside a saga that completes": [
+    (a, shop) => shop.saga(a, "reserve", () => Promise.race([shop.order(a), late(a)])).then(() => shop.step(a, "invoice")),
+    ["reserve", "charge", "undo charge", "invoice"],
+  ],
+  "at the return, if an async function hides the race": [
+    (a, shop) => Promise.race([(async () => [await shop.order(a)])(), late(a)]).then(() => shop.step(a, "invoice")),
+    ["charge", "invoice", "undo charge"],
+  ],
+  "and says so if it is awaited again": [
+    async (a, shop) => {
+      const order = shop.order(a);
+      await Promise.race([order, late(a)]);
+      await shop.step(a, "remind");
+      await assert.rejects(order, /the saga has lost a race, .* call it in an async function/);
+    },
+    ["charge", "undo charge", "remind"],
+  ],
+};
+
+type Start = (t: TestContext, tasks: Task<any, unknown>[]) => void;
+
+const starts: Record<string, Start> = {
+  kept: (t, tasks) => void serve(t, tasks),
+  replayed: (t, tasks) => void serve(t, tasks, { maxKept: 0 }),
+  inlined: (t, tasks) => t.after(inline(tasks).close),
+};
+
+for (const [mode, start] of Object.entries(starts)) {
+  describe(mode, () => {
+    const submit = (t: TestContext, handler: (attempt: Attempt) => unknown, options = {}, ...others: Task<any, unknown>[]): Promise<Submitted<unknown>> => {
+      const definition = flow(handler, options);
+      start(t, [definition, ...others]);
+      return definition.submit();
+    };
+
+    for (const [what, [handler, effects]] of Object.entries(cancelled)) {
+      test(`a cancellation compensates ${what}`, async (t) => {
+        const shop = new Shop();
+        const sent = await submit(t, (attempt) => handler(attempt, shop), { keys: newKeys() });
+        await waitsFor(sent, "approve");
+        await cancel(sent);
+        assert.deepEqual(shop.effects, effects);
+      });
+    }
+
+    for (const [when, [handler, effects]] of Object.entries(raced)) {
+      test(`a saga that loses a race compensates ${when}`, async (t) => {
+        const shop = new Shop();
+        const sent = await submit(t, (attempt) => handler(attempt, shop).then(() => attempt.waitSignal("end")));
+        await waitsFor(sent, "approve");
+        await sent.signal("late");
+        await waitsFor(sent, "end");
+        await sent.signal("end");
+        await sent.result(PATIENCE);
+        assert.deepEqual(shop.effects, effects);
+      });
+    }
+
+    test("a block whose last step is running at the cancellation compensates, and nothing follows it", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        await attempt.saga(async (onFailure) => {
+          await attempt.step("charge", async () => {
+            await client().task(attempt.task).cancel();
+            await until(() => attempt.stopping, "the stop");
+            shop.effects.push("charge");
+          });
+          onFailure("refund", () => shop.effects.push("refund"));
+        });
+        await shop.step(attempt, "ship");
+      });
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["charge", "refund"]);
+    });
+
+    test("a saga compensates if the cancellation overtakes the result of its task", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        await shop.saga(attempt, "charge", () => 0);
+        await client().task(attempt.task).cancel();
+      });
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+    });
+
+    test("a child compensates before its parent", async (t) => {
+      const shop = new Shop();
+      let childId = 0;
+      const child = flow((attempt) => {
+        childId = attempt.task;
+        return shop.order(attempt);
+      });
+      const sent = await submit(t, (attempt) => shop.saga(attempt, "reserve", () => attempt.callTask("pay", child.call())), {}, child);
+      await until(() => childId, "the child");
+      await waitsFor(client().task(childId), "approve");
+      await cancel(sent);
+      assert.deepEqual(shop.effects, ["reserve", "charge", "undo charge", "undo reserve"]);
+    });
+
+    test("a kill does not compensate, and the cancellation of the dead task does", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, shop.order);
+      await waitsFor(sent, "approve");
+      await sent.kill();
+      await assert.rejects(sent.result(PATIENCE), TaskDead);
+      assert.deepEqual(shop.effects, ["charge"]);
+      await cancel(sent);
+      assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+    });
+
+    test("a saga stays open after a retryable error", async (t) => {
+      const shop = new Shop();
+      const failing = (attempt: Attempt): Promise<unknown> => attempt.step("check", () => Promise.reject(new Error("down")));
+      const sent = await submit(t, (attempt) => Promise.all([shop.order(attempt), shop.saga(attempt, "reserve", () => failing(attempt))]), RETRIED);
+      await assert.rejects(sent.result(PATIENCE), /down/);
+      assert.deepEqual(shop.effects, ["charge", "reserve"]);
+      await cancel(sent);
+      assert.deepEqual(shop.effects, ["charge", "reserve", "undo reserve", "undo charge"]);
+    });
+
+    test("a compensation that fails is retried, and a permanent failure makes the task dead", async (t) => {
+      const shop = new Shop();
+      const errors = [new Error("down"), new Permanent("no such payment")];
+      const refund = (): unknown => (errors.length > 0 ? Promise.reject(errors.shift()) : shop.effects.push("refund"));
+      const sent = await submit(t, (attempt) => attempt.saga((onFailure) => (onFailure("refund", refund), attempt.waitSignal("approve"))), RETRIED);
+      await waitsFor(sent, "approve");
+      await sent.cancel();
+      await assert.rejects(sent.result(PATIENCE), (e) => e instanceof TaskDead && /compensation "refund" failed: no such payment/.test(e.error));
+      await (mode === "inlined" ? sent.cancel() : sent.retry());
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["refund"]);
+    });
+
+    test("a replay that fails before its saga is retried", async (t) => {
+      const shop = new Shop();
+      let failures = 0;
+      const sent = await submit(t, (attempt) => (failures-- > 0 ? Promise.reject(new Error("no configuration")) : shop.order(attempt)), RETRIED);
+      await waitsFor(sent, "approve");
+      failures = 1;
+      await cancel(sent);
+      assert.deepEqual([shop.effects, failures < 0], [["charge", "undo charge"], true]);
+    });
+
+    test("a step that finishes after its saga has lost is compensated", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        let hasLost = false;
+        let isCharging = false;
+        const charge = async (): Promise<void> => {
+          isCharging = true;
+          await until(() => hasLost, "the race");
+          shop.effects.push("charge");
+        };
+        const paying = attempt.saga((onFailure) => attempt.step("charge", charge).then(() => onFailure("refund", () => shop.effects.push("refund"))));
+        await Promise.race([paying, attempt.step("voucher", () => until(() => isCharging, "the charge"))]);
+        hasLost = true;
+        await shop.step(attempt, "ship");
+        await attempt.sleep("replay", 0);
+      });
+      await sent.result(PATIENCE);
+      assert.deepEqual(shop.effects, ["charge", "refund", "ship"]);
+    });
+
+    test("a lost saga without compensations leaves its signal, also in a replay", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        await Promise.race([attempt.saga(() => attempt.waitSignal("approve").then(() => shop.step(attempt, "charge"))), late(attempt)]);
+        await attempt.waitSignal("next");
+        const approval = await attempt.waitSignal("approve");
+        await attempt.sleep("replay", 0);
+        return approval;
+      });
+      await waitsFor(sent, "approve");
+      await sent.signal("late");
+      await waitsFor(sent, "next");
+      await sent.signal("approve", "yes");
+      await sent.signal("next");
+      assert.deepEqual([await sent.result(PATIENCE), shop.effects], ["yes", []]);
+    });
+
+    test("a saga continues if it is awaited again before the handler's next effect", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        const order = shop.order(attempt);
+        await Promise.race([order, late(attempt)]);
+        return (await Promise.all([shop.step(attempt, "remind"), order]))[1];
+      });
+      await waitsFor(sent, "approve");
+      await sent.signal("late");
+      await until(() => shop.effects.includes("remind"), "the reminder");
+      await sent.signal("approve", "yes");
+      assert.deepEqual([await sent.result(PATIENCE), shop.effects], ["yes", ["charge", "remind"]]);
+    });
+
+    test("a lost saga compensates before a permanent error, and stops the task if that fails", async (t) => {
+      const shop = new Shop();
+      const gaveUp = flow((attempt) => Promise.race([shop.order(attempt), late(attempt)]).then(() => Promise.reject(new Permanent("too late"))));
+      const stuck = flow(async (attempt) => {
+        const order = attempt.saga((onFailure) => (onFailure("refund", () => Promise.reject(new Permanent("no"))), attempt.waitSignal("approve")));
+        await Promise.race([order, late(attempt)]);
+        await shop.step(attempt, "invoice");
+      });
+      start(t, [gaveUp, stuck]);
+      for (const [definition, error] of [[gaveUp, /too late/], [stuck, /has lost a race\ncompensation "refund" failed: no/]] as const) {
+        const sent = await definition.submit();
+        await waitsFor(sent, "approve");
+        await sent.signal("late");
+        await assert.rejects(sent.result(PATIENCE), error);
+      }
+      assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+    });
+
+    test("a saga whose error the handler swallows compensates before the task succeeds", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, (attempt) => shop.saga(attempt, "charge", () => attempt.step("ship", () => Promise.reject(new Error("down")))).catch(() => "failed"));
+      assert.deepEqual([await sent.result(PATIENCE), shop.effects], ["failed", ["charge", "undo charge"]]);
+    });
+
+    for (const where of ["inside", "beside"]) {
+      test(`a restart ${where} a saga compensates it first`, async (t) => {
+        const shop = new Shop();
+        const rounds = task(`rounds-${mode}-${where}`, { maxAttempts: 1 }, async (again: boolean, attempt): Promise<unknown> => {
+          const restart = (): Promise<never> => late(attempt).then(() => attempt.restart(true));
+          if (again) {
+            return shop.step(attempt, "second round");
+          }
+          return where === "inside" ? shop.saga(attempt, "charge", restart) : Promise.all([shop.order(attempt), restart()]);
+        });
+        start(t, [rounds]);
+        const sent = await rounds.submit(false);
+        await waitsFor(sent, "late");
+        await sent.signal("late");
+        await sent.result(PATIENCE);
+        assert.deepEqual(shop.effects, ["charge", "undo charge", "second round"]);
+      });
+    }
+
+    test("a replay of a failed saga does not undo the inner saga that had completed", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        const rest = (): Promise<never> => shop.saga(attempt, "charge", () => 0).then(() => Promise.reject(new Permanent("sold out")));
+        await shop.saga(attempt, "reserve", rest).catch(() => attempt.sleep("replay", 0));
+      });
+      await sent.result(PATIENCE);
+      assert.deepEqual(shop.effects, ["reserve", "charge", "undo reserve"]);
+    });
+  });
+}
+
+test("a saga compensates when its deadline passes", async (t) => {
+  const shop = new Shop();
+  const order = flow(shop.order, { deadline: 2 });
+  serve(t, [order]);
+  await assert.rejects(order.run(undefined, PATIENCE), (e) => e instanceof TaskDead && e.reason === "deadline");
+  assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+});
+
+test("a worker without a stream compensates, and neither its middleware nor its listeners see a success", async (t) => {
+  const shop = new Shop();
+  const order = flow(shop.order);
+  const proxy = await withoutStreams(`127.0.0.1:${MASTER + 2}`);
+  const seen: string[] = [];
+  const worker = serve(t, [order], {
+    client: new Client({ masters: [proxy.address] }),
+    maxKept: 0,
+    middleware: [(_input, _attempt, next) => next().then(() => seen.push("returned"), (e: Error) => seen.push(e.name))],
+    on: { completed: () => seen.push("completed"), failed: ({ error, dead }) => seen.push(`failed: ${(error as Error).message}, ${dead}`) },
+  });
+  t.after(() => worker.stop().then(() => proxy.close()));
+  const sent = await order.submit();
+  await waitsFor(sent, "approve");
+  await cancel(sent);
+  assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+  assert.deepEqual(seen, ["Parked", "Stopped", "failed: the handler has to end: cancelled, false"]);
+});
+
+test("an isolated handler compensates", async (t) => {
+  const worker = serve(t, [inThread, inProcess]);
+  const completed = t.mock.fn();
+  worker.on("completed", completed);
+  for (const isolated of [inThread, inProcess]) {
+    const file = join(mkdtempSync(join(tmpdir(), "taskraft-sagas-")), "effects");
+    const sent = await isolated.submit({ act: "saga", file });
+    await waitsFor(sent, "approve");
+    await cancel(sent);
+    assert.equal(readFileSync(file, "utf8"), "charge refund");
+  }
+  assert.equal(completed.mock.callCount(), 0);
+});
+
+test("a bulk kill does not compensate, and a bulk cancellation does", async (t) => {
+  const shop = new Shop();
+  const [killed, purged] = [flow(shop.order), flow(shop.order)];
+  serve(t, [killed, purged]);
+  const sent = [await killed.submit(), await purged.submit()];
+  await Promise.all(sent.map((one) => waitsFor(one, "approve")));
+  assert.equal((await client().tasks.kill(`kind=${killed.kind}`, { reason: "stop" })).count, 1);
+  await assert.rejects(sent[0]!.result(PATIENCE), TaskDead);
+  await client().tasks.cancel(`kind=${purged.kind}`);
+  await assert.rejects(sent[1]!.result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["charge", "charge", "undo charge"]);
+});
+
+test("a replay test follows a history before and after its compensations", async (t) => {
+  const shop = new Shop();
+  const order = flow(shop.order, { keys: newKeys() });
+  const first = serve(t, [order]);
+  const sent = await order.submit();
+  await waitsFor(sent, "approve");
+  const open = await replay(order, await sent.record());
+  assert.deepEqual([open.outcome, open.wouldRun, open.wouldWait], ["pending", [], []]);
+  await first.stop();
+  await sent.cancel();
+  assert.ok((await sent.get()).compensating);
+  const before = await replay(order, await sent.record());
+  assert.deepEqual([before.outcome, before.wouldRun, before.wouldWait, before.unused], ["pending", ["undo charge"], [], []]);
+  serve(t, [order]);
+  await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+  const after = await replay(order, await sent.record());
+  assert.deepEqual([after.outcome, after.compensated, after.wouldRun, after.unused], ["returned", true, [], []]);
+  assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+});
