@@ -163,7 +163,7 @@ test("the masters see no input of a retry, a restart, a child, a callback, a bat
   const worker = new Worker([card, parent], { log });
   t.after(() => worker.stop());
 
-  for (const payload of [card.call("4242 retry"), call("card", "4242 retry"), task("card", (_: string) => "").call("4242 retry")]) {
+  for (const payload of [card.call("4242 retry"), call("card", "4242 retry"), task("card", (input: string) => input).call("4242 retry")]) {
     const dead = await card.using({ queue: "inputs-plain" }).submit("invalid");
     await assert.rejects(dead.result(), TaskDead);
     await client.task(dead.id).retry({ payload });
