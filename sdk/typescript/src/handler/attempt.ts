@@ -288,7 +288,10 @@ export class Attempt {
     <Result>(name: string, act: () => Result | Promise<Result>): Promise<Sent<Result>>;
     <Result>(name: string, act: Act<Result>, policy: StepPolicy): Promise<Sent<Result>>;
   } {
-    return (name: string, act: Act<unknown>, policy?: StepPolicy) => this.#watchedFlow.step(name, act, policy);
+    return (name: string, act: Act<unknown>, policy?: StepPolicy) => {
+      this.running?.expectStep();
+      return this.flow.step(name, act, policy);
+    };
   }
 
   /**

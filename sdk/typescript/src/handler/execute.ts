@@ -7,7 +7,7 @@ import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { isFinal } from "../workflow/failure.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
-import { useHooks } from "../workflow/promises.js";
+import { useHooks, useHooksBriefly } from "../workflow/promises.js";
 import type { Attempt } from "./attempt.js";
 import type { Task } from "./task.js";
 
@@ -61,6 +61,13 @@ export class Execution {
   /** Begins to follow the races between waits. That slows down promises, so plain tasks do without it. */
   expectWaits(): void {
     this.#unhook ??= useHooks();
+  }
+
+  /** Begins to follow races only if the step that is being called goes into one, so that a sequence of steps stays fast. */
+  expectStep(): void {
+    if (!this.#unhook) {
+      useHooksBriefly(() => this.attempt.running === this && this.expectWaits());
+    }
   }
 
   #watch(): IoWatch {

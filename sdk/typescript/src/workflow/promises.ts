@@ -20,6 +20,8 @@ let serial = 0;
 let internal = false;
 let unsubscribed: object[] = []; // pending promises since the microtask began, or the latest `own`
 let isDurableTurn = false;
+let areHooksOn = false;
+let combinatorsSeen = 0;
 let supported: boolean | undefined;
 
 function init(promise: object, parent: object | undefined): void {
@@ -47,7 +49,7 @@ function settled(promise: object): void {
 
 /** Notes that a step or a wait causes what happens until no microtask is left. */
 export function noteDurableTurn(): void {
-  if (!isDurableTurn) {
+  if (areHooksOn && !isDurableTurn) {
     isDurableTurn = true;
     queueMicrotask(endTurnAfterMicrotasks);
   }
@@ -105,7 +107,26 @@ export function sharedHooks(create: () => Function): () => () => void {
 }
 
 /** Makes `combinator` and `traceOf` work until the returned function is called. */
-export const useHooks = sharedHooks(() => v8.promiseHooks.createHook({ init, before: forgetAll, settled }));
+export const useHooks = sharedHooks(() => {
+  const stop = v8.promiseHooks.createHook({ init, before: forgetAll, settled });
+  areHooksOn = true;
+  return () => {
+    areHooksOn = false;
+    stop();
+  };
+});
+
+/** Is `useHooks` until the running code awaits something. It calls `keep` if that code has passed a step or a wait to a combinator. */
+export function useHooksBriefly(keep: () => void): void {
+  const release = useHooks();
+  const seenBefore = combinatorsSeen;
+  queueMicrotask(() => {
+    if (combinatorsSeen > seenBefore) {
+      keep();
+    }
+    release();
+  });
+}
 
 /** Runs code of a handler. */
 export function observed<T>(act: () => T): T {
@@ -146,6 +167,7 @@ export function isOwn(promise: object): boolean {
 
 /** Returns the promise of the combinator that is subscribing to its members. The language makes it just before that. */
 export function combinator(): object | undefined {
+  combinatorsSeen++;
   return unsubscribed.at(-1);
 }
 
