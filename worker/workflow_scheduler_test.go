@@ -482,33 +482,6 @@ func (r *workflowRig) account(audits func(rigRequest) bool) rigHandler {
 	}
 }
 
-// selectingAccount is account without branches, so that it works in both forms.
-func (r *workflowRig) selectingAccount(ctx context.Context, balance int) (int, error) {
-	for withdrawals := 0; ; {
-		next := []*worker.Future[rigRequest]{depositRequest.Next(ctx, 0), withdrawRequest.Next(ctx, 0)}
-		i, err := worker.Select(ctx, next[0], next[1])
-		if err != nil {
-			return 0, err
-		}
-		request, err := next[i].Get(ctx)
-		switch {
-		case err != nil:
-		case i == 0:
-			balance += request.Value
-			err = request.Answer(ctx, balance)
-		case request.Value > balance:
-			err = request.Reject(ctx, "insufficient funds")
-		default:
-			balance -= request.Value
-			err = errors.Join(r.step(ctx, "pay ", withdrawals), request.Answer(ctx, balance))
-		}
-		if err != nil {
-			return 0, err
-		}
-		withdrawals += i
-	}
-}
-
 // A new step has its result at the end of the history, so other branches overtake its branch.
 func TestNewStepInABranch(t *testing.T) {
 	for name, c := range map[string]struct {

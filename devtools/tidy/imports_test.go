@@ -108,7 +108,7 @@ var layers = []layer{
 		reason: "every import would be initialised before each sandboxed command",
 	},
 	{
-		dir: "worker/command", local: []string{"internal/codec/blobref", "internal/command/cmdpayload", "internal/command/commandresult", "internal/command/stepport", "internal/calls/tracing", "worker", "worker/command/internal/stub"},
+		dir: "worker/command", local: []string{"internal/codec/blobref", "internal/command/cmdpayload", "internal/command/commandresult", "internal/command/stepport", "internal/calls/handlerinfo", "internal/calls/tracing", "worker", "worker/command/internal/stub"},
 		external: slices.Concat(openTelemetry, []string{"github.com/elastic/go-seccomp-bpf", "golang.org/x/net/bpf", "golang.org/x/sys/unix"}),
 		reason:   "it starts programs and asks the kernel to confine them",
 	},
