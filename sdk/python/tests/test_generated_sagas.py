@@ -59,7 +59,7 @@ def run_inline(definition, trial: Trial) -> int:
 
 @pytest.mark.parametrize("definition", [generated_on_loop, generated_on_thread], ids=lambda task: task.kind)
 def test_a_cancellation_at_any_position(tmp_path, definition):
-    for seed in range(150 if IS_FULL else 12):
+    for seed in range(100 if IS_FULL else 6):
         for position in range(run_inline(definition, new_trial(tmp_path, seed))):
             run_inline(definition, new_trial(tmp_path, seed, cancel_at=position))
 

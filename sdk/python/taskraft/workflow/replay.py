@@ -596,6 +596,8 @@ class Replay:
         if self.root is None or (futures and self._waiting.keys() == {self.root}):
             for future in futures:
                 future.set_exception(Parked(self._steps.park or {}))
+            for task in asyncio.all_tasks(self._loop) if self.root is None else ():  # asyncio would log Parked as a forgotten error
+                task.add_done_callback(lambda task: task.cancelled() or task.exception())
         else:  # gather and TaskGroup would take Parked for a result or an error
             self.close()
             self._steps.cancelled_root = True
