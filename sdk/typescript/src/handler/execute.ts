@@ -7,13 +7,19 @@ import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { isFinal } from "../workflow/failure.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
-import { useHooks, useHooksBriefly } from "../workflow/promises.js";
+import { afterRunningCode, useHooks } from "../workflow/promises.js";
 import type { Attempt } from "./attempt.js";
 import type { Task } from "./task.js";
 
 export type AnyTask = Task<any, unknown>;
 
 type Settle = (outcome: unknown) => void;
+
+/** After so many steps without a combinator, a handler's steps no longer pay for the hooks that follow races. */
+const PROBED_STEPS = 1000;
+
+/** By handler: for how many more steps the hooks are turned on. A handler that has combined a step keeps them. */
+const probesLeft = new WeakMap<object, number>();
 
 /** Calls the handler, and returns its value. It throws Parked if the task waits without it: the handler then never continues. */
 export function execute(task: AnyTask, input: unknown, attempt: Attempt): Promise<unknown> {
@@ -28,6 +34,7 @@ export class Execution {
   io: IoWatch | undefined;
   #sagaIo: IoWatch | undefined;
   #unhook: (() => void) | undefined;
+  #handler!: object;
 
   constructor(
     readonly attempt: Attempt,
@@ -49,6 +56,7 @@ export class Execution {
     const handle = async (): Promise<unknown> => task.handler(input, attempt);
     const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
     attempt.running = this;
+    this.#handler = task.handler;
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();
     }
@@ -65,9 +73,19 @@ export class Execution {
 
   /** Begins to follow races only if the step that is being called goes into one, so that a sequence of steps stays fast. */
   expectStep(): void {
-    if (!this.#unhook) {
-      useHooksBriefly(() => this.attempt.running === this && this.expectWaits());
+    if (this.#unhook) {
+      return;
     }
+    const left = probesLeft.get(this.#handler) ?? PROBED_STEPS;
+    const release = left > 0 ? useHooks() : undefined;
+    probesLeft.set(this.#handler, Math.max(left - 1, 0));
+    afterRunningCode((hasCombined) => {
+      if (hasCombined && this.attempt.running === this) {
+        probesLeft.set(this.#handler, Infinity);
+        this.expectWaits();
+      }
+      release?.();
+    });
   }
 
   #watch(): IoWatch {

@@ -116,16 +116,10 @@ export const useHooks = sharedHooks(() => {
   };
 });
 
-/** Is `useHooks` until the running code awaits something. It calls `keep` if that code has passed a step or a wait to a combinator. */
-export function useHooksBriefly(keep: () => void): void {
-  const release = useHooks();
+/** Calls `done` when the running code has awaited something, and tells it whether that code has passed a step or a wait to a combinator. */
+export function afterRunningCode(done: (hasCombined: boolean) => void): void {
   const seenBefore = combinatorsSeen;
-  queueMicrotask(() => {
-    if (combinatorsSeen > seenBefore) {
-      keep();
-    }
-    release();
-  });
+  queueMicrotask(() => done(combinatorsSeen > seenBefore));
 }
 
 /** Runs code of a handler. */
