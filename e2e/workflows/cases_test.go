@@ -39,7 +39,13 @@ var workflowCases = map[string]func(*caseRun){
 	"a refund keeps a failed fan-out":       func(r *caseRun) { testStartedRefundKeepsFailure(r, "fan") },
 	"a compensation's name is used twice":   testDuplicateCompensationName,
 	"an unrecordable result is no failure":  func(r *caseRun) { r.expectDead(r.start("unrecordable", nil), "charge") },
-	"an unsafe fallback causes a warning":   testUnsafeFallbackWarns,
+	"no fallback after an unrecorded error": testUnsafeFallbackDoesNotRun,
+	"a cancelled saga compensates":          testCancelledSagaCompensates,
+	"a child compensates before its parent": testChildCompensatesFirst,
+	"a saga is cancelled in its last step":  testSagaCancelledInItsLastStep,
+	"a saga compensates at its deadline":    testSagaCompensatesAtItsDeadline,
+	"a killed saga does not compensate":     testKilledSagaDoesNotCompensate,
+	"successors lose no event":              testSuccessorsLoseNoEvent,
 	"a child after a compensated saga":      func(r *caseRun) { r.expectResult(r.start("afterwards", nil), `"x"`) },
 	"a restart keeps signals":               testRestartKeepsSignals,
 	"all SDKs restart at the same point":    testShouldRestart,
@@ -242,23 +248,10 @@ func testDuplicateCompensationName(r *caseRun) {
 	r.expectEffects(id, "charge a", "charge b", "refund b", "refund a")
 }
 
-// testUnsafeFallbackWarns checks that a handler that falls back after an unrecorded step failure
-// gets a warning in its output. The fallback keeps running, so that its live output can be read.
-func testUnsafeFallbackWarns(r *caseRun) {
+func testUnsafeFallbackDoesNotRun(r *caseRun) {
 	id := r.start("fallback", nil)
-	var text strings.Builder
-	for update, err := range r.env.client.Follow(r.ctx, id) {
-		must(r.T, err)
-		for _, out := range update.Output {
-			text.Write(out.Data)
-		}
-		if strings.Contains(text.String(), "failed and runs again in a replay") {
-			_, _, err := r.env.client.Cancel(r.ctx, id, "the warning was read")
-			must(r.T, err)
-			return
-		}
-	}
-	r.Errorf("got the output %q, want a warning", text.String())
+	r.expectDead(id, "reset")
+	r.expectEffects(id, "card")
 }
 
 // checkCancelledBeforeStep checks that the task's history has the cancellation of call before step,

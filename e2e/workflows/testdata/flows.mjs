@@ -168,7 +168,7 @@ const twice = (_, a) =>
 define("twice", twice);
 define("afterwards", (_, a) => twice(_, a).catch(() => a.callTask("apology", pad.call(1))));
 
-define("fallback", (_, a) => a.step("card", () => flaky(a, "card", 100)).catch(() => a.step("invoice", () => setTimeout(3_600_000))));
+define("fallback", (_, a) => a.step("card", () => flaky(a, "card", 100)).catch(() => a.step("invoice", () => effect(a, "invoice"))));
 
 define("unrecordable", (_, { step }) => step("charge", () => 1n, {}).catch((e) => (e instanceof StepFailed ? "invoice" : Promise.reject(e))));
 
@@ -177,6 +177,40 @@ async function until(met) {
     await setTimeout(10);
   }
 }
+
+const hotel = define("hotel", (_, a) =>
+  a.saga(async (onFailure) => {
+    await a.step("reserve", () => effect(a, "reserve"));
+    onFailure("release", () => effect(a, "release"));
+    return a.waitSignal("confirm");
+  }),
+);
+
+define("trip", (_, a) =>
+  a.saga(async (onFailure) => {
+    await a.step("charge", () => effect(a, "charge"));
+    onFailure("refund", () => effect(a, "refund"));
+    await a.waitSignal("approve");
+    await a.callTask("hotel", hotel.call());
+    onFailure("check out", () => effect(a, "check out"));
+    onFailure("void", () => effect(a, "void"));
+    await a.step("ticket", () => (effect(a, "ticket"), until(() => times(a, "print") > 0)));
+  }),
+);
+
+define("digest", async (_, a) => {
+  const events = [];
+  try {
+    for (;;) {
+      events.push(await a.waitSignal("event", { timeout: 0.02 }));
+    }
+  } catch (e) {
+    if (!(e instanceof NotInTime)) {
+      throw e;
+    }
+  }
+  return a.step("mail", () => setTimeout(40, events));
+});
 
 define("branches", (_, a) =>
   a.saga(async (onFailure) => {

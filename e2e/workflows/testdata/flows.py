@@ -195,7 +195,7 @@ async def fallback() -> str:
     try:
         return await taskraft.step("card", flaky, "card", 100)
     except ConnectionError:
-        return await taskraft.step("invoice", asyncio.sleep, 3600, "invoice")
+        return await taskraft.step("invoice", effect, "invoice")
 
 
 @task
@@ -210,6 +210,39 @@ async def afterwards() -> str:
 def after(name: str) -> None:
     while not times(name):
         time.sleep(0.01)
+
+
+@task
+async def hotel() -> bool:
+    async with taskraft.Saga() as undo:
+        await taskraft.step("reserve", effect, "reserve")
+        undo.on_failure("release", effect, "release")
+        return await taskraft.wait_signal("confirm", bool)
+
+
+@task
+async def trip() -> None:
+    def ticket() -> None:
+        effect("ticket")
+        after("print")
+
+    async with taskraft.Saga() as undo:
+        await taskraft.step("charge", effect, "charge")
+        undo.on_failure("refund", effect, "refund")
+        await taskraft.wait_signal("approve")
+        await hotel.step("hotel")
+        undo.on_failure("check out", effect, "check out")
+        undo.on_failure("void", effect, "void")
+        await taskraft.step("ticket", ticket)
+
+
+@task
+async def digest() -> list[int]:
+    events = []
+    with contextlib.suppress(WaitTimeout):
+        while True:
+            events.append(await taskraft.wait_signal("event", int, timeout=0.02))
+    return await taskraft.step("mail", asyncio.sleep, 0.04, events)
 
 
 @task

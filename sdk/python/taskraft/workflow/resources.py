@@ -16,9 +16,8 @@ R = TypeVar("R")
 FindOpenWrite = Callable[[], bool]  # reports whether a step has made a change that is not committed
 
 _CHANGE = r"INSERT\s+INTO|UPDATE\s+\S+\s+(?:(?:AS\s+)?\S+\s+)?SET|DELETE\s+FROM|MERGE\s+INTO"
-_WRITE = re.compile(
-    rf"(?:\s|/\*.*?\*/|--[^\n]*\n)*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|WITH\b.*\b(?:{_CHANGE}))\b", re.IGNORECASE | re.DOTALL
-)
+_COMMENTS = r"(?:\s|/\*(?:[^*]|\*(?!/))*\*/|--[^\n]*\n)*"
+_WRITE = re.compile(rf"{_COMMENTS}(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|WITH\b.*\b(?:{_CHANGE}))\b", re.IGNORECASE | re.DOTALL)
 
 
 class Library:
