@@ -32,11 +32,43 @@ type sagaState struct {
 	cancellation *taskraftv1.Step // the signal cancellationID, or nil; it never changes during a run
 	openSagas    []*Saga          // the sagas of branches that have neither succeeded nor compensated, oldest first
 	reportsSagas bool             // the masters know the signal cancellationID
+	// lastSagas holds the outermost sagas that have succeeded in the replay of a cancelled task.
+	lastSagas []completedSaga
 	// compensating is the number of sagas that are compensating. A history limit may have caused
 	// their failure, so their steps may use the slack that the masters allow beyond the limits.
 	compensating int
 	// compensationErr holds the permanent errors of the compensations of a run that winds down.
 	compensationErr error
+}
+
+// completedSaga is a saga that has succeeded when the scheduler had this cursor.
+type completedSaga struct {
+	saga          *Saga
+	compensations []*compensation
+	cursor        int
+}
+
+// keepIfLastWork is called when a saga succeeds in branch b, which may be nil.
+func (s *Saga) keepIfLastWork(b *branch) {
+	h := s.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if b != nil && s.outer == nil && h.isCancelled() {
+		h.lastSagas = append(h.lastSagas, completedSaga{s, slices.Clone(s.compensations), b.scheduler.cursor})
+	}
+}
+
+// reopenLastSagas is called when the handler of a cancelled task succeeds. The task's caller never gets that
+// result, and so cannot undo it. The sagas that were the handler's last work therefore compensate. The caller
+// must hold history.mu.
+func (s *scheduler) reopenLastSagas() {
+	h := s.history
+	for _, last := range h.lastSagas {
+		if last.cursor == s.cursor {
+			last.saga.compensations = last.compensations
+			h.openSagas = append(h.openSagas, last.saga)
+		}
+	}
 }
 
 // isCancelled reports whether the task runs only to compensate. It needs no lock.
@@ -132,6 +164,18 @@ func (h *history) hasUnreachedWorkBeforeCancellation(sealer Sealer) bool {
 	return h.firstUnreached(h.steps[:end], sealer) != nil
 }
 
+// stopIfCancelledBeyondReach is called when no branch of a cancelled task can continue. If changed code has
+// ended the replay before the history does, the run may lack compensations.
+func (s *scheduler) stopIfCancelledBeyondReach() {
+	h := s.history
+	_, end := h.find(cancellationID)
+	if next := h.firstUnreached(h.steps[min(s.cursor, end):end], sealerFrom(s.outerCtx)); next != nil && s.phase == phaseRunning {
+		h.failForDisagreement(fmt.Errorf("the task was cancelled, but this replay does not get to %q, and may lack compensations: "+
+			"%s and retry it, or undo its work by hand", next.GetName(), restoreRemedy))
+		s.stopIfInterrupted()
+	}
+}
+
 // hasLostRace reports whether err results from a cancellation of the saga's context that has no cause. A
 // group gives a branch's error as the cause, and that error may still have the task retried.
 func (s *Saga) hasLostRace(b *branch, err error) bool {
@@ -186,6 +230,9 @@ func (s *scheduler) startClosingBranch() {
 	s.stopIfRejectionIsOwed()
 	if s.isClosing {
 		s.stop(errDeadlock)
+	}
+	if h.isCancelled() {
+		s.stopIfCancelledBeyondReach()
 	}
 	if s.phase == phaseRunning {
 		s.isClosing = true

@@ -116,6 +116,50 @@ func TestAnApprovalThatNoWorkerHasSeenDoesNotCompleteACancelledSaga(t *testing.T
 	}
 }
 
+// A cancelled task starts no new step, so one that was added before the saga hides its compensations.
+func TestCancelledSagaBehindANewStepStops(t *testing.T) {
+	r := newWorkflowRig(t)
+	handler := func(ctx context.Context, _ int) (int, error) { return 0, r.inSaga(ctx, "a", awaitApproval) }
+	r.deploy(handler)
+	r.awaitWait("approve")
+	r.deploy(func(ctx context.Context, n int) (int, error) {
+		r.check(r.step(ctx, "audit"))
+		return handler(ctx, n)
+	})
+	r.cancel()
+	r.wantEnd("DEAD", `does not get to "charge a"`, "charge a")
+	r.deploy(handler)
+	_, err := r.master.Client().Retry(r.Context(), r.id)
+	r.must(err)
+	r.wantEnd("CANCELLED", "", "charge a, refund a")
+}
+
+func TestCancellationBetweenASagaAndTheSuccess(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasLaterStep bool
+		effects      string
+	}{
+		"the saga is the last work": {false, "charge a, refund a"},
+		"a step follows the saga":   {true, "charge a, mail"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newWorkflowRig(t)
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
+				err := r.inSaga(ctx, "a", func(context.Context) error { return nil })
+				if c.hasLaterStep {
+					err = errors.Join(err, r.step(ctx, "mail"))
+				}
+				if running := worker.TaskOf(ctx); running.Attempt == 1 {
+					_, _, cancelErr := r.master.Client().Cancel(r.Context(), running.ID, "")
+					r.check(cancelErr)
+				}
+				return 0, err
+			})
+			r.wantEnd("CANCELLED", "", c.effects)
+		})
+	}
+}
+
 func TestASagaCompensatesAtItsDeadline(t *testing.T) {
 	r := newWorkflowRig(t)
 	receipt, err := rigFlow.Submit(r.Context(), r.master.Client(), 0, func(t *client.Task) { t.Deadline = time.Hour })

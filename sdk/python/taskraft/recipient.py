@@ -8,7 +8,6 @@ import copy
 import functools
 import math
 import time
-from collections.abc import Iterator
 from typing import Any
 
 from . import blobs, keyring, payloads, timeouts, values
@@ -104,17 +103,22 @@ class Recipient:
                 self.keys = keyring.by_kind.get(self._scope.kind or await self._find_kind())
 
     async def _find_kind(self) -> str:
-        """Returns "" if the caller may not see the task. GetValue comes first, because a record can be large."""
-        with _unless_forbidden():
+        """GetValue comes first, because a record can be large."""
+        try:
             return str((await copy.copy(self).get_value("kind", None)).get("kind", ""))
-        with _unless_forbidden():
+        except Refused as e:
+            if e.reason in ("TASK_NOT_FOUND", "KEY_AMBIGUOUS"):  # the signal would find no task either
+                raise
+        try:
             if self.id:
                 record = await self._masters.read(f"/v1/tasks/{self.id}")
             else:
                 path = f"/v1/tasks:find?{query(unique_key=self.unique_key)}"
                 record = await self._scope.send(lambda scope: self._masters.read(f"{path}&{query(**scope)}"))
-            return str(record["spec"].get("kind", ""))
-        return ""
+        except Refused as e:
+            advice = "nothing was sent, because the task may be encrypted: if this token may not read it, pass its definition or its kind"
+            raise Refused(e.status, {"reason": e.reason, "detail": f"{e.detail}; {advice}"}) from None
+        return str(record["spec"].get("kind", ""))
 
     def encode(self, name: str, value: Any, request_id: str) -> Json:
         """Returns the fields of a request."""
@@ -174,16 +178,6 @@ def _encode_signal(name: str, value: Any, keys: Sealing | None) -> dict[str, str
     if keys is not None:
         data, content_type = keys.seal_signal(to_text(name, "name"), data, content_type)
     return {"name": name, "payload": base64.b64encode(data).decode(), "content_type": content_type}
-
-
-@contextlib.contextmanager
-def _unless_forbidden() -> Iterator[None]:
-    """Ignores a rejected look-up, unless the signal would find no task either."""
-    try:
-        yield
-    except Refused as e:
-        if e.reason in ("TASK_NOT_FOUND", "KEY_AMBIGUOUS"):
-            raise
 
 
 def _wait_time(end: float, most: float) -> float:

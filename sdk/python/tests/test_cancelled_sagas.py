@@ -127,6 +127,21 @@ def test_a_saga_compensates_at_its_deadline(real, book, order):
     assert sorted(effect.replace("refund", "charge") for effect in effects(book)) == sorted(2 * [e for e in CHARGED if e in effects(book)])
 
 
+@define
+async def cancelled_at_its_return(book: str, has_later_step: bool) -> None:
+    await charged(book, "a", lambda: asyncio.sleep(0))
+    if has_later_step:
+        await taskraft.step("mail", do, book, "mail")
+    if taskraft.attempt().number == 1:
+        await taskraft.client().task(taskraft.attempt().task).cancel()
+
+
+@pytest.mark.parametrize(("has_later_step", "last"), [(False, "refund a"), (True, "mail")])
+def test_a_saga_that_is_the_last_work_of_a_cancelled_task_compensates(real, book, has_later_step, last):
+    assert cancelled_at_its_return.submit_sync(book, has_later_step).wait_sync(30).state == "CANCELLED"
+    assert effects(book) == ["charge a", last]
+
+
 def test_a_cancellation_overtakes_an_approval_that_no_attempt_has_seen(book):
     with testing.record() as client:
         task = order_on_the_loop.submit_sync(book, 0)

@@ -12,6 +12,8 @@ from typing import Any
 
 from .history import Key
 
+Undos = dict[str, "functools.partial[Any]"]  # compensations by name
+
 block_of: contextvars.ContextVar[Block | None] = contextvars.ContextVar("taskraft_saga", default=None)
 racers_of: contextvars.ContextVar[tuple[Racer, ...]] = contextvars.ContextVar("taskraft_race", default=())
 
@@ -36,7 +38,7 @@ class Block:
         self.stopped = False
         self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
         self.waits: set[Key] = set()
-        self.undos: dict[str, functools.partial[Any]] = {}
+        self.undos: Undos = {}
         self.recorded: str | None = None  # the error for which an earlier attempt began to compensate
         self.marker_position: int | None = None  # of the step that has recorded that error
         self.pending_results = 0  # of steps that run, and of recorded steps and calls that a branch is about to get

@@ -314,6 +314,11 @@ class History:
         """Whether the handler has got a step that had not ended when the task was cancelled."""
         return self.cancellation is not None and self._given > self.cancellation
 
+    @property
+    def progress(self) -> float:
+        """The latest position that the handler has got."""
+        return self._given
+
     def await_cancellation(self, awaits: bool) -> None:
         """Starts or gives up the wait for CANCELLATION."""
         if awaits:

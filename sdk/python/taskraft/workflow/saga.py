@@ -139,6 +139,8 @@ class Saga:
             self._caught = error
             self._leave_unfinished(steps, steps.sagas.note_interrupted)
             return
+        if error is None:
+            steps.sagas.keep_if_last_work(block)
         try:
             await self._complete_or_fail(steps, error, blocking)
         except Permanent:

@@ -15,7 +15,7 @@ from ..durations import duration, seconds
 from ..errors import Parked
 from ..feature import HANDLER_REPORTS, KEPT_HANDLERS, WORKFLOWS
 from . import allowance
-from .history import BACKOFF, Json, Key, Match, key_of, park_of
+from .history import BACKOFF, CANCELLATION, Json, Key, Match, key_of, park_of
 from .idle import Activity
 from .resources import libraries
 
@@ -48,6 +48,7 @@ class Suspension:
         self._replay_after = 0.0  # the seconds until the second run of a handler that unwinds; 0: it needs none
         self._postponed = False  # this is a second run, and the worker has no room for it
         self._sends_digests = False
+        self._is_saga_wait_unconfirmed = False
         self._signals: list[Match] = []  # that an unwinding handler has waited for
 
     @property
@@ -63,20 +64,27 @@ class Suspension:
     async def flush(self, blocking: bool) -> None:
         """Starts waits while the attempt continues, if the feature level allows it."""
         steps, history = self._steps, self._steps.history
+        if self._is_saga_wait_unconfirmed and steps.sagas:  # another branch is sending it, and no effect may come before it
+            with steps.lock:
+                history.starts[CANCELLATION] = park_of(CANCELLATION)
         if not history.starts or not await steps.has_level(WORKFLOWS, blocking):
             return
         await self._learn_level(blocking)
         while history.starts:
             with steps.lock:
                 start = _fitting(list(history.starts.values()), MAX_START_BYTES)
+                has_saga_wait = CANCELLATION in map(key_of, start)
+                self._is_saga_wait_unconfirmed |= has_saga_wait
                 history.send(start)
             try:
                 said = await steps.ask({"ask": "waits", "start": self._for_masters(start)}, blocking)
                 steps.confirm("", said.get("outcome", ""))
             except BaseException:
                 with steps.lock:  # sending them again does no harm
-                    history.starts.update({key_of(p): history.open.pop(key_of(p)) for p in start})
+                    history.starts.update({key_of(p): history.open.pop(key_of(p), p) for p in start})
                 raise
+            if has_saga_wait:
+                self._is_saga_wait_unconfirmed = False
             if said.get("deferred"):  # the masters have no room for more child tasks, so a later attempt starts them
                 with steps.lock:
                     history.send([park for park in history.starts.values() if "call" in park])

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NoReturn
 from ..errors import Parked, Stopped
 from ..tracebacks import final_in
 from . import idle, outcomes
-from .block import Block, Compensating, block_of
+from .block import Block, Compensating, Undos, block_of
 from .context import inside
 
 if TYPE_CHECKING:
@@ -33,6 +33,7 @@ class UnfinishedSagas:
         self._entered: dict[Block, None] = {}
         self._cancelled: dict[Block, None] = {}  # they compensate before the handler goes on
         self._interrupted: dict[Block, None] = {}  # by a retryable error. They compensate if the handler ends without one.
+        self._completed: list[tuple[Block, Undos, float]] = []  # in a cancelled task, with History.progress at their ends
         self._reports_to_masters = False  # the cluster lets a cancelled task compensate
         self._has_handler_ended = False
         self._handler_error: Exception | None = None
@@ -73,6 +74,18 @@ class UnfinishedSagas:
             if block.contains(inner) and inner.compensation is None:
                 self._move(inner, None)
         self._move(block, None)
+
+    def keep_if_last_work(self, block: Block) -> None:
+        """Is called before a block completes."""
+        if self.awaits_cancellation and block.outer is None and not block.stopped:
+            self._completed.append((block, dict(block.undos), self._steps.history.progress))
+
+    def _reopen_last_sagas(self) -> None:
+        """Makes the sagas compensate after which a cancelled task's handler has only returned. Its caller never gets that result."""
+        for block, undos, progress in reversed(self._completed):
+            if progress == self._steps.history.progress:
+                block.undos = undos
+                self.note_cancelled(block)
 
     def _move(self, block: Block, to: dict[Block, None] | None) -> None:
         with self._steps.lock:
@@ -263,6 +276,8 @@ class UnfinishedSagas:
             await self.meet_cancellation(blocking)
         if steps.attempt.stopping:
             raise Stopped(steps.attempt.stopping)
+        if error is None:
+            self._reopen_last_sagas()
         await self.compensate_all(blocking)
         return True
 

@@ -7,6 +7,8 @@
 
 import { Stopped } from "../core/errors.js";
 import { isFinal } from "./failure.js";
+import { isSignal } from "./history.js";
+import { unreachedDisagreement } from "./outcomes.js";
 import type { Replay } from "./replay.js";
 import type { Sagas } from "./sagas.js";
 import type { Session } from "./session.js";
@@ -68,6 +70,10 @@ export class Cancellation {
     } while (sagas.compensating);
     if (!this.#isReached && history.unreached().length > 0) {
       throw this.#handlerFailure!.error; // the replay has failed before it has found all compensations
+    }
+    const skipped = history.steps.slice(history.given + 1, history.cancelledAt).find((step) => !isSignal(step) && history.expects(step));
+    if (skipped) {
+      throw unreachedDisagreement(skipped.name);
     }
     if (!this.#hasReturned) {
       sagas.confirmAll();

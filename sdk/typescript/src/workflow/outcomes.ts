@@ -38,6 +38,12 @@ export function signalDisagreement(signal: Json, isCertain: boolean): Disagreeme
   return describe(signal, `${isCertain ? "was" : "may have been"} handled, but this replay restarts before it`, RESTORE, "signal");
 }
 
+/** Describes a cancelled task whose replay needs something new before it has found all compensations. */
+export function unreachedDisagreement(step: string): Disagreement {
+  const problem = `the task was cancelled, but this replay does not get to "${step}", and may lack compensations`;
+  return new Disagreement(`${problem}: ${RESTORE} and retry it, or undo its work by hand`);
+}
+
 /** Describes a restart whose input would lack what another branch is doing for a request. */
 export function cutOffError({ name, index = 0 }: Json): Permanent {
   const problem = `another branch has begun to carry out request "${name}" number ${index + 1}, and has not answered it`;
