@@ -360,6 +360,27 @@ for (const [mode, start] of Object.entries(starts)) {
   });
 }
 
+test("a cancelled task stops if a new step hides its saga, and compensates with the old code", async (t) => {
+  const shop = new Shop();
+  let hasAudit = false;
+  const order = flow(async (attempt) => {
+    if (hasAudit) {
+      await shop.step(attempt, "audit");
+    }
+    await shop.order(attempt);
+  });
+  serve(t, [order], { maxKept: 0 });
+  const sent = await order.submit();
+  await waitsFor(sent, "approve");
+  hasAudit = true;
+  await sent.cancel();
+  await assert.rejects(sent.result(PATIENCE), (e) => e instanceof TaskDead && e.error.includes('does not get to "charge"'));
+  hasAudit = false;
+  await sent.retry();
+  await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+});
+
 test("a saga compensates when its deadline passes", async (t) => {
   const shop = new Shop();
   const order = flow(shop.order, { deadline: 2 });
