@@ -52,7 +52,7 @@ def run_inline(definition, trial: Trial) -> int:
             has_timer = any(wait.kind == "STEP_SLEEP" for wait in record.waits)
             if (has_timer and (trial.seed + turn) % 2) or not send_awaited_signal(trial, task, record):
                 client.expire_timer_sync(task)
-    with invariant("S65"):
+    with invariant("S58"):
         check_ledger(trial, record)
     return trial.lines().count("position")
 
@@ -85,7 +85,7 @@ def test_cancellations_and_killed_workers_under_a_real_master(tmp_path, has_kill
                     assert time.monotonic() < end, f"{trial} does not finish: {record}"
                     if record.state in FINISHED:
                         del running[task]
-                        with invariant("S65"):
+                        with invariant("S58"):
                             check_ledger(trial, record)
                     elif record.state == "SCHEDULED":
                         send_awaited_signal(trial, task, record)

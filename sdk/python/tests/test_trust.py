@@ -13,6 +13,7 @@ from mocks import Mock
 from places import SECURE
 
 import taskraft
+from taskraft import sealed
 from taskraft.masters import Masters
 from taskraft.proof import Proof
 from taskraft.testing import Master
@@ -237,6 +238,8 @@ def secure(tmp_path_factory: pytest.TempPathFactory):
         create = ["token", "create", "builder", "--may", "work:tls", "--may", "submit:tls"]
         out = str(directory / "builder.token")
         run(*create, "--out", out, "--masters", f"127.0.0.1:{SECURE}")
+        run("token", "create", "approver", "--may", "signal", "--out", str(directory / "approver.token"), "--masters", f"127.0.0.1:{SECURE}")
+        run("key", "sealing", str(directory / "sealing.json"))
         yield master, directory
 
 
@@ -248,6 +251,18 @@ def test_master_with_a_cluster_key(secure: tuple[Master, Path]) -> None:
     with pytest.raises(taskraft.Refused) as refused:
         stranger.get("/v1/queues")
     assert refused.value.status == 401
+
+
+def test_a_token_that_cannot_read_a_task_sends_it_no_plain_signal(secure: tuple[Master, Path]) -> None:
+    master, directory = secure
+    keys = sealed.keys(str(directory / "sealing.json"))
+    approval = taskraft.task(kind="secret_approval", queue="nobody", keys=keys)(lambda: None)
+    task = master.client.submit_sync(approval.call())
+    approver = taskraft.Client(taskraft.Settings((master.http,), token_file=str(directory / "approver.token")))
+    with pytest.raises(taskraft.Refused, match="may be encrypted"):
+        approver.signal_sync(task.id, "approve", "hush")
+    approver.task(task.id, approval).signal_sync("approve", "hush")
+    assert [step["content_type"] for step in task.record_sync()["steps"]] == [sealed.CONTENT_TYPE]
 
 
 @taskraft.task(queue="tls")

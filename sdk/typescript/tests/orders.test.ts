@@ -82,7 +82,7 @@ async function runTrial(definition: Task<Order, unknown>, ledger: Ledger, order:
     violations.push(...undone.map((saga) => `saga ${saga} has won a race, and is undone`));
   }
   const effects = entries.filter(({ word }) => word !== "position" && word !== "saga" && word !== "task").map(({ word, name }) => `${word} ${name}`);
-  assert.deepEqual(violations, [], `VIOLATION S65: ${order.trial}, task ${id}, ${state}: ${violations.join("; ")}: ${effects.join(", ")}`);
+  assert.deepEqual(violations, [], `VIOLATION S58: ${order.trial}, task ${id}, ${state}: ${violations.join("; ")}: ${effects.join(", ")}`);
   return named("position");
 }
 
