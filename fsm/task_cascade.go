@@ -147,7 +147,7 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 		switch caller, w := m.findWaitingCaller(retryingCallerID, id); {
 		case w == nil:
 		case hasCancelledCall(caller, w):
-			if !ok || t.State.Terminal() {
+			if !ok || (t.State.Terminal() && !m.cancelStoppedChildSaga(t)) {
 				m.deliverChildOutcome(caller, w, t)
 			}
 		case caller.Attempts > 0:

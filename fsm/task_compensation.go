@@ -150,7 +150,17 @@ func (q *queueState) withdrawCancellation(t *Task) {
 // cancelDeadSaga makes a Dead workflow that is inside a saga compensate, and reports whether it does.
 // It cannot if a retry would be rejected, for example because a later task has its unique key.
 func (m *Machine) cancelDeadSaga(t *Task, reason string) bool {
-	if t.State != Dead || t.Saga == NoSaga || m.retryOne(t, retryOptions{ignoreDependencies: true}) != Accepted {
+	return t.State == Dead && t.Saga != NoSaga && m.retryAndCancel(t, reason)
+}
+
+// cancelStoppedChildSaga makes a finished child compensate, if its saga is still open when its workflow
+// is cancelled. That is the case if the workflow was killed before. It reports whether the child does.
+func (m *Machine) cancelStoppedChildSaga(t *Task) bool {
+	return m.cancelDeadSaga(t, ReasonCaller) || (t.State == Cancelled && t.Saga == SagaOpen && m.retryAndCancel(t, ReasonCaller))
+}
+
+func (m *Machine) retryAndCancel(t *Task, reason string) bool {
+	if m.retryOne(t, retryOptions{ignoreDependencies: true}) != Accepted {
 		return false
 	}
 	retried, _ := m.tasks.Get(t.ID)

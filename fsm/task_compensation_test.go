@@ -163,6 +163,26 @@ func TestAKillRunsNoCompensation(t *testing.T) {
 	}
 }
 
+func TestCancellingAKilledSagaAlsoCompensatesItsChild(t *testing.T) {
+	w := newSagaTest(t)
+	parent := w.submit(&fsmpb.TaskSpec{Kind: "trip"})
+	w.suspendInSaga(parent, callWait("hotel"))
+	hotel := parent + 1
+	w.suspendInSaga(hotel, signalWait("confirm", 0))
+	w.do(killCmd("", parent))
+	w.do(cancelCmd("enough", parent))
+	w.wantState(parent, Scheduled)
+	w.wantHistory(hotel, "charge saga (cancelled)")
+
+	// The refund fails. Nothing else is left to do, so the child can be retried without its parent.
+	w.failPermanently(hotel)
+	w.succeed(parent, "")
+	w.wantEnd(parent, Cancelled, "enough")
+	w.do(retryCmd(hotel))
+	w.succeed(hotel, "")
+	w.wantEnd(hotel, Cancelled, ReasonCaller)
+}
+
 func TestARetryResumesOnlyBeforeTheFirstCompensation(t *testing.T) {
 	for name, tt := range map[string]struct {
 		run         func(w workflowTest, id uint64)

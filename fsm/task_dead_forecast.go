@@ -43,7 +43,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 			f.currentGroupID, f.lastTaskPosition = key, index.Key{}
 		}
 		for it := range g.tasks.From(index.Key{At: f.lastTaskPosition.At, ID: f.lastTaskPosition.ID + 1}) {
-			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsToCheckBeforeRetry(t), failed) && f.tryReserveUniqueKeyAndCapacity(m.queueStates[t.Queue], t) {
+			if t, _ := m.tasks.Get(it.ID); !m.isTooLateToRetry(t, nil) && !slices.ContainsFunc(m.parentsToCheckBeforeRetry(t), failed) && f.tryReserveUniqueKeyAndCapacity(m.queueStates[t.Queue], t) {
 				f.retriedIDs.Add(t.ID)
 				f.Retried++
 			} else {

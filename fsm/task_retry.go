@@ -81,7 +81,7 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 		return NotTerminal
 	case opts.redo.From != "" && !t.Steps().Has(opts.redo.From):
 		return NoStep
-	case !opts.ignoreDependencies && m.isAbandoned(t, opts.archivedAncestorsByID):
+	case !opts.ignoreDependencies && m.isTooLateToRetry(t, opts.archivedAncestorsByID):
 		return Abandoned
 	case !opts.ignoreDependencies && m.parentBlockingRetry(t) != 0:
 		return ParentFailed

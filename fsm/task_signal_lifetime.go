@@ -18,7 +18,25 @@ import (
 // If a submit is needed, either both take effect or neither does. The result is that of the signal,
 // with one item Accepted if the task is new. If the submit is rejected, the result is that of the
 // submit.
+//
+// A repeat must not start another task after the first has finished. From feature level 8 on, the
+// signal's request id is therefore an idempotency key, like that of an ask.
 func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
+	if !m.mayPassOn(c) || c.GetRequestId() == "" {
+		return m.signalOrSubmit(c, spec)
+	}
+	keyed := &fsmpb.Signal{Ask: true, UniqueKey: c.GetUniqueKey(), Queue: c.GetQueue(), Kind: c.Kind, Name: c.GetName(), RequestId: c.GetRequestId()}
+	if earlier := m.findSignalIdempotencyRecord(keyed); earlier != nil {
+		return Result{Outcome: Duplicate, IDs: []uint64{earlier.task}}
+	}
+	r := m.signalOrSubmit(c, spec)
+	if r.Outcome == Accepted {
+		m.storeSignalIdempotencyKey(m.tasks.Head(r.IDs[0]), keyed)
+	}
+	return r
+}
+
+func (m *Machine) signalOrSubmit(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
 	specs := []*fsmpb.TaskSpec{spec}
 	m.applyBulkCancelsBeforeReplace(specs)
 	if id, isAmbiguous := m.signalRecipient(c, m.signalPermissionChecker(c)); id != 0 || isAmbiguous {

@@ -21,6 +21,18 @@ func (w workflowTest) succeedAfterReceiving(id uint64, count uint32) {
 	w.wantState(id, Succeeded)
 }
 
+func TestARepeatedSignalStartsNoSecondTask(t *testing.T) {
+	w := newWorkflowTest(t)
+	first := w.sendWithStart("one", false).IDs[0]
+	w.sendWithStart("two", false)
+	w.succeedAfterReceiving(first, 2)
+	for _, repeated := range []string{"one", "two"} {
+		if r := w.sendWithStart(repeated, false); r.Outcome != Duplicate || r.IDs[0] != first {
+			t.Errorf("the repeat of %q has the result %+v", repeated, r)
+		}
+	}
+}
+
 func TestUnreceivedSignalsStartASuccessor(t *testing.T) {
 	w := newWorkflowTest(t)
 	first := w.sendWithStart("one", false).IDs[0]
@@ -39,8 +51,8 @@ func TestUnreceivedSignalsStartASuccessor(t *testing.T) {
 	if string(next.Payload) != "input" || next.Priority != 3 || !next.Extras.UntilResolved {
 		t.Errorf("the successor has the payload %q and the options %+v", next.Payload, next.Options)
 	}
-	if r := w.sendWithStart("two", false); r.Outcome != Duplicate || r.IDs[0] != second {
-		t.Errorf("a repeated signal: got %v for task %v, want DUPLICATE for the successor", r.Outcome, r.IDs)
+	if r := w.sendWithStart("two", false); r.Outcome != Duplicate || r.IDs[0] != first {
+		t.Errorf("a repeated signal: got %v for task %v, want DUPLICATE and its first answer", r.Outcome, r.IDs)
 	}
 }
 

@@ -96,6 +96,11 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 	return done, calls
 }
 
+// isTooLateToRetry reports whether t is an abandoned child task that has more to do than to compensate.
+func (m *Machine) isTooLateToRetry(t *Task, archived map[uint64]*Task) bool {
+	return !t.MustCompensate() && m.isAbandoned(t, archived)
+}
+
 // isAbandoned reports whether t is a child task whose calling workflow has continued without it, or
 // whether the same is true for one of t's ancestors. If t were retried, its side effects would come
 // on top of whatever that workflow did instead. archived supplies callers that are not in the

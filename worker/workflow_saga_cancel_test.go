@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -158,6 +159,57 @@ func TestCancellationBetweenASagaAndTheSuccess(t *testing.T) {
 			r.wantEnd("CANCELLED", "", c.effects)
 		})
 	}
+}
+
+// The step outlasts the time after which a handler counts as hung.
+func TestCancellationWaitsForTheStepOfASaga(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
+		ctx, saga := worker.NewSaga(ctx, "order")
+		defer func() { err = saga.Finish(err) }()
+		if err := runStep(ctx, "charge", func(ctx context.Context) error {
+			_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+			if err := errors.Join(err, sleep.For(ctx, 11*time.Second)); err != nil {
+				return err
+			}
+			r.record("charge")
+			return nil
+		}); err != nil {
+			return 0, err
+		}
+		saga.OnFailure("refund", func(context.Context) error { r.record("refund"); return nil })
+		return 0, r.step(ctx, "ship")
+	})
+	r.wantEnd("CANCELLED", "", "charge, refund")
+}
+
+func TestRetryRunsAFailedCompensationAgain(t *testing.T) {
+	r := newWorkflowRig(t)
+	var isRepaired atomic.Bool
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.inSaga(ctx, "a", func(ctx context.Context) (err error) {
+			ctx, saga := worker.NewSaga(ctx, "room")
+			defer func() { err = saga.Finish(err) }()
+			saga.OnFailure("release", func(context.Context) error {
+				if !isRepaired.Load() {
+					return worker.Permanent(errDeclined)
+				}
+				r.record("release")
+				return nil
+			})
+			return awaitApproval(ctx)
+		})
+	})
+	r.awaitWait("approve")
+	r.cancel()
+	r.wantEnd("DEAD", "declined", "charge a, refund a")
+	isRepaired.Store(true)
+	_, err := r.master.Client().Retry(r.Context(), r.id)
+	r.must(err)
+	r.wantEnd("CANCELLED", "", "charge a, refund a, release")
 }
 
 func TestASagaCompensatesAtItsDeadline(t *testing.T) {

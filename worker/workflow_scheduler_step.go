@@ -156,7 +156,7 @@ func (h *history) recordPermanentError(ctx context.Context, name string, err err
 		delete(h.permanentErrors, name)
 	}
 	h.mu.Unlock()
-	if !unrecorded {
+	if !unrecorded || ctx.Value(compensationKey{}) != nil { // a manual retry runs a failed compensation again
 		return err
 	}
 	if err := h.recordFailure(ctx, name, index, text, true); err != nil {
@@ -178,12 +178,18 @@ func (s *scheduler) assignPosition(step *taskraftv1.StepDone, position int) {
 }
 
 // stepContext returns the context for a step's function. It keeps the deadline of ctx, but is
-// cancelled only with the attempt: a replay could not repeat how far a cancelled step has come. It
-// needs no lock.
+// cancelled only with the attempt: a replay could not repeat how far a cancelled step has come. In a
+// saga, the step even outlasts the task's cancellation, so that its effect is recorded and can be undone.
+// It needs no lock.
 func (s *scheduler) stepContext(ctx context.Context) (context.Context, func()) {
 	out, expire := withDeadlineOnly(ctx)
 	out, cancel := context.WithCancelCause(out)
-	stop := context.AfterFunc(s.outerCtx, func() { cancel(context.Cause(s.outerCtx)) })
+	isInSaga := sagaFrom(ctx) != nil
+	stop := context.AfterFunc(s.outerCtx, func() {
+		if cause := context.Cause(s.outerCtx); !isInSaga || cause != ErrCancelled {
+			cancel(cause)
+		}
+	})
 	return out, func() {
 		stop()
 		cancel(nil)

@@ -94,6 +94,8 @@ func (m *Machine) reconcileChild(id uint64) bool {
 		m.updateNestingRecursively(t)
 	case w == nil:
 	case m.tasks[resumedBy].precedesCancellation(w) && t != nil && !t.Terminal():
+	case m.tasks[resumedBy].precedesCancellation(w) && m.reviveChildForCompensation(t):
+		m.cancelOne(id, "caller")
 	case !m.tasks[resumedBy].precedesCancellation(w) && m.tasks[resumedBy].Attempts == 0:
 	case m.tasks[resumedBy].precedesCancellation(w) || t == nil || t.State == Succeeded || m.hasMissingResult(t.steps):
 		before := m.fireTimersBeforeStep(m.tasks[resumedBy])

@@ -85,11 +85,11 @@ func (m *Machine) checkStart(s *session, t *Task) {
 func (m *Machine) checkChild(t *Task) {
 	running, limit := 0, t.fanOutLimit
 	for _, o := range m.live {
-		if t.depth > 0 && o.depth > 0 && o.Follows == t.Follows && o.fanOut == t.fanOut && o.isHeld() {
+		if t.depth > 0 && o.depth > 0 && o.Follows == t.Follows && o.fanOut == t.fanOut && o.isHeld() && !o.onlyCompensates() {
 			running, limit = running+1, max(limit, o.fanOutLimit)
 		}
 	}
-	if t.fanOutLimit > 0 && running >= limit {
+	if t.fanOutLimit > 0 && running >= limit && !t.onlyCompensates() {
 		violatef("S37", "task %d starts beside %d others of a fan-out with the limit %d", t.ID, running, limit)
 	}
 	if !t.nested || !t.nestingKnown || t.Key == "" {

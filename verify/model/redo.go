@@ -65,6 +65,9 @@ func (t *Task) wasHandled(failure int) bool {
 	return slices.ContainsFunc(t.calls(), func(w *wait) bool { return t.startedAfterSeeing(handlerAction{wait: w, fence: w.fence}, failure) })
 }
 
+// mayRunAgain reports whether a retry of t would add no effect that its parent has done without.
+func (m *Machine) mayRunAgain(t *Task) bool { return t.onlyCompensates() || m.isWantedByParent(t) }
+
 // isWantedByParent reports whether t's parent workflow waits for t, or would after a retry. It is true for
 // a task that is not a child.
 func (m *Machine) isWantedByParent(t *Task) bool {

@@ -183,3 +183,13 @@ func (m *Machine) reviveForCompensation(t *Task) bool {
 	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
 	return outcome == "ACCEPTED"
 }
+
+// reviveChildForCompensation is reviveForCompensation for the child of a cancelled workflow. It also
+// revives a child that a kill has cancelled inside its saga.
+func (m *Machine) reviveChildForCompensation(t *Task) bool {
+	if t == nil || t.State != Cancelled || t.Saga != SagaOpen {
+		return m.reviveForCompensation(t)
+	}
+	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
+	return outcome == "ACCEPTED"
+}

@@ -65,9 +65,7 @@ func (m *Machine) signal(c *fsmpb.Signal, withStart bool) Result {
 		if r.Outcome == "ACCEPTED" {
 			m.deliver(t, s)
 			m.wakeIfNeeded(t, before)
-			if key := m.scopeKey(askKey(c), t.KeyQueue, t.Kind); key.text != "" && m.findRequest(key) == nil {
-				m.requests[key] = &requestRecord{task: id, created: m.now, creator: m.caller.number(), detached: true, queue: cmp.Or(key.queue, t.Queue)}
-			}
+			m.rememberAsk(c, t)
 		}
 	}
 	return r
@@ -154,8 +152,29 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal, key scopedKey) *Task {
 	return holder
 }
 
-// signalOrStart sends a signal by unique key. If no task has the key, it first submits one.
+// signalOrStart sends a signal by unique key. If no task has the key, it first submits one. From feature
+// level 8 on, the signal's request id outlasts the task, as if it were that of an ask.
 func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
+	isRemembered := m.level >= 8 && !c.GetAsk()
+	asAsk := &fsmpb.Signal{Ask: isRemembered, UniqueKey: c.GetUniqueKey(), Queue: c.GetQueue(), Kind: c.Kind, Name: c.GetName(), RequestId: c.GetRequestId()}
+	if earlier := m.earlierAsk(asAsk); earlier != nil {
+		return Result{Outcome: "DUPLICATE", IDs: []uint64{earlier.task}}
+	}
+	r := m.signalHolderOrStart(c, s)
+	if r.Outcome == "ACCEPTED" && m.tasks[r.IDs[0]].Unique == c.GetUniqueKey() {
+		m.rememberAsk(asAsk, m.tasks[r.IDs[0]])
+	}
+	return r
+}
+
+// rememberAsk stores the idempotency key of an ask that t has received.
+func (m *Machine) rememberAsk(c *fsmpb.Signal, t *Task) {
+	if key := m.scopeKey(askKey(c), t.KeyQueue, t.Kind); key.text != "" && m.findRequest(key) == nil {
+		m.requests[key] = &requestRecord{task: t.ID, created: m.now, creator: m.caller.number(), detached: true, queue: cmp.Or(key.queue, t.Queue)}
+	}
+}
+
+func (m *Machine) signalHolderOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	keys := m.addressedKeys(c)
 	if len(keys) > 1 || (len(keys) == 1 && m.signalRecipient(c, keys[0]) != nil) || m.earlierAsk(c) != nil {
 		r := m.signal(c, true)

@@ -113,7 +113,7 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 		return m.missingTaskOutcome(id), 0
 	case c.GetFromStep() != "" && (t.State == Dead || t.State == Cancelled) && !t.hasStep(c.GetFromStep()):
 		return "NO_STEP", 0
-	case (t.State == Dead || t.State == Cancelled) && !m.isWantedByParent(t) && !c.GetAtOnce():
+	case (t.State == Dead || t.State == Cancelled) && !m.mayRunAgain(t) && !c.GetAtOnce():
 		return "ABANDONED", 0
 	case m.unsuccessfulParent(t) != 0 && !c.GetAtOnce():
 		return "PARENT_FAILED", m.unsuccessfulParent(t)

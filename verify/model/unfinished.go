@@ -152,9 +152,9 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 	case (op.action == sweepRetry || op.kind == bulkRetryDead) && (m.isSkippedInBulk(t) || m.retryStartsTooLate(t, op.change)):
 		return false
 	case op.action == sweepRetry:
-		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
+		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.mayRunAgain(t) && m.unsuccessfulParent(t) == 0
 	case op.kind == bulkRetryDead:
-		return t.State == Dead && t.Finished <= op.until && m.retryOutcome(t) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
+		return t.State == Dead && t.Finished <= op.until && m.retryOutcome(t) == "ACCEPTED" && m.mayRunAgain(t) && m.unsuccessfulParent(t) == 0
 	case op.kills:
 		return m.killOutcome(t) == "ACCEPTED"
 	}
@@ -207,7 +207,7 @@ func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
 		return
 	}
 	queue := cmp.Or(op.change.GetQueue(), t.Queue)
-	if m.retryOutcomeWith(t, op.change, op.token) == "QUEUE_FULL" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0 &&
+	if m.retryOutcomeWith(t, op.change, op.token) == "QUEUE_FULL" && m.mayRunAgain(t) && m.unsuccessfulParent(t) == 0 &&
 		m.queues[queue].settings.GetOrdered() != unordered && !slices.Contains(op.closedQueues, queue) {
 		op.closedQueues = append(op.closedQueues, queue)
 	}

@@ -33,16 +33,16 @@ export async function findKeys(masters: Masters, task: number | ByKey, name: str
 }
 
 async function readByKey(masters: Masters, task: ByKey, name: string, options: RequestOptions): Promise<Json> {
-  const get = (verb: string, more: Json = {}): Promise<Json> =>
-    inScope(task, (scope) => masters.get(`/v1/tasks:${verb}?${query({ unique_key: task.uniqueKey, ...scope, ...more })}`, options));
+  const get = (path: string, more: Json = {}): Promise<Json> =>
+    inScope(task, (scope) => masters.get(`${path}?${query({ unique_key: task.uniqueKey, ...scope, ...more })}`, options));
   try {
-    return await get("find");
+    return await get("/v1/tasks:find");
   } catch (e) {
     if (!(e instanceof Refused && e.reason === "TASK_NOT_FOUND")) {
       throw e;
     }
     // A repeated request also reaches a finished task. Only the look-up of a value finds that by its key.
-    const { id } = await get("value", { name }).catch(() => Promise.reject(e));
+    const { id } = await get("/v1/tasks:value", { name }).catch(() => Promise.reject(e));
     return masters.get(`/v1/tasks/${id}`, options);
   }
 }
