@@ -59,6 +59,18 @@ async function handle({ act, file = "" }: { act: string; file?: string }, attemp
         onFailure("refund", () => appendFileSync(file, "refund"));
         await attempt.waitSignal("approve");
       });
+    case "slow saga":
+      return attempt.saga(async (onFailure) => {
+        await attempt.step("charge", () => {
+          appendFileSync(file, "begin ");
+          while (!existsSync(`${file} answered`)) {
+            block(0.01);
+          }
+          appendFileSync(file, "charge ");
+        });
+        onFailure("refund", () => appendFileSync(file, "refund"));
+        await attempt.step("ship", () => appendFileSync(file, "ship "));
+      });
     case "failing step":
       await attempt.step("validate", () => 1);
       return attempt.step("book", () => Promise.reject(new Error("broken")));

@@ -1,7 +1,7 @@
 /** An open saga compensates when its task is cancelled, when it loses a race, and when its handler ends without it. */
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
@@ -9,6 +9,7 @@ import { setTimeout } from "node:timers/promises";
 
 import { type Attempt, Client, client, Permanent, type Submitted, type Task, task, TaskCancelled, TaskDead, type Wait } from "taskraft";
 import { inline, replay } from "taskraft/testing";
+import { HUNG } from "../dist/worker/watchdog.js";
 import { flow, newKeys, PATIENCE, serve, useMaster } from "./flows.js";
 import { inProcess, inThread } from "./heavy.js";
 import { until, withoutStreams } from "./mocks.js";
@@ -175,7 +176,7 @@ for (const [mode, start] of Object.entries(starts)) {
         await attempt.saga(async (onFailure) => {
           await attempt.step("charge", async () => {
             await client().task(attempt.task).cancel();
-            await until(() => attempt.stopping, "the stop");
+            await until(() => (attempt as { deferral?: { until?: number } }).deferral?.until, "the cancellation");
             shop.effects.push("charge");
           });
           onFailure("refund", () => shop.effects.push("refund"));
@@ -420,6 +421,72 @@ test("an isolated handler compensates", async (t) => {
     assert.equal(readFileSync(file, "utf8"), "charge refund");
   }
   assert.equal(completed.mock.callCount(), 0);
+});
+
+describe("a cancellation during a saga's step", () => {
+  const LONGER_THAN_A_HANG = 1500; // milliseconds, and also longer than an isolate has to obey a stop
+
+  test("lets the step end, and starts no other one", async (t) => {
+    const { seconds } = HUNG;
+    HUNG.seconds = 0.3;
+    t.after(() => (HUNG.seconds = seconds));
+    const shop = new Shop();
+    let answer: (() => void) | undefined;
+    let goOn: () => void;
+    const cancelling = new Promise<void>((resolve) => (goOn = resolve));
+    const order = flow((a) =>
+      a.saga(async (onFailure) => {
+        const charge = async ({ signal }: { signal: AbortSignal }): Promise<void> => {
+          await new Promise<void>((resolve) => (answer = resolve));
+          await a.publish("status", "charging");
+          signal.throwIfAborted();
+          a.signal.throwIfAborted();
+          shop.effects.push("charge");
+        };
+        const beside = a.number > 1 ? [] : [cancelling.then(() => shop.step(a, "mail")), cancelling.then(() => a.sleep("hold", "1h"))];
+        await Promise.all([a.step("charge", charge, {}).then(() => onFailure("refund", () => shop.effects.push("refund"))), ...beside]);
+        await shop.step(a, "ship");
+      }),
+    );
+    serve(t, [order]);
+    const sent = await order.submit();
+    await until(() => answer !== undefined, "the step");
+    const cancelled = cancel(sent);
+    await setTimeout(LONGER_THAN_A_HANG);
+    goOn!();
+    await setTimeout(200);
+    answer!();
+    await cancelled;
+    assert.deepEqual(shop.effects, ["charge", "refund"]);
+  });
+
+  test("lets the step of an isolated handler end", async (t) => {
+    serve(t, [inThread, inProcess]);
+    for (const isolated of [inThread, inProcess]) {
+      const file = join(mkdtempSync(join(tmpdir(), "taskraft-sagas-")), "effects");
+      const sent = await isolated.submit({ act: "slow saga", file });
+      await until(() => existsSync(file), "the step");
+      const cancelled = cancel(sent);
+      await setTimeout(LONGER_THAN_A_HANG);
+      writeFileSync(`${file} answered`, "");
+      await cancelled;
+      assert.equal(readFileSync(file, "utf8"), "begin charge refund");
+    }
+  });
+
+  test("interrupts the step at the attempt's timeout", async (t) => {
+    let stopped: AbortSignal | undefined;
+    const charge = ({ signal }: { signal: AbortSignal }): Promise<never> => {
+      stopped = signal;
+      return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+    };
+    const order = flow((a) => a.saga(() => a.step("charge", charge, {})), { timeout: 2 });
+    serve(t, [order]);
+    const sent = await order.submit();
+    await until(() => stopped !== undefined, "the step");
+    await cancel(sent);
+    assert.equal(stopped!.reason.why, "cancelled");
+  });
 });
 
 test("a bulk kill does not compensate, and a bulk cancellation does", async (t) => {

@@ -17,6 +17,7 @@ import type { Act, StepPolicy } from "../workflow/step.js";
 import type { Wait } from "../workflow/wait.js";
 import { type ChildOptions, type FanOutOptions, type IncomingRequest, type OnFailure, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
 import type { OutputBuffer } from "./buffer.js";
+import { Deferral } from "./deferral.js";
 import type { Execution } from "./execute.js";
 import { Live } from "./live.js";
 import { toBytes, toCounts, toFraction, toMessage } from "./reporting.js";
@@ -58,6 +59,9 @@ export interface Host {
   skipsStep?(name: string): void;
   /** Takes the place of Attempt.runningSteps. */
   noteStep?(name: string, running: boolean): void;
+  /** These take the place of Attempt.deferral. */
+  admitStep?(inSaga: boolean): Promise<void>;
+  endSagaStep?(): void;
   /** Takes the place of Attempt.taskWaits. */
   countTaskWaits?(change: number): void;
   /** Default: the attempt keeps progress and output until they are sent. */
@@ -104,6 +108,8 @@ export class Attempt {
   runningSteps: Map<string, number> | undefined;
   /** @internal The oldest of those when the attempt timed out. */
   timedOutIn: Try | undefined;
+  /** @internal Set when a step first starts while a saga is open. */
+  deferral: Deferral | undefined;
   /** @internal How many of the handler's calls of a client wait for other tasks. */
   taskWaits = 0;
   /** @internal Called when the handler has to end. They cost less than `signal`. */
@@ -495,6 +501,39 @@ export class Attempt {
     }
   }
 
+  /**
+   * @internal Is called before a step starts while a saga is open. If a cancellation is waiting, it resolves only when the
+   * handler has been told to stop. With `inSaga`, the caller must call `endSagaStep` later.
+   */
+  admitStep(inSaga: boolean): Promise<void> | undefined {
+    if (this.host.admitStep) {
+      return this.host.admitStep(inSaga);
+    }
+    const deferral = (this.deferral ??= new Deferral());
+    const count = (): void => void (deferral.steps += Number(inSaga));
+    if (deferral.until !== undefined && !this.#stopping) {
+      return deferral.hold().then(count);
+    }
+    count();
+    return undefined;
+  }
+
+  /** @internal Notes that an admitted step of a saga is recorded, or has failed. */
+  endSagaStep(): void {
+    if (this.host.endSagaStep) {
+      this.host.endSagaStep();
+    } else if (--this.deferral!.steps === 0) {
+      this.stopDeferring();
+    }
+  }
+
+  /** @internal Delivers a cancellation that is waiting. */
+  stopDeferring(): void {
+    if (this.deferral?.until !== undefined) {
+      this.#stopNow("cancelled");
+    }
+  }
+
   /** @internal Notes that the handler begins to wait for another task (1), or has stopped (-1). */
   countTaskWaits(change: number): void {
     if (this.host.countTaskWaits) {
@@ -529,8 +568,14 @@ export class Attempt {
     this.kept?.drop();
   }
 
-  /** @internal Tells the handler to end. The first reason stays. */
+  /** @internal Tells the handler to end. The first reason stays. A cancellation waits for the running steps of sagas. */
   stop(why: StopReason): void {
+    if (why !== "cancelled" || !this.deferral?.defers(seconds(this.assignment.stop_grace))) {
+      this.#stopNow(this.deferral?.until === undefined || why === "lost" ? why : "cancelled");
+    }
+  }
+
+  #stopNow(why: StopReason): void {
     if (!this.#stopping) {
       this.#stopping = why;
       this.timedOutIn = why === "timed_out" ? this.oldestStep() : undefined;
@@ -539,6 +584,7 @@ export class Attempt {
       this.#controller?.abort(new Stopped(why));
       this.stopListeners?.forEach((listener) => listener());
       this.output?.resume();
+      this.deferral?.release();
     }
   }
 

@@ -61,6 +61,8 @@ export class Clock {
         attempt.stop("timed_out");
       } else if (fenced && attempt.assignment.self_fence) {
         attempt.stop("lost");
+      } else if (now() >= (attempt.deferral?.until ?? Infinity)) {
+        attempt.stopDeferring();
       }
       if (now() >= attempt.overdue) {
         attempt.overdue = Infinity;

@@ -166,6 +166,7 @@ export class Isolate {
       this.#receive = this.#interrupt = undefined;
       ignore();
       disarm();
+      attempt.stopDeferring(); // the isolate may have died in a saga's step
       if (attempt.stopSignal.aborted && this.usable && this.#remote.hasChildren()) {
         this.#kill(); // they would continue the work of a task that was stopped
       }
@@ -197,6 +198,10 @@ export class Isolate {
       attempt.host.stepFailed(attempt, message.step, revive(message.error));
     } else if ("running" in message) {
       attempt.noteStep(message.name, message.running);
+    } else if ("admit" in message) {
+      void Promise.resolve(attempt.admitStep(message.admit)).then(() => this.#send({ recorded: message.number, outcome: "" }));
+    } else if ("sagaStepEnded" in message) {
+      attempt.endSagaStep();
     } else if ("taskWaits" in message) {
       attempt.countTaskWaits(message.taskWaits);
     } else if ("progress" in message) {

@@ -30,6 +30,8 @@ export type FromIsolate = { fence: string } & (
   | { log: string }
   | { step: string; error: FlatError }
   | { running: boolean; name: string }
+  | { admit: boolean; number: number }
+  | { sagaStepEnded: true }
   | { taskWaits: number }
   | { stray: string }
   | Finished
@@ -79,6 +81,12 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
     log: (log) => port.send({ fence, log }),
     stepFailed: (_, step, error) => port.send({ fence, step, error: flatten(error) }),
     noteStep: (name, running) => port.send({ fence, running, name }),
+    admitStep: (admit) =>
+      new Promise((resolve) => {
+        recording.set(++lastNumber, () => resolve());
+        port.send({ fence, admit, number: lastNumber });
+      }),
+    endSagaStep: () => port.send({ fence, sagaStepEnded: true }),
     countTaskWaits: (taskWaits) => port.send({ fence, taskWaits }),
     record: (record) =>
       new Promise((resolve) => {

@@ -43,8 +43,9 @@ export class Watchdog {
 
 /**
  * Returns the seconds after a stop in which a handler does not count as hung. Without promise hooks, every handler seems
- * idle, so it gets as long again as it has run.
+ * idle, so it gets as long again as it has run. A saga's step that cleans up after a cancellation has until the attempt's timeout.
  */
-function leastWait({ assignment, began, stoppedAt }: Attempt): number {
-  return seconds(assignment.stop_grace) || (hasHooks() ? 0 : stoppedAt - began);
+function leastWait({ assignment, began, deadline, deferral, stoppedAt, stopReason }: Attempt): number {
+  const ofSagaStep = stopReason === "cancelled" && deferral?.steps ? Math.max(deadline - stoppedAt, 0) : 0;
+  return seconds(assignment.stop_grace) || ofSagaStep || (hasHooks() ? 0 : stoppedAt - began);
 }

@@ -76,6 +76,8 @@ export interface Owner {
   signals: Json[] | undefined;
   request(request: Json): Promise<string>;
   noteStep(name: string, running: boolean): void;
+  admitStep(inSaga: boolean): Promise<void> | undefined;
+  endSagaStep(): void;
   noteStepError(failed: Try, outer: string | undefined, error: unknown): void;
   stepFailed(step: string, error: unknown): void;
   write(text: string): void;

@@ -209,6 +209,12 @@ export class Publisher {
     }
     const sealed = message.error ? message : (attempt.sealer?.seal(message) ?? message);
     const outcome = await attempt.request(isLarge(sealed.result) ? { ...sealed, result_blob: "" } : sealed);
+    if (outcome === "STEP_VOID" && session.sagaSteps.running > 0 && !attempt.stopReason) {
+      if (runningStep()) {
+        return; // a cancelled task publishes nothing, but the step has to run to its end
+      }
+      await session.sagaSteps.outlast();
+    }
     if (outcome === "STEP_FULL") {
       throw new Permanent(`"${message.name}" was not recorded: a task can publish 1,000 names, whose latest values have 32 MiB in total`);
     }

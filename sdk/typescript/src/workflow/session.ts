@@ -11,6 +11,7 @@ import { RequestsInHand } from "./in-hand.js";
 import type { Owner } from "./needs.js";
 import { type Disagreement, owedDisagreement } from "./outcomes.js";
 import { Reruns } from "./reruns.js";
+import { SagaSteps } from "./saga-steps.js";
 import { never } from "./wait.js";
 import { isNewWarning } from "./warned.js";
 
@@ -38,6 +39,7 @@ export class Session {
   /** By name: the compensations that have been started. A saga that takes over from an inner one awaits the same step. */
   readonly compensations = new Map<string, Promise<unknown>>();
   #flushing: Promise<void> | undefined;
+  #sagaSteps: SagaSteps | undefined;
   #announcing: Promise<void> | undefined;
   #sendsAhead = true;
   #warnedOfDisagreement = false;
@@ -150,6 +152,10 @@ export class Session {
     history.count += count;
   }
 
+  get sagaSteps(): SagaSteps {
+    return (this.#sagaSteps ??= new SagaSteps(this.attempt));
+  }
+
   /** Throws what the masters' answer to a step means, unless it is recorded. */
   confirm(name: string, answer: string): void {
     switch (answer) {
@@ -180,7 +186,10 @@ export class Session {
     open.set(keyOf(SAGA_WAIT), SAGA_WAIT);
     try {
       const { outcome } = await this.ask({ ask: "waits", start: [SAGA_WAIT] });
-      this.confirm(SAGA_WAIT.name, outcome);
+      // The masters note the saga of a stopping attempt too. Their stop follows, and waits for the running step.
+      if (outcome !== "STEP_VOID" || this.sagaSteps.running === 0) {
+        this.confirm(SAGA_WAIT.name, outcome);
+      }
     } catch (e) {
       open.delete(keyOf(SAGA_WAIT));
       throw e;
@@ -206,6 +215,9 @@ export class Session {
       move(starts, open);
       try {
         const { outcome, deferred } = await this.ask({ ask: "waits", start });
+        if (outcome === "STEP_VOID") {
+          await this.sagaSteps.outlast();
+        }
         this.confirm("", outcome);
         if (deferred) {
           // The masters have no room for more child tasks, so a later attempt starts them.

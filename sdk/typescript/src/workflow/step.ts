@@ -43,6 +43,7 @@ export class Step {
   #contentType: string | undefined = this.#nested ? NESTED : undefined;
   /** Whether it was called after the handler was told to stop, as for a cleanup. */
   #afterStop = false;
+  #defersCancellation = false;
   /** The failed tries that another try has followed. */
   readonly #retried: Json[] = [];
   /** The position of the marker of reruns.ts that names it. */
@@ -206,6 +207,10 @@ export class Step {
       tried = await replay.running(() => this.flow.leftovers.during(this.promise, () => this.#try(index, index - first)));
     } finally {
       replay.barriers.delete(this.name);
+      if (this.#defersCancellation) {
+        this.#defersCancellation = false;
+        session.sagaSteps.end();
+      }
     }
     if (!tried) {
       return never();
@@ -254,7 +259,8 @@ export class Step {
     if (session.history.failures > 0) {
       await flow.markers.start(name);
     }
-    const flushing = session.flush();
+    // A cancelled task starts no waits, and the error would end the saga's step around this one.
+    const flushing = this.#nested && session.sagaSteps.running > 0 ? undefined : session.flush();
     if (flushing) {
       await flushing;
     }
@@ -268,6 +274,13 @@ export class Step {
     if (this.#afterStop) {
       // A limiter starts its next step before the error has reached the handler.
       await new Promise((resolve) => setImmediate(resolve));
+    }
+    if (!this.#nested && session.history.hasSagaWait) {
+      this.#defersCancellation = this.compensation || this.promise.block !== undefined;
+      const held = session.sagaSteps.admit(this.#defersCancellation);
+      if (held) {
+        await held;
+      }
     }
     if (this.promise.block?.closed) {
       session.history.count--;
