@@ -12,6 +12,7 @@ from .convert import to_scalar
 from .masters import encode
 from .options import Options, normalized, to_spec
 from .workflow.children import call_step, call_step_sync
+from .workflow.unstarted import must_be_awaited
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -59,6 +60,7 @@ class Call(Generic[R]):
         """Returns spec as JSON."""
         return encode(self.spec())
 
+    @must_be_awaited
     async def step(self, name: str, *, inherit: bool = True, cancel_signal: str = "") -> R:
         """Runs the task as a step of the handler that calls: see Task.step.
 

@@ -16,10 +16,12 @@ from .twins import finish
 from .workflow import published
 from .workflow.history import SIGNAL
 from .workflow.state import current
+from .workflow.unstarted import must_be_awaited
 
 R = TypeVar("R")
 
 
+@must_be_awaited
 async def publish(name: str, value: Any) -> None:
     """Publishes a value, which replaces the one before it with this name. It returns when the value is recorded.
 
@@ -55,6 +57,7 @@ class Request(Signal[R]):
         may_block("await validate(…)")
         return finish(self._reply.validate(functools.partial(to_function(check, "check"), self.value), blocking=True))
 
+    @must_be_awaited
     async def answer(self, value: Any = None) -> None:
         """Makes the caller's ask return a value. It returns when that is recorded."""
         await self._reply.answer(value, blocking=False)
@@ -64,6 +67,7 @@ class Request(Signal[R]):
         may_block("await answer(…)")
         finish(self._reply.answer(value, blocking=True))
 
+    @must_be_awaited
     async def reject(self, reason: str) -> None:
         """Makes the caller's ask raise RequestRejected. The reason is not encrypted."""
         await self._reply.reject(reason, blocking=False)
@@ -86,6 +90,7 @@ async def next_request(name: str, want: type[R], /, *, timeout: Duration | None 
 async def next_request(name: str, want: object, /, *, timeout: Duration | None = None) -> Request[Any]: ...
 
 
+@must_be_awaited
 async def next_request(name: str, want: Any = Any, /, *, timeout: Duration | None = None) -> Request[Any]:
     """Waits as next_signal does, and returns a request that you can answer or reject.
 

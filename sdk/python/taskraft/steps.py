@@ -25,6 +25,7 @@ from .workflow import execute, restarts, waits
 from .workflow.context import inside
 from .workflow.history import SIGNAL, SLEEP, Json, SignalWait, nanoseconds
 from .workflow.state import Steps, current
+from .workflow.unstarted import must_be_awaited
 
 # Released programs may import these names from here.
 from .workflow.children import call_all as call_all, call_options as call_options, called as called
@@ -46,6 +47,7 @@ async def step(name: str, do: Callable[P, R], /, *args: P.args, **kwargs: P.kwar
     ...
 
 
+@must_be_awaited
 async def step(name: str, do: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """Runs a durable step: calls a function, and records its result so that no attempt repeats it.
 
@@ -90,6 +92,7 @@ def _base36(number: int) -> str:
     return text or "0"
 
 
+@must_be_awaited
 async def sleep(name: str, seconds: Duration) -> None:
     """Waits, for up to 100 years, without occupying a slot."""
     await durable_timer(name, seconds, "seconds", blocking=False)
@@ -134,6 +137,7 @@ async def wait_signal(name: str, want: type[R], /, *, timeout: Duration | None =
 async def wait_signal(name: str, want: object, /, *, timeout: Duration | None = None) -> Any: ...
 
 
+@must_be_awaited
 async def wait_signal(name: str, want: Any = Any, /, *, timeout: Duration | None = None) -> Any:
     """Waits for the next signal of a name without occupying a slot, and returns its value as want.
 
@@ -174,6 +178,7 @@ async def next_signal(name: str, want: type[R], /, *, timeout: Duration | None =
 async def next_signal(name: str, want: object, /, *, timeout: Duration | None = None) -> Signal[Any]: ...
 
 
+@must_be_awaited
 async def next_signal(name: str, want: Any = Any, /, *, timeout: Duration | None = None) -> Signal[Any]:
     """Waits as wait_signal does, and returns the value together with its sender and time."""
     return await _signal(name, want, timeout, blocking=False)
@@ -293,6 +298,7 @@ def should_restart() -> bool:
     return current().should_restart()
 
 
+@must_be_awaited
 async def restart(*args: Any, **kwargs: Any) -> NoReturn:
     """Runs the handler again with these arguments and an empty history (continue-as-new).
 

@@ -21,6 +21,7 @@ from .submitted import Submitted
 from .unawaited import sent_if_unawaited
 from .values.arguments import Signature, UnknownArguments
 from .workflow.context import of_attempt
+from .workflow.unstarted import must_be_awaited
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -181,6 +182,7 @@ class Task(Generic[P, R]):
         """Asks the task that holds the unique_key, and submits it first if none does."""
         return client().ask_with_start_sync(self.call(*args, **kwargs), name, value, want)
 
+    @must_be_awaited
     async def step(self, name: str, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs the task as a step of the handler that calls, which needs no slot meanwhile.
 

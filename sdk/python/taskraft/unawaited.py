@@ -24,6 +24,7 @@ R = TypeVar("R")
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 _POP_TOP = dis.opmap["POP_TOP"]
+_GET_AWAITABLE = dis.opmap["GET_AWAITABLE"]
 _CACHE = dis.opmap.get("CACHE")  # follows a call from Python 3.11 on
 
 
@@ -33,26 +34,40 @@ def sent_if_unawaited(method: F) -> F:
 
     @functools.wraps(method)
     def call(self: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if _discards_result(sys._getframe().f_back):  # then a failure can still reach the caller
+        if discards_result(sys._getframe().f_back):  # then a failure can still reach the caller
             return _Submit(_returning(getattr(self, twin)(*args, **kwargs)), lambda: None)
         return _Submit(method(self, *args, **kwargs), lambda: getattr(self, twin)(*args, **kwargs))
 
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
-    else:
-        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    mark_as_async(call)
     return cast(F, call)
 
 
-def _discards_result(caller: types.FrameType | None) -> bool:
+def mark_as_async(function: Callable[..., Any]) -> None:
+    """Makes a function that returns a coroutine look like an `async def` function."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:
+        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+
+
+def discards_result(caller: types.FrameType | None) -> bool:
     """Reports whether the call that a frame is making is a statement of its own."""
+    return _next_instruction(caller) == _POP_TOP
+
+
+def awaits_result(caller: types.FrameType | None) -> bool:
+    """Reports whether a frame directly awaits the call that it is making."""
+    return _next_instruction(caller) == _GET_AWAITABLE
+
+
+def _next_instruction(caller: types.FrameType | None) -> int | None:
     if caller is None:
-        return False
+        return None
     code = caller.f_code.co_code
     position = caller.f_lasti + 2
-    while code[position] == _CACHE:
+    while position < len(code) and code[position] == _CACHE:
         position += 2
-    return code[position] == _POP_TOP
+    return code[position] if position < len(code) else None
 
 
 async def _returning(value: R) -> R:

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import os
+import time
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ from workers import until
 import taskraft
 from taskraft import testing
 from taskraft.client import use
+from taskraft.worker import activity
 
 define = taskraft.task(queue="cancelled_sagas", max_attempts=2, backoff=(0.01, 0.01))
 
@@ -419,3 +422,107 @@ def test_a_restart_does_not_forget_the_saga_of_another_branch(anywhere, book):
     task = await_wait(run_form.submit_sync(book, "restart_beside_a_saga"), "approve")
     task.signal_sync("limit")
     assert "another branch is inside a saga, whose compensation 'refund a' would be forgotten" in task.wait_sync(30).error
+
+
+async def effect_of(book: str, what: str) -> None:
+    while what not in effects(book):  # noqa: ASYNC110 - nothing signals a change of the file
+        await asyncio.sleep(0.01)
+
+
+async def async_charge(book: str) -> None:
+    do(book, "begin")
+    await effect_of(book, "answered")
+    await taskraft.publish("status", "charging")
+    do(book, "charge")
+
+
+def silent_charge(book: str) -> None:
+    do(book, "begin")
+    Path(f"{book} pipe").read_text()
+    taskraft.publish_sync("status", "charging")
+    do(book, "charge")
+
+
+async def slow_saga(book, charge=async_charge):
+    async with taskraft.Saga() as saga:
+        await taskraft.step("charge", charge, book)
+        saga.on_failure("refund", do, book, "refund")
+        await taskraft.step("ship", do, book, "ship")
+
+
+async def slow_saga_on_a_thread(book):
+    await slow_saga(book, silent_charge)
+
+
+async def slow_saga_beside_others(book):
+    async def later(operation, *args):
+        if taskraft.attempt().number == 1:
+            await effect_of(book, "cancelled")
+            await operation(*args)
+
+    await asyncio.gather(slow_saga(book), later(taskraft.step, "mail", do, book, "mail"), later(taskraft.sleep, "hold", 3600))
+
+
+def _slow_saga_sync(book: str, form: str) -> None:
+    with taskraft.Saga() as saga:
+        taskraft.step_sync("charge", silent_charge, book)
+        saga.on_failure("refund", do, book, "refund")
+        taskraft.step_sync("ship", do, book, "ship")
+
+
+slow_in_a_def = taskraft.task(kind="slow_in_a_def", queue="cancelled_sagas")(_slow_saga_sync)
+slow_in_a_pool = taskraft.task(kind="slow_in_a_pool", queue="cancelled_sagas", process=True)(_slow_saga_sync)
+
+
+@pytest.mark.parametrize(
+    ("handler", "form"),
+    [
+        (run_form, "slow_saga"),
+        (run_form, "slow_saga_beside_others"),
+        (run_form_in_a_def, "slow_saga"),
+        (run_form, "slow_saga_on_a_thread"),
+        (slow_in_a_def, "on_a_thread"),
+        (slow_in_a_pool, "on_a_thread"),
+    ],
+    ids=lambda value: getattr(value, "kind", value),
+)
+def test_a_cancellation_lets_the_running_step_of_a_saga_end(real, book, monkeypatch, handler, form):
+    monkeypatch.setattr(activity, "HUNG", 0.3)
+    os.mkfifo(f"{book} pipe")
+    task = handler.submit_sync(book, form)
+    until(lambda: effects(book), "the step")
+    task.cancel_sync()
+    time.sleep(1.2)  # longer than a hang
+    do(book, "cancelled")
+    time.sleep(0.2)
+    do(book, "answered")
+    if form.endswith("on_a_thread"):
+        Path(f"{book} pipe").write_text("")
+    assert (task.wait_sync(30).state, effects(book)) == ("CANCELLED", ["begin", "cancelled", "answered", "charge", "refund"])
+
+
+def test_the_timeout_interrupts_the_step_of_a_cancelled_saga(real, book):
+    task = run_form.using(timeout=2).submit_sync(book, "slow_saga")
+    until(lambda: effects(book), "the step")
+    task.cancel_sync()
+    assert (task.wait_sync(30).state, effects(book)) == ("CANCELLED", ["begin"])
+
+
+async def losing_in_a_step(book):
+    async def rival():
+        await taskraft.step("rival", asyncio.sleep, 0.05)
+        asyncio.get_running_loop().call_later(0.1, do, book, "answered")
+
+    await taskraft.wait_any(slow_saga(book), rival())
+
+
+async def race_inside_a_saga(book):
+    async with taskraft.Saga():
+        await taskraft.wait_any(taskraft.step("poll", asyncio.sleep, 3600), taskraft.step("rival", asyncio.sleep, 0.05))
+
+
+@pytest.mark.parametrize("handler", [race_and_go_on, race_and_go_on_in_a_def], ids=["async", "def"])
+@pytest.mark.parametrize(("form", "compensated"), [("losing_in_a_step", ["begin", "charge", "refund"]), ("race_inside_a_saga", [])])
+def test_a_coroutine_step_runs_to_its_end_only_if_its_saga_loses(real, book, handler, form, compensated):
+    handler.submit_sync(book, form).result_sync(30)
+    assert [effect for effect in effects(book) if effect != "answered"] == [*compensated, "go on"]

@@ -333,7 +333,8 @@ def test_a_replaced_large_value_is_read_again_and_a_silent_master_ends_in_a_time
 
 
 def test_masters_of_earlier_versions_are_named_as_the_cause() -> None:
-    with Mock(lambda m: (200, {"feature_level": 5}) if m.requests[-1][1].endswith("/status") else (404, {"reason": "NO_ROUTE"})) as old:
+    known = {"/v1/cluster/status": (200, {"feature_level": 5}), "/v1/tasks/7": (200, {"id": "7", "spec": {"kind": "plain"}})}
+    with Mock(lambda m: known.get(m.requests[-1][1], (404, {"reason": "NO_ROUTE"}))) as old:
         task = taskraft.Client(taskraft.Settings([old.address])).task(7)
         for call in (task.ask_sync, task.value_sync):
             with pytest.raises(taskraft.Refused, match="needs feature level 6"):

@@ -37,12 +37,13 @@ class InlineAttempt(Attempt):
 
     def record(self, step: dict[str, Any]) -> Future[str]:
         answer: Future[str] = Future()
+        has_ended = bool(self._stopping) or self._deferred_until is not None
         if "ask" in step:
-            is_void = bool(self._stopping) and step["ask"] == "waits"
+            is_void = has_ended and step["ask"] == "waits"
             if not is_void:
                 self._history.change_waits(step.get("start", []), [])
             answer.set_result(json.dumps({"outcome": "STEP_VOID"} if is_void else _ANSWERS[step["ask"]]))
-        elif self._stopping and ("publish" in step or "answers" in step):
+        elif has_ended and ("publish" in step or "answers" in step):
             answer.set_result("STEP_VOID")
         elif "publish" in step or "answers" in step:
             self._history.publish(step)

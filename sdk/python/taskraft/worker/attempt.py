@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from .recorder import Recorder
 
 OVERDUE = 10.0  # seconds
+LONGEST_STOP = 3600.0  # seconds for which the masters wait for a stopped attempt, unless its queue has a stop_grace
 DEFAULT_ATTEMPTS = 3
 FREE_UNWELL = 5  # releases in a row that use no attempt: MaxUnwell of the masters
 
@@ -96,6 +97,9 @@ class Attempt:
     _task_waits = 0  # how many of the handler's calls of a client wait for other tasks
     _counting = threading.Lock()
     _uploading: Future[str] | None = None  # the answer to its latest step that had to wait for an upload
+    _saga_steps = 0  # running steps of open sagas, which a cancellation waits for
+    _deferred_until: float | None = None  # set by a cancellation: when it waits for them no longer
+    _deferring = threading.Lock()
 
     def __init__(self, assignment: dict[str, Any]) -> None:
         self.assignment = assignment  # as the API's JSON has it
@@ -135,6 +139,27 @@ class Attempt:
             self._running_steps[name] = time.monotonic()
         else:
             self._running_steps.pop(name, None)
+
+    def _admit_step(self, is_in_saga: bool) -> bool:
+        """Is called before a step starts while a saga is open. False: it must not, because a cancellation is waiting."""
+        with self._deferring:
+            if self._deferred_until is not None and not self._stopping:
+                return False
+            self._saga_steps += is_in_saga
+            return True
+
+    def _end_saga_step(self) -> None:
+        """Notes that an admitted step of a saga is recorded, or has failed."""
+        with self._deferring:
+            self._saga_steps -= 1
+            was_last = not self._saga_steps
+        if was_last:
+            self._stop_deferring()
+
+    def _stop_deferring(self) -> None:
+        """Delivers a cancellation that is waiting."""
+        if self._deferred_until is not None:
+            self._stop_now("cancelled")
 
     def _count_task_waits(self, change: int) -> None:
         """Notes that the handler begins to wait for another task (1), or has stopped (-1)."""
@@ -348,7 +373,19 @@ class Attempt:
         of_attempt.set(self.steps)
 
     def stop(self, why: str) -> None:
-        """Tells the handler to end. The first reason stays."""
+        """Tells the handler to end. The first reason stays.
+
+        A cancellation waits for the running steps of sagas, because only a recorded step can be compensated.
+        """
+        if why == "cancelled":
+            grace = seconds(self.assignment.get("stop_grace", "")) or LONGEST_STOP
+            with self._deferring:
+                self._deferred_until = self._deferred_until or time.monotonic() + grace
+                if self._saga_steps:
+                    return
+        self._stop_now(why if self._deferred_until is None or why == "lost" else "cancelled")
+
+    def _stop_now(self, why: str) -> None:
         if not self._stopping:
             if why == "timed_out":
                 self._timed_out_in = self._oldest_step()

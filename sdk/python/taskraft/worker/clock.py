@@ -61,6 +61,8 @@ class Clock(SupervisedThread):
                 attempt.stop("timed_out")
             elif now >= lease and attempt.assignment.get("self_fence"):
                 attempt.stop("lost")
+            elif attempt._deferred_until is not None and now >= attempt._deferred_until:
+                attempt._stop_deferring()
             if attempt._stopping not in ("", "draining") and not attempt._abandoned:
                 self._check_hung(attempt, now, elapsed)
             if now >= attempt.overdue:
@@ -83,6 +85,9 @@ class Clock(SupervisedThread):
 
     def _check_hung(self, attempt: Attempt, now: float, elapsed: float) -> None:
         """Lets the retry of a stopped attempt start if its handler hangs. The handler then only unwinds."""
+        is_cancelled_in_saga_step = attempt._stopping == "cancelled" and attempt._saga_steps
+        if is_cancelled_in_saga_step and now < attempt.deadline and not attempt.assignment.get("stop_grace"):
+            return  # the step is cleanup that has begun after the stop
         watched = attempt._activity
         waited = now - attempt.stopped_at
         # Before its handler begins, the attempt is in middleware or in a transfer.

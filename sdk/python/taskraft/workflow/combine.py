@@ -21,6 +21,7 @@ from .context import inside
 from .history import Json
 from .matching import fan_out_name
 from .state import Steps, current
+from .unstarted import must_be_awaited
 
 if TYPE_CHECKING:
     from ..call import Call
@@ -46,6 +47,7 @@ async def fan_out(
 ) -> list[R | TaskFailed]: ...
 
 
+@must_be_awaited
 async def fan_out(
     name: str,
     calls: Iterable[Call[Any]],
@@ -117,6 +119,7 @@ async def _fan_out(
     return results
 
 
+@must_be_awaited
 async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
     """Returns the index and the result of the wait that ends first, and cancels the others.
 
@@ -150,6 +153,7 @@ def _start_racer(racer: Racer, wait: Awaitable[R]) -> asyncio.Future[R]:
         racers_of.reset(before)
 
 
+@must_be_awaited
 async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
     """Is asyncio.wait_for with a durable timer, the sleep with this name.
 
@@ -163,6 +167,7 @@ async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
     return result
 
 
+@must_be_awaited
 async def wait_all(*waits: Awaitable[R]) -> list[R]:
     """Is asyncio.gather as a coroutine, which a `def` handler can pass to wait_for_sync."""
     _check_awaitable(waits, "waits")
@@ -198,6 +203,8 @@ def _on_own_loop(coroutine: Coroutine[Any, Any, R], instead: str) -> R:
 
     async def main() -> R:
         steps = current()
+        if steps.unstarted:
+            steps.unstarted.hand_over()
         try:
             result = await coroutine
         except Exception:

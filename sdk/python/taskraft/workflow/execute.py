@@ -33,7 +33,9 @@ from .context import inside
 from .failed_steps import Try
 from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
 from .reruns import RERUN
+from .saga_steps import run_shielded
 from .state import Steps, current
+from .unstarted import must_be_awaited
 
 log = logging.getLogger("taskraft")
 
@@ -89,6 +91,7 @@ class StepPolicy:
     @overload
     async def step(self, name: str, do: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
+    @must_be_awaited
     async def step(self, name: str, do: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Runs a step with this policy: see taskraft.step."""
         return await run(name, functools.partial(to_function(do, "do"), *args, **kwargs), self, blocking=False)
@@ -241,14 +244,7 @@ class _Step:
         steps = self._steps
         try:
             with steps.doing(self._name, is_rerun):
-                try:
-                    await self._mark_start()
-                    await steps.suspension.flush(self._blocking)
-                    check_branch(steps, self._blocking)
-                except BaseException:
-                    steps.history.count -= 1
-                    raise
-                done, error = await self._try(index, earlier)
+                done, error = await self._admit_and_try(index, earlier)
             return await self._deliver(done, done["position"]), error
         except asyncio.CancelledError:
             if self._blocking or self._sent is None:
@@ -259,6 +255,25 @@ class _Step:
         await steps.replay().turn_despite_cancellation(done["position"])
         steps.history.see(done)
         return done, None
+
+    async def _admit_and_try(self, index: int, earlier: int) -> tuple[Json, Exception | None]:
+        steps, defers_cancellation = self._steps, False
+        try:
+            try:
+                await self._mark_start()
+                # A cancelled task starts no waits, and the error would end the saga's step around this one.
+                if not (self._outer and steps.saga_steps.running):
+                    await steps.suspension.flush(self._blocking)
+                if steps.sagas.would_compensate and not self._outer:
+                    defers_cancellation = await steps.saga_steps.admit(self._discard or block_of.get() is not None, self._blocking)
+                check_branch(steps, self._blocking)
+            except BaseException:
+                steps.history.count -= 1
+                raise
+            return await self._try(index, earlier)
+        finally:
+            if defers_cancellation:
+                steps.saga_steps.end()
 
     async def _await_rerun(self) -> bool:
         """Reports whether the step runs now, because an owed rejection may need its error."""
@@ -357,7 +372,11 @@ class _Step:
         try:
             self._note_running(True)
             with resources.around_step(steps, self._name) as self._find_open_write:
-                return await (self._call_here() if self._blocking else self._call()), None
+                if self._blocking:
+                    return await self._call_here(), None
+                if self._outer or block_of.get() is None:
+                    return await self._call(), None
+                return await run_shielded(self._call(), self._may_finish, lambda: bool(steps.park or steps.attempt._stopping)), None
         except _OpenWrite:
             inside.set(self._outer)
             await steps.fail(resources.describe_open_write(self._name), self._blocking)
@@ -438,14 +457,18 @@ class _Step:
             with contextlib.suppress(asyncio.CancelledError):  # the caller raises the first one
                 await asyncio.wait([ended])
 
-    async def _note_cancellation(self) -> None:
-        """Keeps the handler from going on if a timeout of asyncio or anyio has cancelled the step."""
+    async def _may_finish(self) -> bool:
+        """Reports whether a step whose branch is cancelled runs to its end, because its saga has to compensate it."""
+        return not await self._note_cancellation() and await self._steps.sagas.is_cancelled_with_branch(is_replayed=False)
+
+    async def _note_cancellation(self) -> bool:
+        """Keeps the handler from going on if a timeout of asyncio or anyio has cancelled the step, and reports that."""
         steps = self._steps
-        if steps.park or steps.is_interrupted or not self._binds_handler:
-            return
-        if await idle.has_timed_out(steps, steps.replay().root):
-            with steps.lock:
-                steps.unrecorded.add(self._name, None, block_of.get())
+        if steps.park or steps.is_interrupted or not self._binds_handler or not await idle.has_timed_out(steps, steps.replay().root):
+            return False
+        with steps.lock:
+            steps.unrecorded.add(self._name, None, block_of.get())
+        return True
 
     @property
     def _timeout(self) -> float | None:

@@ -45,6 +45,8 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "") -> N
         await steps.fail(steps.undo_error, blocking)
     if sagas.awaits_cancellation and not steps.reruns.is_named(step):
         await sagas.meet_cancellation(blocking)
+    if steps.unstarted:
+        await steps.check_awaited(blocking)
 
 
 def _end_cancelled_branch() -> None:

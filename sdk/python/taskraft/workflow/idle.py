@@ -82,6 +82,16 @@ def has_just_scheduled(loop: asyncio.AbstractEventLoop, handler: object) -> bool
     return False
 
 
+def may_run_other_task(handler: object, task: Task | None) -> bool:
+    """Reports whether the running loop is about to run another asyncio task of a handler, or does not quickly show that."""
+    ready = getattr(asyncio.get_running_loop(), "_ready", None)
+    if ready is None or len(ready) > _CROWD:
+        return True
+    handles = (handle for handle in ready.copy() if handle._context.get(of_attempt) is handler and not handle._context.get(inside))
+    owners = (getattr(handle._callback, "__self__", None) for handle in handles)
+    return any(isinstance(owner, asyncio.Task) and owner is not task for owner in owners)
+
+
 def probe(view: View, handler: object, root: Task | None, waiting: Collection[Task]) -> Activity:
     """Returns the activity of a handler. waiting has its tasks that are in a durable wait."""
     tasks = {*view.tasks_of(handler), *waiting, *filter(None, [root])}

@@ -229,6 +229,10 @@ async def _record(steps: Steps, message: Json, blocking: bool) -> None:
     with steps.lock:
         answer = steps.attempt.record(message)
     outcome = await execute.outcome_of(steps, answer, blocking)
+    if outcome == "STEP_VOID" and steps.saga_steps.running and not steps.attempt._stopping:
+        if inside.get():  # a cancelled task publishes nothing, but the step has to run to its end
+            return
+        await steps.saga_steps.outlast(blocking)
     if outcome == "STEP_FULL":
         raise Permanent(f"{message['name']!r} was not recorded: a task can publish 1,000 names, whose latest values have 32 MiB in total")
     steps.check_recorded(message["name"], outcome)

@@ -17,6 +17,7 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
     history, requests = steps.history, steps.requests
     if history.cancellation is not None:
         await steps.sagas.meet_cancellation(blocking)
+    await steps.check_awaited(blocking)
     with steps.lock:
         cut_off = requests.cut_off()
     steps.keepable = False

@@ -34,9 +34,11 @@ from .matching import CallMatcher
 from .needs import Running, Sealing
 from .replay import Replay
 from .reruns import Reruns
+from .saga_steps import SagaSteps
 from .suspension import Suspension
 from .unfinished_sagas import UnfinishedSagas
 from .unrecorded import UnrecordedErrors
+from .unstarted import Unstarted
 
 log = logging.getLogger("taskraft")
 
@@ -71,6 +73,7 @@ class Steps:
     undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
     barred: Exception | None = None  # why a step on another thread was not started. The handler cannot succeed without it.
     failed_steps: FailedSteps | None = None
+    unstarted: Unstarted | None = None
     running = 0  # steps whose functions run
     compensating = 0  # sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it
     catching_up = 0  # branches inside suspending_promptly
@@ -103,6 +106,7 @@ class Steps:
                     self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
                     self.consumed = Consumed()
                     self.sagas = UnfinishedSagas(self)
+                    self.saga_steps = SagaSteps(self.attempt)
                     self.requests = RequestsInHand()
                     history = History(self.attempt.assignment)
                     self.reruns = Reruns(history)
@@ -110,6 +114,28 @@ class Steps:
                     self.call_matcher = CallMatcher(history)
                     self._history = history
         return self._history
+
+    def follow_unstarted(self) -> Unstarted:
+        """Returns unstarted, which is created when the handler first calls an operation without awaiting it at once."""
+        _ = self.history  # which creates the lock
+        with self.lock:
+            if self.unstarted is None:
+                self.unstarted = Unstarted()
+            return self.unstarted
+
+    async def check_awaited(self, blocking: bool) -> None:
+        """Stops the task if the handler has dropped an operation without awaiting it."""
+        if self.unstarted and (error := self.unstarted.find_dropped()) is not None:
+            await self.fail(error, blocking)
+
+    async def _check_all_awaited(self, blocking: bool) -> None:
+        """Stops the task if the handler has returned without starting an operation."""
+        if self.unstarted is None or self.park or self.attempt._stopping:
+            return
+        if not blocking:
+            await asyncio.sleep(0)  # an asyncio task may be about to start it
+        if (error := self.unstarted.find_any()) is not None:
+            await self.fail(error, blocking)
 
     def run_sync(self, handler: Callable[..., Any], args: Any, kwargs: Any) -> Any:
         """Calls a `def` handler. Raises Parked, with failure set, if the task is to be suspended."""
@@ -190,6 +216,8 @@ class Steps:
         await self._end_if_cancelled(None, blocking)
         if self.barred is not None:
             raise self.barred
+        if self.unstarted:
+            await self._check_all_awaited(blocking)
         if self.sagas and not self.park and self.undo_error is None:
             await self.sagas.compensate_all(blocking)
         if self._replays and not blocking:

@@ -15,6 +15,7 @@ from ..durations import duration, seconds
 from ..errors import Parked
 from ..feature import HANDLER_REPORTS, KEPT_HANDLERS, WORKFLOWS
 from . import allowance
+from .context import inside
 from .history import BACKOFF, CANCELLATION, Json, Key, Match, key_of, park_of
 from .idle import Activity
 from .resources import libraries
@@ -78,6 +79,8 @@ class Suspension:
                 history.send(start)
             try:
                 said = await steps.ask({"ask": "waits", "start": self._for_masters(start)}, blocking)
+                if said.get("outcome") == "STEP_VOID" and not inside.get():
+                    await steps.saga_steps.outlast(blocking)
                 steps.confirm("", said.get("outcome", ""))
             except BaseException:
                 with steps.lock:  # sending them again does no harm

@@ -102,6 +102,11 @@ class UnfinishedSagas:
             steps.history.await_cancellation(bool(self))
 
     @property
+    def would_compensate(self) -> bool:
+        """Whether a compensating run would follow a cancellation of the task."""
+        return self._reports_to_masters and bool(self)
+
+    @property
     def has_cancelled(self) -> bool:
         """Whether a cancelled saga has yet to finish its compensations."""
         return bool(self._cancelled)
@@ -222,8 +227,12 @@ class UnfinishedSagas:
         If that cancels its saga too, the branch should still get the result, so that it adds the
         compensation. It does so with Replay.turn_despite_cancellation.
         """
+        return not inside.get() and await self.is_cancelled_with_branch(is_replayed)
+
+    async def is_cancelled_with_branch(self, is_replayed: bool) -> bool:
+        """Is called when a branch is cancelled. Reports whether that cancels its saga too, while the attempt goes on."""
         steps, block = self._steps, block_of.get()
-        if block is None or inside.get() or steps.park or steps.attempt.stopping:
+        if block is None or steps.park or steps.attempt.stopping:
             return False
         if not any(each.owner is asyncio.current_task() or _is_leaving(each) for each in block.outwards()):
             return False

@@ -135,7 +135,7 @@ class _Child:
             self._interrupt()
 
     def ask(self, verb: str, fence: int, subject: Any) -> Future[str]:
-        """Has the worker record a step ("record"), or check the size of a result ("size")."""
+        """Has the worker admit a step ("admit"), record one ("record"), or check the size of a result ("size")."""
         if os.getpid() != self._pid:
             raise RuntimeError("steps belong to the handler's own process, not to its children")
         number = next(self._numbers)
@@ -187,6 +187,12 @@ class _Far(Attempt):
     def _note_step(self, name: str, running: bool) -> None:
         super()._note_step(name, running)
         self._child.tell("step", self.fence, name, running)  # now, because the function may hold the GIL
+
+    def _admit_step(self, is_in_saga: bool) -> bool:
+        return self._child.ask("admit", self.fence, is_in_saga).result() == "yes"
+
+    def _end_saga_step(self) -> None:
+        self._child.tell("saga_step_ended", self.fence)
 
     def _count_task_waits(self, change: int) -> None:
         self._child.tell("task_waits", self.fence, change)

@@ -224,6 +224,7 @@ class _Process:
                     report = Report(*fields)
                 else:
                     self._relay(attempt, *message)
+        attempt._stop_deferring()  # the process may have died in a saga's step
         if kill_at < math.inf:  # the slot stays taken until all of the tree has gone
             self.end(kill_at)
         elif report is None:
@@ -257,11 +258,18 @@ class _Process:
         if fence != attempt.fence:  # from a thread that an earlier handler has left behind
             if verb == "record":
                 self._outbox.put(("answer", data[0], "STEP_VOID"))
+            elif verb == "admit":
+                self._outbox.put(("answer", data[0], "yes"))  # its record is going to be rejected
         elif verb == "record":
             advances = not {"publish", "answers"} & data[1].keys()
             attempt.record(data[1]).add_done_callback(functools.partial(self._answer, attempt, data[0], advances))
         elif verb == "size":
             self._outbox.put(("answer", data[0], attempt.result_problem(data[1])))
+        elif verb == "admit":
+            is_admitted = not attempt._stopping and attempt._admit_step(data[1])
+            self._outbox.put(("answer", data[0], "yes" if is_admitted else "no"))
+        elif verb == "saga_step_ended":
+            attempt._end_saga_step()
         elif verb == "step":
             attempt._note_step(*data)
         elif verb == "task_waits":
