@@ -275,6 +275,12 @@ for (const [mode, start] of Object.entries({ served, inlined })) {
   });
 }
 
+test("a handler that returns right after it has called children in forEach stops", async (t) => {
+  const hasty = flow(({ callTask }) => ["ada", "bob"].forEach(async (to) => void (await callTask(to, echo.call(to)))));
+  serve(t, [hasty]);
+  await assert.rejects(hasty.run(), /has returned without awaiting the child tasks \["ada","bob"\]/);
+});
+
 test("losers and cancelled children pass, and a child that a branch still awaits is named", async (t) => {
   const unserved = flow(() => 0);
   const hasty = flow(async ({ callTask, sleep }) => {

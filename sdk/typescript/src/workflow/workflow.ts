@@ -1,5 +1,7 @@
 /** The durable operations of one run of a handler, behind the methods of Attempt. */
 
+import { nextTick } from "node:process";
+
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotDecrypt, NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
 import { HANDLER_REPORTS, KEPT_HANDLERS, VALUES } from "../core/feature.js";
@@ -119,6 +121,8 @@ export class Workflow {
   readonly #digests: InputDigests;
   /** The calls and fan-outs that have neither ended nor been cancelled. Each function returns the unfinished calls. */
   readonly #openCalls = new Map<Durable<unknown>, () => Json[]>();
+  /** The calls that no result and no I/O has followed. They cannot have lost a race yet. */
+  readonly #newCalls = new Set<Durable<unknown>>();
 
   constructor(readonly attempt: Owner) {
     this.session = new Session(attempt);
@@ -270,7 +274,7 @@ export class Workflow {
 
   /**
    * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. It only
-   * warns if a branch is still waiting, because that branch may have lost a race before it got to await its child.
+   * warns of an older call if a branch is still waiting, because that branch may have lost a race.
    */
   checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
     const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
@@ -280,7 +284,7 @@ export class Workflow {
     const { suspender, signals } = this.replay;
     const describe = (calls: typeof open): string | undefined => describeOpenCalls(ending, calls.flatMap(([, unfinished]) => unfinished()));
     const hasBranch = this.sagas.hasOpen || this.leftovers.isAwaited || suspender.awaited(signals.match()) !== undefined;
-    const forgotten = !hasBranch && describe(open.filter(([promise]) => !promise.awaited));
+    const forgotten = describe(open.filter(([promise]) => this.#newCalls.has(promise) || !(hasBranch || promise.awaited)));
     if (forgotten) {
       return new Permanent(forgotten);
     }
@@ -371,6 +375,10 @@ export class Workflow {
     });
     const checked = options.cancel_signal ? session.need("cancelSignal", KEPT_HANDLERS) : feature ? session.need(feature) : undefined;
     const prepared = session.knows(HANDLER_REPORTS) ? checked : Promise.resolve(checked).then(() => this.#omitUnknownDigests(parks));
+    if (this.#newCalls.size === 0) {
+      queueMicrotask(() => nextTick(() => this.#newCalls.clear()));
+    }
+    this.#newCalls.add(promise);
     this.#openCalls.set(promise, () => parks.filter((park) => !session.history.positions.has(keyOf(park))));
     let steps: Json[];
     try {
@@ -649,6 +657,7 @@ export class Workflow {
     const settle = (act: () => void): void => {
       if (continues()) {
         this.leftovers.delete(promise);
+        this.#newCalls.clear();
         if (history.given > (history.cancelledAt ?? Infinity)) {
           promise.block?.outwards.forEach((block) => (block.outlastsCancellation = true));
         }
