@@ -87,7 +87,8 @@ export class Poller {
     let patience = 0;
     while (!answer) {
       // What is held is said anew each time: a master that knows this worker no more goes by it.
-      const body = { ...this.me.hello, ...announcement, slots, max: this.table.room(), held: this.table.held() };
+      // Another cluster may have filled the last slot meanwhile, and the masters reject a request for no task.
+      const body = { ...this.me.hello, ...announcement, slots, max: Math.max(this.table.room(), 1), held: this.table.held() };
       this.#asking = { ...body, poll_seq, acknowledges, wait: duration(wait) };
       try {
         answer = await this.me.ask("poll", this.#asking, { wait, patience, answerTime: ANSWER_TIME, signal });
