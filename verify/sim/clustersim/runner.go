@@ -94,10 +94,12 @@ func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error)
 	r.results[t.Fence] = result
 	r.mu.Unlock()
 	if t.Kind == tallyKind {
-		return sdk.Result{}, countRequests(ctx, t)
+		return sdk.Workflow(func(ctx context.Context, t *sdk.Task) (sdk.Result, error) { return sdk.Result{}, countRequests(ctx, t) })(ctx, t)
 	}
 	if t.Kind == "workflow" && len(t.Payload) > 0 {
-		return sdk.Result{Data: []byte(result)}, fanOut(ctx, t)
+		return sdk.Workflow(func(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
+			return sdk.Result{Data: []byte(result)}, fanOut(ctx, t)
+		})(ctx, t)
 	}
 	if err := sleep(ctx, r.attemptDuration(rng, t.Attempt)); err != nil && rng.IntN(4) > 0 { // some handlers ignore cancellation
 		r.reached("SDK: execution void")
