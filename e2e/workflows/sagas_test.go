@@ -82,8 +82,8 @@ func testSagaCancelledInItsLastStep(r *caseRun) {
 }
 
 func testSagaCompensatesAtItsDeadline(r *caseRun) {
-	if r.isUnderKills() { // the deadline could pass before the charge
-		return
+	if r.isUnderKills() {
+		r.Skip("a kill would let the deadline pass before the charge")
 	}
 	t := r.newTask("trip", nil)
 	t.Deadline = 15 * time.Second
