@@ -245,6 +245,32 @@ for (const [mode, start] of Object.entries(starts)) {
       assert.deepEqual(shop.effects, ["refund"]);
     });
 
+    test("a resumed compensation finds the steps that followed a lost inner saga", async (t) => {
+      const shop = new Shop();
+      let failures = 1;
+      const undoShipping = (): number => {
+        if (failures-- > 0) {
+          throw new Error("the courier is down");
+        }
+        return shop.effects.push("undo ship");
+      };
+      const handler = (attempt: Attempt): Promise<unknown> =>
+        attempt.saga(async (onFailure) => {
+          onFailure("undo reserve", () => shop.effects.push("undo reserve"));
+          await shop.step(attempt, "reserve");
+          await Promise.race([shop.saga(attempt, "charge", () => attempt.waitSignal("never")), late(attempt)]);
+          await shop.step(attempt, "ship");
+          onFailure("undo ship", undoShipping);
+          await attempt.waitSignal("approve");
+        });
+      const sent = await submit(t, handler, RETRIED);
+      await waitsFor(sent, "never");
+      await sent.signal("late");
+      await waitsFor(sent, "approve");
+      await cancel(sent);
+      assert.deepEqual(shop.effects, ["reserve", "charge", "undo charge", "ship", "undo ship", "undo reserve"]);
+    });
+
     test("a replay that fails before its saga is retried", async (t) => {
       const shop = new Shop();
       let failures = 0;

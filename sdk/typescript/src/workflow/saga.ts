@@ -294,7 +294,8 @@ export class Saga implements OpenSaga {
     }
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
     const texts = [same ? own : block.recorded];
-    for (const [name, undo] of [...block.undos].reverse()) {
+    for (let pending = [...block.undos]; pending.length > 0; ) {
+      const [name, undo] = pending.pop()!;
       try {
         await this.#undo(name, undo);
       } catch (e) {
@@ -306,6 +307,11 @@ export class Saga implements OpenSaga {
         texts.push(`compensation "${name}" failed: ${e.message}`);
       }
       block.forget(name);
+      // An inner saga has run this compensation while the block went on, so the replay may add more.
+      if (flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name }))! < (block.recordedAt ?? -1)) {
+        await this.#settled(true);
+        pending = [...block.undos];
+      }
     }
     const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
     if (texts.length > 1 && (isInterrupted || flow.session.history.cancelledAt !== undefined)) {
@@ -335,7 +341,7 @@ export class Saga implements OpenSaga {
   }
 
   /** Resolves when the block's branches have added all their compensations, which ordinary I/O may delay. */
-  #settled(): Promise<void> {
+  #settled(again = false): Promise<void> {
     const { replay, attempt, session } = this.flow;
     const { undos } = this.block;
     if (this.#markerPosition !== undefined) {
@@ -343,7 +349,7 @@ export class Saga implements OpenSaga {
     }
     return replay.until(({ gap, quiet }) => {
       const passedBefore = gap && (undos.size > 0 ? undos.has(gap.name) : !session.history.compensates);
-      if (this.#compensating || passedBefore) {
+      if ((this.#compensating && !again) || passedBefore) {
         return true;
       }
       return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(TIMES.stall));
