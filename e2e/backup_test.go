@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"os"
@@ -76,6 +77,46 @@ func TestRestoreDrill(t *testing.T) {
 	checkInvalidRestoresRejected(t, next, file)
 	_, _, err = next.Digest(withTimeout(t, time.Minute))
 	must(t, err)
+}
+
+// TestEncryptedBackupFile saves a backup with a key, to a file and to standard output, and reads
+// both with every command that takes a backup.
+func TestEncryptedBackupFile(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	mustRunCLI(t, c, "submit", "--queue", "mail", "--kind", "send")
+	dir := t.TempDir()
+	key := filepath.Join(dir, "key")
+	must(t, os.WriteFile(key, []byte(strings.Repeat("A", 43)+"=\n"), 0o600))
+	config := filepath.Join(dir, "master.yaml")
+	must(t, os.WriteFile(config, []byte("master:\n  backup_key_file: "+key+"\n"), 0o600))
+	file := filepath.Join(dir, "monday.backup")
+	mustRunCLI(t, c, "snapshot", "save", file, "--config", config)
+	saved, err := os.ReadFile(file)
+	must(t, err)
+	piped, err := exec.Command(binary, "snapshot", "save", "-", "--config", config, "--masters", strings.Join(c.Addrs(), ",")).Output()
+	must(t, err)
+
+	for _, tt := range []struct {
+		input []byte
+		args  []string
+		code  int
+		want  string
+	}{
+		{saved, []string{"inspect", "-"}, 2, "is encrypted"},
+		{piped, []string{"verify", "-"}, 2, "is encrypted"},
+		{nil, []string{"inspect", file, "--config", config}, 0, "mail: 1 ready"},
+		{piped, []string{"verify", "-", "--backup-key-file", key}, 0, "1 task"},
+		{saved[:len(saved)-1], []string{"verify", "-", "--backup-key-file", key}, 10, "damaged"},
+		{nil, []string{"restore", file, "--config", config, "--masters", strings.Join(newCluster(t).Addrs(), ",")}, 0, "1 task"},
+	} {
+		cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, append([]string{"snapshot"}, tt.args...)...)
+		cmd.Stdin = bytes.NewReader(tt.input)
+		out, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != tt.code || !strings.Contains(string(out), tt.want) {
+			t.Errorf("%v: exit code %d, want %d and %q:\n%s", tt.args, code, tt.code, tt.want, out)
+		}
+	}
 }
 
 // checkInvalidRestoresRejected checks that a restore fails for a missing, invalid or corrupt file.

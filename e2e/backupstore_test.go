@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
+	"github.com/taskraft/taskraft/lab/faultbucket"
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
@@ -48,6 +50,24 @@ func startS3(t *testing.T) []string {
 		return strings.Contains(p.LogTail(4096), "http://"+addr)
 	}))
 	return []string{"--backup-endpoint", "http://" + addr, "--backup-region", "local", "--backup-credentials-file", in("credentials"), "--backup-key-file", in("key")}
+}
+
+// TestUnavailableStoreIsNotDamaged checks the exit code of the commands that read a store.
+func TestUnavailableStoreIsNotDamaged(t *testing.T) {
+	t.Parallel()
+	bucket := faultbucket.New()
+	bucket.Set(faultbucket.Faults{Throttle: 1})
+	server := httptest.NewServer(bucket)
+	defer server.Close()
+	for _, name := range []string{"list", "verify", "restore"} {
+		cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "snapshot", name, "--store", drillStoreURL,
+			"--backup-endpoint", server.URL, "--backup-region", "local", "--store-timeout", "0s")
+		cmd.Env = append(os.Environ(), "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
+		out, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != 8 || !strings.Contains(string(out), "unavailable") {
+			t.Errorf("%s: exit code %d, want 8:\n%s", name, code, out)
+		}
+	}
 }
 
 // TestDisasterDrill kills the leader and then destroys all masters under load, and restores from S3:

@@ -77,7 +77,7 @@ func (s *Server) restoreError(err error) error {
 	switch {
 	case errors.Is(err, fault.ErrNotEmpty):
 		return statusError(codes.FailedPrecondition, reason.NotEmpty, err.Error(), nil)
-	case errors.Is(err, backup.ErrNotBackup), errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrNewer):
+	case errors.Is(err, backup.ErrNotBackup), errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrEncrypted), errors.Is(err, backup.ErrNewer):
 		return statusError(codes.InvalidArgument, reason.BadBackup, err.Error(), nil)
 	}
 	return s.toStatus(err)

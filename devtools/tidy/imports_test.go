@@ -198,7 +198,7 @@ var layers = []layer{
 		reason: "end-to-end tests use what users have: the binary, the SDKs, the API",
 	},
 	{
-		dir: "e2e/chaos", local: []string{"client", "rpc/taskraftv1", "verify/checker", "verify/faultdisk", "lab/faultproxy", "lab/localcluster", "lab/netspace", "internal/clock/sleep"},
+		dir: "e2e/chaos", local: []string{"client", "rpc/taskraftv1", "verify/checker", "verify/faultdisk", "lab/faultbucket", "lab/faultproxy", "lab/localcluster", "lab/netspace", "internal/clock/sleep"},
 		reason: "it does its worst to what users have, and has others judge",
 	},
 	{
@@ -253,6 +253,7 @@ var layers = []layer{
 	},
 	{dir: "devtools/vnext", local: []string{"fsm/fsmpb"}, external: []string{"google.golang.org/protobuf"}, reason: "it extends the format of the log"},
 	{dir: "lab/shape", local: []string{"client"}, external: []string{}, reason: "it describes tasks as an application does"},
+	{dir: "lab/faultbucket", reason: "a bucket knows nothing of what it stores"},
 	{dir: "lab/faultproxy", external: []string{"golang.org/x/sys"}, reason: "a network knows nothing of what it carries"},
 	{dir: "lab/measure", external: []string{}, reason: "loads of any system measure with it"},
 	{dir: "devtools/testreport", local: []string{}, external: []string{}, reason: "it must summarize a test run even if nothing else compiles"},

@@ -6,6 +6,7 @@
 //   - corrupted logs
 //   - clock jumps
 //   - replaced members
+//   - a backup bucket that throttles requests and breaks downloads during a restore
 //
 // Afterwards all faults are healed, every task must finish, and all masters must have equal states.
 // With -history, disks also stay full, all masters are replaced, and each master's archive, stored

@@ -28,6 +28,8 @@ type network interface {
 	// Home returns the network namespace in which a party's processes run, or nil for this
 	// program's own.
 	Home(party string) *os.File
+	// Host returns the IP address at which masters reach this program.
+	Host() string
 	Close() error
 }
 

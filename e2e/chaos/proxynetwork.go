@@ -47,6 +47,8 @@ func (pn *proxyNetwork) Name() string { return "proxies" }
 
 func (pn *proxyNetwork) Home(string) *os.File { return nil }
 
+func (pn *proxyNetwork) Host() string { return "127.0.0.1" }
+
 func (pn *proxyNetwork) Place(m *localcluster.Master) error {
 	ports, err := localcluster.FreePorts(1)
 	if err != nil {

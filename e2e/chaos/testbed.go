@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/internal/testing/invariant"
+	"github.com/taskraft/taskraft/lab/faultbucket"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/lab/netspace"
 	"github.com/taskraft/taskraft/verify/checker"
@@ -30,6 +32,10 @@ type testbed struct {
 	disks   map[string]*faultdisk.Disk // keyed by master name; empty if fault disks cannot be mounted
 	missing map[string]string          // maps each unavailable capability to the reason
 	workers []*localcluster.Worker
+
+	bucket       *faultbucket.Bucket // the masters' backup store
+	bucketServer *http.Server
+	bucketEnv    []string // the environment variables that give access to the bucket
 }
 
 // The capabilities that a faultKind can require of a testbed.
@@ -79,7 +85,7 @@ func newTestbed(binary, dir string, number int, namespaceErr error) (s *testbed,
 			s.missing[needsDisk] = err.Error()
 		}
 	}
-	return s, nil
+	return s, s.startBucket()
 }
 
 // useNamespaces switches to a network of namespaces if the kernel supports that. Otherwise the
@@ -236,7 +242,7 @@ func (tb *testbed) close() error {
 	for _, d := range tb.disks {
 		d.Set(faultdisk.Faults{}) // a process that waits for a disk cannot be killed
 	}
-	errs := []error{tb.cluster.Close()}
+	errs := []error{tb.cluster.Close(), tb.bucketServer.Close()}
 	for _, d := range tb.disks {
 		errs = append(errs, d.Close())
 	}

@@ -105,6 +105,9 @@ func (s *Bridge) device(node string) string {
 	return "eth0"
 }
 
+// Host returns the IP address at which the other nodes reach this process.
+func (s *Bridge) Host() string { return s.addr(Here) }
+
 // Home returns the namespace that a node's processes run in, or nil for this process's namespace.
 func (s *Bridge) Home(node string) *os.File { return s.namespaces[node] }
 

@@ -89,7 +89,7 @@ type Archive struct {
 }
 
 // Open verifies a whole backup file and reads its head. It returns ErrNotBackup, ErrDamaged,
-// ErrNewer or an error from f.
+// ErrEncrypted, ErrNewer or an error from f.
 func Open(f File) (*Archive, error) {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -124,7 +124,11 @@ func parseHeader(prefix []byte, size int64) (int64, error) {
 	if len(prefix) < headerSize || !bytes.HasPrefix(prefix, []byte(magic)) {
 		return 0, ErrNotBackup
 	}
-	if v := binary.BigEndian.Uint16(prefix[len(magic):]); v != formatVersion {
+	v := binary.BigEndian.Uint16(prefix[len(magic):])
+	if v == encryptedFormatVersion {
+		return 0, fmt.Errorf("%w: restore it with taskraft snapshot restore --backup-key-file", ErrEncrypted)
+	}
+	if v != formatVersion {
 		return 0, fmt.Errorf("%w (format %d, this one reads %d)", ErrNewer, v, formatVersion)
 	}
 	n := int64(binary.BigEndian.Uint32(prefix[len(magic)+2:]))

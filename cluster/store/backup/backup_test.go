@@ -23,7 +23,7 @@ func TestStreamVerifierAgreesWithOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	newer := bytes.Clone(whole.Bytes())
-	newer[len(magic)+1]++
+	newer[len(magic)+1] = encryptedFormatVersion + 1
 	changed := bytes.Clone(whole.Bytes())
 	changed[len(changed)/2] ^= 1
 	backups := map[string][]byte{"whole": whole.Bytes(), "newer": newer, "changed": changed, "more behind it": append(bytes.Clone(whole.Bytes()), 0), "a text": []byte("hello, this is no backup of anything")}

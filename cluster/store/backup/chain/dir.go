@@ -91,11 +91,18 @@ func removeAbandoned(dir string) {
 }
 
 // Get implements Store.
-func (d Dir) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+func (d Dir) Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return os.Open(d.path(name))
+	f, err := os.Open(d.path(name))
+	if err != nil {
+		return nil, err
+	}
+	if _, err := f.Seek(offset, io.SeekStart); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // List implements Store.

@@ -102,9 +102,11 @@ func (w *testEnv) Put(ctx context.Context, name string, content *io.SectionReade
 	return err
 }
 
-func (w *testEnv) Get(_ context.Context, name string) (r io.ReadCloser, err error) {
-	w.withLock(func() { r = io.NopCloser(bytes.NewReader(w.files[name])) })
-	return r, nil
+func (w *testEnv) Get(_ context.Context, name string, offset int64) (io.ReadCloser, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	content := w.files[name]
+	return io.NopCloser(bytes.NewReader(content[min(offset, int64(len(content))):])), nil
 }
 
 // List ignores the directory, so that other clusters' files reach the code under test.

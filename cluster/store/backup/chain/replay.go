@@ -37,7 +37,7 @@ type State struct {
 // Replay builds a cluster's state from its files as of the time until, or the latest state if until
 // is zero. It fails instead of silently returning an earlier state. The state machine is valid
 // until scratch is closed. Replay returns ErrNoBackup, an *IncompleteError, or an error of Read or
-// package backup.
+// package backup. If ErrUnavailable is in the error's chain, a later replay may succeed.
 func (r Repository) Replay(ctx context.Context, files []File, until time.Time, scratch *spill.Scratch) (*State, error) {
 	reaches := func(t time.Time) bool { return !until.IsZero() && !t.Before(until) }
 	chains := slices.DeleteFunc(Chains(files), func(c Chain) bool { return !until.IsZero() && c.Full.Time.After(until) })
@@ -53,11 +53,14 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 			return f.Time.After(c.Until)
 		}
 		if !reaches(c.Until) && slices.ContainsFunc(files, isBeyondChain) {
-			return nil, &IncompleteError{c.Until, errors.Join(errors.New("the log after that time is missing"), skipped)}
+			return nil, incompleteError(c.Until, errors.Join(errors.New("the log after that time is missing"), skipped), skipped)
 		}
 		s, err := r.loadFullBackup(ctx, c.Full, scratch)
+		if errors.Is(err, ErrUnavailable) && errors.Is(skipped, ErrUnavailable) {
+			return nil, err // the outage is not limited to one file
+		}
 		if err != nil {
-			if skipped == nil {
+			if skipped == nil || errors.Is(err, ErrUnavailable) {
 				skipped = err
 			}
 			continue
@@ -71,25 +74,39 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 			}
 			entries, err := r.readEntries(ctx, f)
 			if err != nil {
-				readErr = err
+				if !errors.Is(readErr, ErrUnavailable) {
+					readErr = err
+				}
 				continue // a duplicate upload may have the same entries
 			}
 			if err := s.apply(entries, until); err != nil {
 				return nil, fmt.Errorf("replay %s: %w", f.Name(), err)
 			}
+			readErr = nil
 			at, _, _ = s.Machine.Position()
 			if at < f.Last {
 				break
 			}
 		}
 		if at < c.End.Last && !reaches(s.Info.TakenAt) {
-			return nil, &IncompleteError{s.Info.TakenAt, readErr}
+			return nil, incompleteError(s.Info.TakenAt, readErr, readErr, skipped)
 		}
 		s.Info.Index, s.Info.Term, _ = s.Machine.Position()
 		s.Info.Level = uint32(s.Machine.FeatureLevel())
 		return s, nil
 	}
 	return nil, skipped
+}
+
+// incompleteError returns an *IncompleteError, unless one of readErrs shows that the store was
+// unavailable. The backup may then be complete, so it returns that error instead.
+func incompleteError(until time.Time, reason error, readErrs ...error) error {
+	for _, err := range readErrs {
+		if errors.Is(err, ErrUnavailable) {
+			return err
+		}
+	}
+	return &IncompleteError{until, reason}
 }
 
 // noBackupError returns ErrNoBackup, wrapped with the earliest restorable time if there is one.

@@ -18,31 +18,31 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/backup"
 )
 
-// Store holds files whose names have the form DIRECTORY/FILE. It is safe for concurrent use.
+// Store holds files whose names have the form DIRECTORY/FILE. It is safe for concurrent use. Its
+// errors wrap ErrUnavailable if the same request may succeed later.
 type Store interface {
 	// Put stores a file durably. The file is listed only when it is complete.
 	Put(ctx context.Context, name string, content *io.SectionReader) error
-	Get(ctx context.Context, name string) (io.ReadCloser, error)
+	// Get reads a file from a byte offset, which may be at or beyond the end. It returns
+	// fs.ErrNotExist if the file is missing.
+	Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error)
 	// List returns the size of each file in a directory, or in all directories if dir is empty.
 	List(ctx context.Context, dir string) (map[string]int64, error)
 	// Delete removes a file. It succeeds if the file does not exist.
 	Delete(ctx context.Context, name string) error
 }
 
-// Cipher provides authenticated encryption of streams.
-type Cipher interface {
-	// KeyID identifies the key that Encrypt uses. It consists of letters and digits.
-	KeyID() string
-	// CheckKey returns an error unless Decrypt has this key.
-	CheckKey(keyID string) error
-	Encrypt(w io.Writer, associatedData []byte) (io.WriteCloser, error)
-	Decrypt(keyID string, r io.Reader, associatedData []byte) (io.Reader, error)
-}
-
 // Repository reads, writes and verifies the files of a store.
 type Repository struct {
 	Store  Store
-	Cipher Cipher // nil disables encryption
+	Cipher backup.Cipher // nil disables encryption
+
+	// OutageTimeout is how long a listing or a download is retried while the store is unavailable.
+	// A download that makes progress is always resumed. Masters leave the timeout at zero, because
+	// they report each failure and then retry the whole operation.
+	OutageTimeout time.Duration
+	// OnRetry, if not nil, is called with the error before each retry.
+	OnRetry func(error)
 }
 
 const (
@@ -68,9 +68,13 @@ func (r Repository) KeyID() string {
 // List returns the files of a cluster, or of all clusters if cluster is empty, ordered by their
 // first entries. It ignores files whose names it cannot parse.
 func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	sizes, err := r.Store.List(ctx, cluster)
+	var sizes map[string]int64
+	err := r.retry(ctx, func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, listTimeout)
+		defer cancel()
+		sizes, err = r.Store.List(ctx, cluster)
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("list backups: %w", err)
 	}
@@ -185,6 +189,7 @@ func (r Repository) CheckKey(f File) error {
 }
 
 // Read copies the decrypted content of a file to w. The content is valid only if Read returns nil.
+// Read returns backup.ErrDamaged if the stored bytes are corrupt.
 func (r Repository) Read(ctx context.Context, f File, w io.Writer) error {
 	if err := r.CheckKey(f); err != nil {
 		return err
@@ -198,25 +203,4 @@ func (r Repository) Read(ctx context.Context, f File, w io.Writer) error {
 		_, err = io.Copy(w, content)
 		return err
 	})
-}
-
-func (r Repository) download(ctx context.Context, f File, consume func(io.Reader) error) error {
-	ctx, cancel := withTransferTimeout(ctx, f.Size)
-	defer cancel()
-	body, err := r.Store.Get(ctx, f.Name())
-	if err != nil {
-		return fmt.Errorf("read %s: %w", f.Name(), err)
-	}
-	defer body.Close()
-	h := sha256.New()
-	if err = consume(io.TeeReader(body, h)); err == nil {
-		_, err = io.Copy(h, body)
-	}
-	if err == nil && formatSum(h) != f.Sum {
-		err = fmt.Errorf("%w: wrong checksum", backup.ErrDamaged)
-	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w", f.Name(), err)
-	}
-	return nil
 }

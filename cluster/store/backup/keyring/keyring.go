@@ -18,7 +18,7 @@ const (
 	segmentBytes = 1 << 20
 )
 
-// Keys implements chain.Cipher. It encrypts with the first key, and can decrypt with any of them.
+// Keys implements backup.Cipher. It encrypts with the first key, and can decrypt with any of them.
 type Keys struct {
 	primaryID string
 	byID      map[string]*subtle.AESGCMHKDF

@@ -200,7 +200,7 @@ func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func
 // readDeletions returns the erasures in a file, one for each position from First to Last.
 func readDeletions(ctx context.Context, r chain.Repository, f chain.File) (list []*fsmpb.Erasure, _ error) {
 	var content bytes.Buffer
-	if err := readFile(ctx, r, f, &content); err != nil {
+	if err := r.Read(ctx, f, &content); err != nil {
 		return nil, err
 	}
 	for n := f.First; n <= f.Last; n++ {

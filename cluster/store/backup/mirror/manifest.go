@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,7 +58,8 @@ type Report struct {
 // a loss or an error, because a leader may be replacing files.
 func Verify(ctx context.Context, r chain.Repository, cluster string) (report Report, err error) {
 	for range 3 {
-		if report, err = compareWithManifest(ctx, r, cluster); err == nil && report.Listed && len(report.Lost) == 0 {
+		report, err = compareWithManifest(ctx, r, cluster)
+		if errors.Is(err, chain.ErrUnavailable) || (err == nil && report.Listed && len(report.Lost) == 0) {
 			break
 		}
 	}

@@ -60,7 +60,7 @@ func isWorthMerging(run []*storedFile) bool {
 func (u *Uploader) concatenate(ctx context.Context, run []*storedFile) error {
 	var content bytes.Buffer
 	for _, f := range run {
-		err := readFile(ctx, u.cfg.Repository, f.File, &content)
+		err := u.cfg.Read(ctx, f.File, &content)
 		if errors.Is(err, backup.ErrDamaged) { // the next pass finds the range missing, and uploads it again
 			return errors.Join(err, u.cfg.Remove(ctx, f.File))
 		}

@@ -149,7 +149,7 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 	var before bytes.Buffer
 	read := func() ([]byte, error) {
 		owned = true
-		err := readFile(ctx, u.cfg.Repository, f, &before)
+		err := u.cfg.Read(ctx, f, &before)
 		return before.Bytes(), err
 	}
 	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, purgedUntil: p.purgeableBefore}

@@ -59,10 +59,13 @@ func (r Restore) Run(ctx context.Context) error {
 	return cmp.Or(r.reportMissing(files, unusable), r.reportLost(ctx))
 }
 
-// reportLost returns ErrSkipped if the manifest lists a range that no file covers. An unreadable
+// reportLost returns ErrSkipped if the manifest lists a range that no file covers. A damaged
 // manifest does not fail the restore.
 func (r Restore) reportLost(ctx context.Context) error {
-	report, _ := Verify(ctx, r.Repository, r.Origin)
+	report, err := Verify(ctx, r.Repository, r.Origin)
+	if errors.Is(err, chain.ErrUnavailable) {
+		return err
+	}
 	if len(report.Lost) == 0 {
 		return ctx.Err()
 	}
@@ -138,7 +141,7 @@ func (r Restore) importFile(ctx context.Context, f chain.File) error {
 func (r Restore) readApplyingOlderDeletions(ctx context.Context, source Source, f chain.File) ([]byte, error) {
 	download := func() ([]byte, error) {
 		var content bytes.Buffer
-		if err := readFile(ctx, r.Repository, f, &content); err != nil {
+		if err := r.Read(ctx, f, &content); err != nil {
 			return nil, err
 		}
 		return content.Bytes(), nil
@@ -153,13 +156,4 @@ func (r Restore) readApplyingOlderDeletions(ctx context.Context, source Source, 
 		return nil, err
 	}
 	return source.Purge(ctx, f.Timeline, download, forgotten.isErased)
-}
-
-// readFile appends the content of a file to a buffer. It reports corruption as backup.ErrDamaged,
-// even for an encrypted file.
-func readFile(ctx context.Context, r chain.Repository, f chain.File, to *bytes.Buffer) error {
-	if err := r.Read(ctx, f, to); err != nil {
-		return cmp.Or(r.Check(ctx, f), err) // a cipher cannot distinguish corruption from a wrong key
-	}
-	return nil
 }

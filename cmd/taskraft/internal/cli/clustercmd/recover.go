@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/cluster/upkeep/restore"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/mastercmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/snapshotcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -23,6 +24,7 @@ import (
 
 func clusterRecoverCommand(a *app.App) *cobra.Command {
 	var dir, confirm string
+	var config mastercmd.BackupConfig
 	return a.Command(app.Spec{
 		Use: "recover --data-dir DIR FILE [flags]", Short: "Recover from quorum loss by exporting a surviving master's data",
 		Long: `Export the replicated state from a stopped master's data directory to a new backup, and
@@ -42,6 +44,7 @@ masters, because they would assign the same tasks.`,
 		Rows: slices.Concat(a.Config.OutputRows(), settings.Table{
 			{Flag: "data-dir", Arg: "DIR", Value: settings.Path(&dir), Doc: "data directory of a stopped master"},
 			{Flag: "confirm", Arg: "CLUSTER", Value: settings.Text(&confirm, nil), Doc: "id of the lost cluster; confirms the export"},
+			config.KeyRow(),
 		}),
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
 			problems := snapshotcmd.CheckOneFileArg(cmd, args)
@@ -53,13 +56,19 @@ masters, because they would assign the same tasks.`,
 			}
 			return problems
 		},
-		Run: func(ctx context.Context, args []string) error { return recoverState(ctx, a, dir, confirm, args[0]) },
+		Run: func(ctx context.Context, args []string) error {
+			keys, err := config.ReadKeys()
+			if err != nil {
+				return err
+			}
+			return recoverState(ctx, a, dir, confirm, args[0], keys)
+		},
 	})
 }
 
 // recoverState exports the state in a data directory to a backup file, and retires the directory.
-// If confirm is empty, it only describes the state.
-func recoverState(ctx context.Context, a *app.App, dir, confirm, file string) (err error) {
+// If confirm is empty, it only describes the state. keys encrypts the file, unless it is nil.
+func recoverState(ctx context.Context, a *app.App, dir, confirm, file string, keys backup.Cipher) (err error) {
 	s, err := restore.OpenRecovery(ctx, dir, a.Version, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
@@ -74,14 +83,16 @@ func recoverState(ctx context.Context, a *app.App, dir, confirm, file string) (e
 	case confirm != s.Info.ClusterID:
 		return exit.With(exit.Conflict, "--confirm "+s.Info.ClusterID, "%s holds cluster %s, not %s", dir, s.Info.ClusterID, confirm)
 	}
-	written, err := snapshotcmd.CreateBackupFile(file, func(f *os.File) error { return s.Write(ctx, f) })
+	written, err := snapshotcmd.CreateBackupFile(file, "", keys, func(w io.Writer) error { return s.Write(ctx, w) })
 	if err != nil {
 		return err
 	}
 	if err := s.Retire(file); err != nil {
 		return err
 	}
-	v.File, v.Size = written.File, written.Size
+	v.File = written.File
+	v.Size = written.Size
+	v.Key = written.Key
 	v.Next = "taskraft snapshot restore " + file
 	return a.Printer().PrintObject(v, file, v.describe)
 }
@@ -106,6 +117,7 @@ func (v *recoverView) describe(w io.Writer) error {
 		"state", fmt.Sprintf("%s in %s", phrase.Plural(v.Counts.Tasks, "task"), phrase.Plural(v.Counts.Queues, "queue")),
 		"read", v.TakenAt.Local().Format(time.RFC3339),
 		"backup", file,
+		"key", v.Key,
 		"next", next,
 	)
 }

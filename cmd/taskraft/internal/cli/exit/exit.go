@@ -29,7 +29,7 @@ const (
 	Conflict = 6
 	// The cluster has no leader, or no master is reachable.
 	NoLeader = 7
-	// The command timed out. A change may still have taken effect.
+	// The command timed out, or a backup store stayed unavailable. A change may still have taken effect.
 	Deadline = 8
 	// A data directory, disk or backup is unusable or corrupted.
 	Data = 10

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
 	"github.com/taskraft/taskraft/cluster/store/backup/keyring"
 	"github.com/taskraft/taskraft/cluster/store/backup/s3"
@@ -45,6 +46,14 @@ func (b *BackupConfig) rows() settings.Table {
 			Flag: "backup-history", Default: "true", Value: settings.Switch(&b.History),
 			Doc: "also back up the archive, stored output and events, and bring them back after a restore",
 		}),
+		app.Setting("master.backup_sse", settings.Row{
+			Flag: "backup-sse", Arg: s3.SSEManaged + "|" + s3.SSEKMS, Value: settings.Text(&b.s3.SSE, settings.OneOf(s3.SSEManaged, s3.SSEKMS)),
+			Doc: "ask the bucket for server-side encryption of each upload, with the header x-amz-server-side-encryption",
+		}),
+		app.Setting("master.backup_sse_kms_key", settings.Row{
+			Flag: "backup-sse-kms-key", Arg: "KEY", Value: settings.Text(&b.s3.KMSKeyID, settings.Match("a KMS key", `[!-~]+`)),
+			Doc: "id, alias or ARN of the KMS key for server-side encryption; implies --backup-sse aws:kms", Example: "alias/backups",
+		}),
 	}, b.AccessRows())
 }
 
@@ -60,6 +69,10 @@ func (b *BackupConfig) AccessRows() settings.Table {
 			Flag: "backup-region", Arg: "REGION", Value: settings.Text(&b.s3.Region, settings.Match("a region", `[\w.-]+`)),
 			Doc: "region of the backup bucket (default the one that the endpoint reports)", Example: "eu-west-1",
 		}),
+		app.Setting("master.backup_url_style", settings.Row{
+			Flag: "backup-url-style", Arg: "auto|host|path", Default: "auto", Value: settings.Text(&b.s3.URLStyle, settings.OneOf("auto", "host", "path")),
+			Doc: "where a URL names the bucket; auto is the host for Amazon, Google and Alibaba, and otherwise the path",
+		}),
 		app.Setting("master.backup_credentials_file", settings.Row{
 			Flag: "backup-credentials-file", Arg: "FILE", Value: settings.Path(&b.s3.CredentialsFile),
 			Doc: "AWS credentials file for the backup store (default the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)",
@@ -68,11 +81,32 @@ func (b *BackupConfig) AccessRows() settings.Table {
 			Flag: "backup-instance-role", Value: settings.Switch(&b.s3.InstanceRole),
 			Doc: "get credentials for the backup store from the IAM role of the instance or pod",
 		}),
-		app.Setting("master.backup_key_file", settings.Row{
-			Flag: "backup-key-file", Arg: "FILE", Value: settings.Path(&b.keyFile),
-			Doc: "encryption keys of the backup store, one per line; the first encrypts",
-		}),
+		b.KeyRow(),
 	}
+}
+
+// KeyRow returns the setting that names the file with the encryption keys.
+func (b *BackupConfig) KeyRow() *settings.Row {
+	return app.Setting("master.backup_key_file", settings.Row{
+		Flag: "backup-key-file", Arg: "FILE", Value: settings.Path(&b.keyFile),
+		Doc: "encryption keys of backups, one per line; the first encrypts",
+	})
+}
+
+// ReadKeys reads the key file. It returns nil if no key file is set.
+func (b *BackupConfig) ReadKeys() (backup.Cipher, error) {
+	if b.keyFile == "" {
+		return nil, nil
+	}
+	var keys *keyring.Keys
+	text, err := os.ReadFile(b.keyFile)
+	if err == nil {
+		keys, err = keyring.Parse(string(text))
+	}
+	if err != nil {
+		return nil, exit.With(exit.Usage, "specify a file with the output of openssl rand -base64 32", "--backup-key-file: %w", err)
+	}
+	return keys, nil
 }
 
 // CheckStore validates the location of a backup store.
@@ -86,14 +120,8 @@ func CheckStore(s string) error {
 // Open reads the keys and credentials of the backup store at location, and returns its repository.
 // It does not contact the store, because an outage must not keep a master from starting.
 func (b *BackupConfig) Open(a *app.App, location string) (r chain.Repository, err error) {
-	if b.keyFile != "" {
-		text, err := os.ReadFile(b.keyFile)
-		if err == nil {
-			r.Cipher, err = keyring.Parse(string(text))
-		}
-		if err != nil {
-			return r, exit.With(exit.Usage, "specify a file with the output of openssl rand -base64 32", "--backup-key-file: %w", err)
-		}
+	if r.Cipher, err = b.ReadKeys(); err != nil {
+		return r, err
 	}
 	if !strings.HasPrefix(location, s3.Scheme) {
 		r.Store = chain.Dir(location)

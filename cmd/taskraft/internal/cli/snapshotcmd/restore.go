@@ -48,7 +48,7 @@ for point-in-time recovery.`,
 			if from.location != "" {
 				f, at, err = replayToFile(ctx, a, from)
 			} else {
-				f, _, err = openBackup(a, args[0])
+				f, err = openBackup(a, args[0], &from.accessConfig)
 			}
 			if err != nil {
 				return err

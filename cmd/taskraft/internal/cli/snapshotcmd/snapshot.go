@@ -3,11 +3,8 @@ package snapshotcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -18,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/spill"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/mastercmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
@@ -49,12 +47,13 @@ func CheckOneFileArg(_ *cobra.Command, args []string) []settings.Problem {
 func snapshotSaveCommand(a *app.App) *cobra.Command {
 	var from, dataDir string
 	var stale bool
+	var config mastercmd.BackupConfig
 	return a.Command(app.Spec{
 		Use: "save FILE|- [flags]", Short: "Back up a running cluster",
 		Long: `Write a consistent snapshot of the cluster's state to a new file while the cluster keeps
 running. The leader writes the snapshot. With --from, another master writes it after
 catching up with the leader. With - as the file name, the backup goes to standard output,
-and is valid only if the exit code is 0.
+and is valid only if the exit code is 0. With --backup-key-file, the backup is encrypted.
 
 Without a leader, use --stale. It saves the state that one master has applied, which can
 lack recently acknowledged changes. Unless --from names the master, it is the one that has
@@ -64,11 +63,16 @@ applied the most.`,
 			{Flag: "from", Arg: "HOST:PORT", Value: settings.Text(&from, settings.CheckDialAddr), Doc: "gRPC address of the master to take the backup from"},
 			{Flag: "stale", Value: settings.Switch(&stale), Doc: "save a master's state as it is, without a leader"},
 			{Flag: "leave-room-for", Arg: "DIR", Value: settings.Text(&dataDir, nil), Doc: "fail before the file would make the disk of this data directory low"},
+			config.KeyRow(),
 		}),
 		Args: CheckOneFileArg,
 		Run: func(ctx context.Context, args []string) error {
 			if args[0] == StdioName && dataDir != "" {
 				return exit.With(exit.Usage, "name a file", "--leave-room-for does not work with standard output")
+			}
+			keys, err := config.ReadKeys()
+			if err != nil {
+				return err
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				choose := upToDateSource
@@ -79,10 +83,11 @@ applied the most.`,
 				if err != nil {
 					return err
 				}
+				save := func(w io.Writer) error { return c.SaveSnapshot(ctx, source.addr, source.minIndex, w) }
 				if args[0] == StdioName {
-					return saveToStdout(ctx, a, c, source.addr, source.minIndex)
+					return saveToStdout(a, keys, save)
 				}
-				v, err := saveToFile(ctx, a, c, source.addr, source.minIndex, args[0], dataDir)
+				v, err := CreateBackupFile(args[0], dataDir, keys, save)
 				if err != nil {
 					return err
 				}
@@ -92,48 +97,11 @@ applied the most.`,
 	})
 }
 
-// saveToFile streams a snapshot from the master at from into a new backup file.
-func saveToFile(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name, dataDir string) (*BackupView, error) {
-	return CreateBackupFile(name, func(f *os.File) error {
-		w, err := guardDiskSpace(f, dataDir)
-		if err != nil {
-			return exit.With(exit.Data, "check --leave-room-for", "measure the free space of %s: %w", dataDir, err)
-		}
-		return c.SaveSnapshot(ctx, from, minIndex, w)
-	})
-}
-
-// CreateBackupFile calls write with a temporary file, verifies the backup in it, and then renames
-// it to name. It fails if that file already exists.
-func CreateBackupFile(name string, write func(*os.File) error) (*BackupView, error) {
-	if _, err := os.Lstat(name); err == nil {
-		return nil, exit.With(exit.Conflict, "choose another file name", "%s already exists", name)
-	}
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+"-*")
-	if err != nil {
-		return nil, exit.With(exit.Data, "choose another directory", "%w", err)
-	}
-	defer func() {
-		_ = f.Close()
-		_ = os.Remove(f.Name())
-	}()
-	if err := write(f); err != nil {
-		return nil, err
-	}
-	archive, err := backup.Open(f)
-	if err != nil {
-		return nil, backupFailure(name, err)
-	}
-	if err := commitTempFile(f, name, os.Link); err != nil {
-		return nil, exit.With(exit.Data, "choose another directory", "%w", err)
-	}
-	return &BackupView{File: name, Size: archive.Size, Info: archive.Info}, nil
-}
-
 // BackupView describes a backup in the output of the snapshot commands.
 type BackupView struct {
 	File string `json:"file"`
 	Size int64  `json:"size"`
+	Key  string `json:"key,omitempty"` // the id of the key that encrypts the file
 	backup.Info
 	Counts   *BackupCounts   `json:"counts,omitempty"`
 	Contents *backupContents `json:"contents,omitempty"`
@@ -153,6 +121,7 @@ func (v *BackupView) describe(w io.Writer) error {
 	}
 	fields := []string{
 		"file", fmt.Sprintf("%s, %d bytes, checksum valid", v.File, v.Size),
+		"key", v.Key,
 		"cluster", v.ClusterID,
 		"entry", fmt.Sprintf("%d of term %d, written by %s %s", v.Index, v.Term, v.Master, v.Version),
 		"taken", v.TakenAt.Local().Format(time.RFC3339),
@@ -163,11 +132,11 @@ func (v *BackupView) describe(w io.Writer) error {
 
 func snapshotInspectCommand(a *app.App, name, short string, verify bool) *cobra.Command {
 	var from storeFlags
-	rows := a.Config.OutputRows()
+	rows := append(a.Config.OutputRows(), from.accessConfig.KeyRow())
 	long := `Show where and when a backup was taken, its queues with their tasks by state, and its
 schedules. This reads the whole backup, and needs no running cluster.`
 	if verify {
-		rows = slices.Concat(replayRows(&from), rows)
+		rows = slices.Concat(replayRows(&from), a.Config.OutputRows())
 		long = `Verify a backup's checksum, blocks and records.
 
 With --store instead of a file, download all of a cluster's files from a backup store, check
@@ -180,15 +149,15 @@ their checksums, and replay the log as a restore would. This needs no running cl
 			if from.location != "" {
 				return verifyStore(ctx, a, from)
 			}
-			f, archive, err := openBackup(a, args[0])
+			f, err := openBackup(a, args[0], &from.accessConfig)
 			if err != nil {
 				return err
 			}
 			defer f.Close()
-			v := &BackupView{File: args[0], Size: archive.Size, Info: archive.Info}
+			v := f.view
 			scratch := spill.NewTemp()
 			defer scratch.Close()
-			m, err := archive.LoadState(ctx, &fsm.Spill{Keep: scratch.Keep})
+			m, err := f.archive.LoadState(ctx, &fsm.Spill{Keep: scratch.Keep})
 			switch {
 			case err == nil:
 				v.Counts = new(BackupCounts)
@@ -204,34 +173,4 @@ their checksums, and replay the log as a restore would. This needs no running cl
 			return a.Printer().PrintObject(v, v.File, v.describe)
 		},
 	})
-}
-
-// openBackup opens a backup file, or standard input, and verifies its checksum.
-func openBackup(a *app.App, name string) (backupFile, *backup.Archive, error) {
-	var f backupFile
-	var err error
-	if name == StdioName {
-		f, err = spoolStdin(a)
-	} else if f, err = os.Open(name); err != nil {
-		err = exit.With(exit.Data, "specify a file written by taskraft snapshot save", "%w", err)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	archive, err := backup.Open(f)
-	if err != nil {
-		_ = f.Close()
-		return nil, nil, backupFailure(name, err)
-	}
-	return f, archive, nil
-}
-
-func backupFailure(name string, err error) error {
-	if name == StdioName {
-		name = "standard input"
-	}
-	if errors.Is(err, backup.ErrNewer) {
-		return exit.With(exit.Identity, "check the program that wrote the input", "%s: %w", name, err)
-	}
-	return exit.With(exit.Data, "use another backup, and check it first with taskraft snapshot verify", "%s: %w", name, err)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +27,7 @@ import (
 type storeFlags struct {
 	location, cluster string
 	until             time.Time
+	outageTimeout     time.Duration
 	accessConfig      mastercmd.BackupConfig
 }
 
@@ -33,7 +35,9 @@ func storeRows(from *storeFlags) settings.Table {
 	return slices.Concat(settings.Table{
 		{Flag: "store", Arg: "STORE", Value: settings.Text(&from.location, mastercmd.CheckStore), Doc: "backup store to read: s3://BUCKET/PREFIX or a directory", Example: "/mnt/backups"},
 		{Flag: "cluster-id", Arg: "ID", Value: settings.Text(&from.cluster, settings.Match("a cluster id", `[0-9a-f]+`)), Doc: "cluster whose backups to read, if the store has several"},
-	}.MarkAsFilters(), from.accessConfig.AccessRows())
+	}.MarkAsFilters(), settings.Table{
+		{Flag: "store-timeout", Arg: "DURATION", Default: "5m", Value: settings.Duration(&from.outageTimeout, 0, 24*time.Hour), Doc: "how long to retry a request while the backup store is unavailable"},
+	}, from.accessConfig.AccessRows())
 }
 
 func replayRows(from *storeFlags) settings.Table {
@@ -63,11 +67,36 @@ func listStore(ctx context.Context, a *app.App, from storeFlags) (chain.Reposito
 	if err != nil {
 		return r, nil, err
 	}
+	r.OutageTimeout = from.outageTimeout
+	var warnedAt time.Time
+	r.OnRetry = func(err error) {
+		if time.Since(warnedAt) >= retryWarningInterval {
+			warnedAt = time.Now()
+			a.Warn("%v; retrying", err)
+		}
+	}
 	files, err := r.List(ctx, from.cluster)
 	if err != nil {
-		return r, nil, cmp.Or(ctx.Err(), exit.With(exit.Data, "check the store's address and your credentials", "%s: %w", from.location, err))
+		return r, nil, storeFailure(ctx, from.location, err, checkAccessAdvice)
 	}
 	return r, files, nil
+}
+
+const (
+	retryWarningInterval = 30 * time.Second
+	checkAccessAdvice    = "check the store's address and your credentials"
+)
+
+// storeFailure returns the command's failure for an error of reading a store. An unavailable store
+// has its own exit code and advice, because the backup in it may be intact.
+func storeFailure(ctx context.Context, location string, err error, advice string) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if errors.Is(err, chain.ErrUnavailable) {
+		return exit.With(exit.Deadline, "check --backup-endpoint and the store's health, and run the command again; --store-timeout sets how long it retries", "%s: %w", location, err)
+	}
+	return exit.With(exit.Data, advice, "%s: %w", location, err)
 }
 
 // listClusterFiles is like listStore, but fails if the files belong to more than one cluster.
@@ -103,9 +132,9 @@ func withReplayedState(ctx context.Context, a *app.App, r chain.Repository, file
 	if err != nil {
 		advice := "compare --until, --cluster-id and --backup-key-file with the output of taskraft snapshot list"
 		if e, ok := errors.AsType[*chain.IncompleteError](err); ok {
-			advice = "if the store was unavailable, try again; to go without the later changes, use --until " + e.Until.Format(time.RFC3339Nano)
+			advice = "check your access to the file, if it exists; to go without the later changes, use --until " + e.Until.Format(time.RFC3339Nano)
 		}
-		return cmp.Or(ctx.Err(), exit.With(exit.Data, advice, "%s: %w", from.location, err))
+		return storeFailure(ctx, from.location, err, advice)
 	}
 	if s.Skipped != nil {
 		a.Warn("the replay started from an older full backup: %v", s.Skipped)
@@ -136,8 +165,11 @@ func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
 	failures := make(map[string]error)
 	for _, f := range files {
 		v.Size += f.Size
-		if err := r.Check(ctx, f); err != nil {
+		switch err := r.Check(ctx, f); {
+		case errors.Is(err, backup.ErrDamaged), errors.Is(err, fs.ErrNotExist):
 			failures[f.Name()] = err
+		case err != nil:
+			return storeFailure(ctx, from.location, err, checkAccessAdvice)
 		}
 	}
 	if r, files, err = listFilesWithHistory(ctx, a, from); err != nil || ctx.Err() != nil { // list again, because some files may have expired during the checks
@@ -170,7 +202,7 @@ func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
 func verifyHistory(ctx context.Context, a *app.App, r chain.Repository, location, cluster string) error {
 	switch report, err := mirror.Verify(ctx, r, cluster); {
 	case err != nil:
-		return cmp.Or(ctx.Err(), exit.With(exit.Data, "check the store and --backup-key-file", "%s: %w", location, err))
+		return storeFailure(ctx, location, err, "check the store and --backup-key-file")
 	case len(report.Lost) > 0:
 		return exit.With(exit.Data, "check what deletes files from the store; a running cluster uploads them again within an hour",
 			"%s: files of the history are missing: %s", location, strings.Join(report.Lost, ", "))
