@@ -15,6 +15,8 @@ type retryError struct {
 
 func (e retryError) Unwrap() error { return e.error }
 
+func (e retryError) outranks(other retryError) bool { return e.after > other.after }
+
 // RetryAfter wraps err so that the task is retried after d instead of after its usual backoff. A
 // negative d, such as the time until a past date, means one second. The attempt fails even if
 // err is nil.
@@ -42,6 +44,40 @@ type snoozeError struct {
 }
 
 func (e snoozeError) Error() string { return "snoozed for " + e.d.String() }
+
+// outranks prefers the wider hold, and then the longer delay.
+func (e snoozeError) outranks(other snoozeError) bool {
+	if e.hold == other.hold {
+		return e.d > other.d
+	}
+	return e.hold == taskraftv1.HoldScope_HOLD_QUEUE || other.hold == 0
+}
+
+// strongest is like [errors.AsType]. If several joined errors have a T, it returns the one that
+// outranks the others, so that the order in which goroutines have failed does not matter.
+func strongest[T interface {
+	error
+	outranks(T) bool
+}](err error) (best T, found bool) {
+	switch e := err.(type) {
+	case T:
+		return e, true
+	case sharedCallError:
+		return strongest[T](e.cause)
+	case interface{ Unwrap() []error }:
+		for _, member := range e.Unwrap() {
+			if one, ok := strongest[T](member); ok && (!found || one.outranks(best)) {
+				best, found = one, true
+			}
+		}
+	case interface{ Unwrap() error }:
+		best, found = strongest[T](e.Unwrap())
+	}
+	if found {
+		return best, true
+	}
+	return errors.AsType[T](err) // some libraries expose their members only through an As method
+}
 
 // Snooze returns an error that postpones the task by d without using an attempt. A negative d means
 // one second.

@@ -72,6 +72,12 @@ func TestHandlerErrorsBecomeReports(t *testing.T) {
 		{"retry after", func(context.Context, *Task) (Result, error) { return Result{}, RetryAfter(failed, time.Minute) }, sentReport{Verb: VerbFail, Text: "no such mailbox", Hints: "after 1m0s"}},
 		{"snooze", func(context.Context, *Task) (Result, error) { return Result{}, Snooze(time.Hour) }, sentReport{Verb: VerbFail, Text: "snoozed for 1h0m0s", Hints: "snooze 1h0m0s"}},
 		{"snooze for no time", func(context.Context, *Task) (Result, error) { return Result{}, Snooze(0) }, sentReport{Verb: VerbFail, Text: "snoozed for 0s", Hints: "snooze 1ms"}},
+		{"longest of joined snoozes", func(context.Context, *Task) (Result, error) {
+			return Result{}, errors.Join(failed, Snooze(time.Second), fmt.Errorf("send: %w", Snooze(time.Hour)), Snooze(time.Minute))
+		}, sentReport{Verb: VerbFail, Text: "no such mailbox\nsnoozed for 1s\nsend: snoozed for 1h0m0s\nsnoozed for 1m0s", Hints: "snooze 1h0m0s"}},
+		{"longest of joined retries", func(context.Context, *Task) (Result, error) {
+			return Result{}, errors.Join(RetryAfter(failed, time.Second), RetryAfter(failed, time.Minute))
+		}, sentReport{Verb: VerbFail, Text: "no such mailbox\nno such mailbox", Hints: "after 1m0s"}},
 		{"cannot run", func(context.Context, *Task) (Result, error) { return Result{}, CannotRun(failed) }, sentReport{Verb: VerbRelease, Text: "no such mailbox", Hints: "CANNOT_RUN"}},
 		{"wrapped cannot run", func(context.Context, *Task) (Result, error) {
 			return Result{}, fmt.Errorf("send: %w", CannotRun(failed))

@@ -11,7 +11,7 @@ The modules form layers, from the bottom up. A module imports only from its own 
 before it, even for annotations. tests/test_layers.py reads this table and checks that.
 
     values        values/ errors records fields durations timeouts feature version tracebacks
-                  twins unawaited waiting process notices convert
+                  intentions twins unawaited waiting process notices convert
     transport     settings token trust proof wire answers websocket liveness numbers roster refresher pool
                   failover background masters streams pages limits blobs submits batch_submit watch
                   results

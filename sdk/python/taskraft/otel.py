@@ -19,6 +19,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from . import middleware
 from .call import Call
 from .errors import Snooze
+from .intentions import intention_in
 from .submitted import Submitted
 from .tracebacks import text_of
 from .version import VERSION
@@ -108,7 +109,7 @@ class _Tracing(middleware.Middleware):
             try:
                 yield
             except BaseException as e:
-                if not isinstance(e, Snooze):
+                if not isinstance(intention_in(e), Snooze):
                     _record(span, e)
                     span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {text_of(e)}")
                 raise
@@ -131,5 +132,5 @@ def _extract(carrier: Call[Any] | Attempt) -> context.Context:
 
 def _is_failure(attempt: Attempt, error: BaseException) -> bool:
     """A handler also raises to wait, and when its worker requeues the task."""
-    waits = (bool(attempt.steps.park) and attempt.steps.error is None) or isinstance(error, Snooze)
+    waits = (bool(attempt.steps.park) and attempt.steps.error is None) or isinstance(intention_in(error), Snooze)
     return not waits and attempt._stopping not in ("draining", "lost")

@@ -15,6 +15,7 @@ from sentry_sdk.integrations.logging import EventHandler, LoggingIntegration
 
 from . import hooks, middleware
 from .errors import CannotRun, RetryAfter, Snooze, Unwell
+from .intentions import intention_in
 from .tracebacks import is_permanent
 from .worker.attempt import Attempt, current
 
@@ -43,12 +44,13 @@ class Reporting(middleware.Middleware):
             scope.set_context("taskraft", _context(attempt))
             try:
                 yield
-            except (CannotRun, Snooze):
-                raise
             except BaseException as e:
-                if isinstance(e, RetryAfter) and not attempt.is_last:
+                intention = intention_in(e)
+                if isinstance(intention, (CannotRun, Snooze)):
                     raise
-                if isinstance(e, Unwell) and not attempt._unwell_may_be_fatal:
+                if isinstance(intention, RetryAfter) and not attempt.is_last:
+                    raise
+                if isinstance(intention, Unwell) and not attempt._unwell_may_be_fatal:
                     raise
                 waits = attempt.steps.park and attempt.steps.error is None and not is_permanent(e)
                 is_new_failure = attempt._stopping in ("", "timed_out") and not attempt._abandoned and not attempt.steps.has_compensated

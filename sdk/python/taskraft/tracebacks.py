@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Iterator
 
 from .errors import Permanent, TaskFailed, WaitTimeout
+from .intentions import intention_in, members
 
 MAX_ERROR = 4 << 10  # bytes that masters keep
 MAX_EXCEPTIONS = 16  # in one error
@@ -48,25 +49,17 @@ def headline(error: BaseException) -> str:
     return _summary(error, False).partition("\n")[0]
 
 
-def members(error: BaseException) -> tuple[BaseException, ...]:
-    """Returns the members of an exception group, also of the backport for Python 3.10."""
-    if any(c.__name__ == "BaseExceptionGroup" for c in type(error).__mro__):
-        return tuple(getattr(error, "exceptions", ()))
-    return ()
-
-
 def final_in(error: BaseException) -> BaseException | None:
-    """Returns the error if retrying cannot help a workflow, or such a member of an exception group."""
+    """Returns the error if retrying cannot help a workflow, or such a member of an exception group, or a permanent cause."""
     if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
         return error
-    return next(filter(None, map(final_in, getattr(error, "exceptions", ()))), None)
+    return next(filter(None, map(final_in, getattr(error, "exceptions", ()))), None) or permanent_in(error)
 
 
 def permanent_in(error: BaseException) -> Permanent | None:
-    """Returns the error if it is a Permanent, or the first such member of an exception group."""
-    if isinstance(error, Permanent):
-        return error
-    return next((found for found in map(permanent_in, members(error)) if found is not None), None)
+    """Returns the intention in an error if that is a Permanent."""
+    intention = intention_in(error)
+    return intention if isinstance(intention, Permanent) else None
 
 
 def is_permanent(error: BaseException) -> bool:

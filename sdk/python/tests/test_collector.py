@@ -157,7 +157,7 @@ def test_size_and_calls_are_limits():
         (len, "TypeError: the collector's function returned int, want a list with a result for each item"),
         (dict.fromkeys, "TypeError: the collector's function returned dict, want a list with a result for each item"),
         (raising(KeyError("id")), "KeyError: 'id'"),
-        (raising(Permanent("bad")), "RuntimeError: a call with several items failed: Permanent: bad"),
+        (raising(Permanent("bad")), "SharedCallFailed: a call with several items failed: Permanent: bad"),
         (raising(SystemExit(3)), "RuntimeError: the collector's function ended with SystemExit: 3"),
         (raising(asyncio.CancelledError()), "RuntimeError: the collector's function ended with CancelledError"),
         (lambda items: [asyncio.CancelledError()] * 2, "RuntimeError: the collector's function ended with CancelledError"),

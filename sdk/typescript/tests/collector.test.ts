@@ -81,7 +81,7 @@ test("a failed call fails every item", async () => {
     [(items) => items.slice(1), "RangeError: the collector's function returned 1 results for 2 items"],
     [(items) => items.length, "TypeError: the collector's function returned number, want an array with a result for each item"],
     [() => JSON.parse("{"), "SyntaxError"],
-    [throwing(new Permanent("bad")), "Error: a call with several items failed: bad"],
+    [throwing(new Permanent("bad")), "TaskraftError: a call with several items failed: bad"],
     [throwing("text"), "Error: the collector's function ended with text"],
   ];
   for (const [fn, want] of cases) {

@@ -14,10 +14,15 @@ from typing import Any
 
 from .. import middleware
 from ..background import Threads, in_background
+from ..errors import TaskraftError
 from ..tracebacks import headline, is_permanent
 from ..worker.attempt import Attempt, Host
 
 _threads = Threads("taskraft-collector", 4096)
+
+
+class SharedCallFailed(TaskraftError, RuntimeError):
+    """A call with several items has raised Permanent. As a TaskraftError, it does not pass on that intention."""
 
 
 class Function:
@@ -93,7 +98,7 @@ def _outcomes(returned: Any, count: int) -> list[Any]:
 def _shared_error(error: BaseException, count: int) -> Exception:
     """Returns the outcome of every item of a call that has raised. Any one of several items may be the cause."""
     if count > 1 and is_permanent(error):
-        return _caused_by(error, f"a call with several items failed: {headline(error)}")
+        return _caused_by(error, f"a call with several items failed: {headline(error)}", SharedCallFailed)
     return as_failure(error)
 
 
@@ -102,7 +107,7 @@ def as_failure(error: BaseException) -> Exception:
     return error if isinstance(error, Exception) else _caused_by(error, f"the collector's function ended with {headline(error)}")
 
 
-def _caused_by(cause: BaseException, text: str) -> RuntimeError:
-    error = RuntimeError(text)
+def _caused_by(cause: BaseException, text: str, kind: type[RuntimeError] = RuntimeError) -> RuntimeError:
+    error = kind(text)
     error.__cause__ = cause
     return error

@@ -13,6 +13,7 @@ from types import TracebackType
 from typing import Any
 
 from ..errors import Snooze
+from ..intentions import intention_in
 from ..worker.attempt import Attempt
 from .function import Function, as_failure
 
@@ -222,7 +223,8 @@ class Queue:
         lane.size = 1
         if len(outcomes) == 1:
             return outcomes
-        return [one if isinstance(one, Snooze) else Snooze(SNOOZE, "a call with several last retries failed") for one in outcomes]
+        snooze = Snooze(SNOOZE, "a call with several last retries failed")
+        return [one if isinstance(intention_in(one), Snooze) else snooze for one in outcomes]
 
     def _report_if_idle(self) -> None:
         if not self._pending and not self._started:

@@ -29,6 +29,7 @@ from ..call import Call
 from ..client import client
 from ..convert import unwrap
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
+from ..intentions import intention_in
 from ..notices import warn_once
 from ..options import Options, merged
 from ..submitted import Submitted
@@ -236,7 +237,7 @@ def _fail(running: Attempt, error: BaseException) -> None:
     """Records an exception in the result, which has failed if the task will not run again."""
     result = _started.pop(running, None)
     again = (running.steps.failure and not is_permanent(error)) or running._stopping in ("draining", "lost")
-    if again or isinstance(error, (Snooze, CannotRun, Unwell)):
+    if again or isinstance(intention_in(error), (Snooze, CannotRun, Unwell)):
         return
     if result is None and running.kind in declared and isinstance(error, (ProcessDied, Stopped)):
         with contextlib.suppress(Permanent):  # it had started in a pool process, which is gone

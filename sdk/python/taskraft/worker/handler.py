@@ -15,6 +15,7 @@ from .. import values
 from ..chain import Chain, layers
 from ..errors import Parked, Permanent, RetryAfter, Snooze, Stopped
 from ..feature import SUPERVISION
+from ..intentions import intention_in
 from ..limits import DEFAULT_SIZE, decoded_size, largest
 from ..task import Task
 from ..tracebacks import headline
@@ -206,9 +207,10 @@ def _conclude(attempt: Attempt, report: Report | None, error: BaseException | No
 def log_failure(attempt: Attempt, report: Report, error: BaseException | None = None) -> None:
     """Logs a failed attempt. Error trackers such as Sentry report ERROR records."""
     level = logging.ERROR
-    if isinstance(error, Snooze) and "retry_after" in report.body:
+    intention = intention_in(error)
+    if isinstance(intention, Snooze) and "retry_after" in report.body:
         level, error = logging.INFO, None
-    elif attempt._stopping == "cancelled" or (isinstance(error, RetryAfter) and not attempt.is_last):
+    elif attempt._stopping == "cancelled" or (isinstance(intention, RetryAfter) and not attempt.is_last):
         level, error = logging.WARNING, None
     first = report.body["error"].partition("\n")[0]
     before = current.set(attempt)  # the worker also logs for a pool process that has died

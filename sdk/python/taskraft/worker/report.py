@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import values
 from ..durations import duration
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell
-from ..tracebacks import MAX_ERROR, cut, describe, is_permanent
+from ..intentions import intention_in
+from ..tracebacks import MAX_ERROR, cut, describe
 from ..workflow.failed_steps import Try
 from ..workflow.outcomes import Disagreement
 from .attempt import Attempt
@@ -81,23 +82,24 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
     if isinstance(attempt.steps.error, Disagreement):
         # Only masters of feature level 7 have binding outcomes, and they know elsewhere.
         return failed(attempt, str(attempt.steps.error), permanent=True, elsewhere=True)
-    if is_permanent(error):
-        return failed(attempt, describe(error, plain=isinstance(error, Permanent)), permanent=True)
+    intention = intention_in(error)
+    plain = intention is error
+    if isinstance(intention, Permanent):
+        return failed(attempt, describe(error, plain), permanent=True)
     if attempt.steps.failure:
         return parked(attempt)
     if attempt._stopping in ("draining", "lost"):  # it did not fail by itself
         return released(attempt)
-    if isinstance(error, Snooze):
-        why = describe(error, plain=True)
-        hold = {"hold": f"HOLD_{error._hold.upper()}"} if error._hold else {}
-        return failed(attempt, why, snooze=True, retry_after=_wait(error.seconds), **hold)
-    if isinstance(error, RetryAfter):
-        delay = {} if error.seconds is None else {"retry_after": _wait(error.seconds)}
-        return failed(attempt, describe(error, plain=True), **delay)
-    if isinstance(error, CannotRun):
-        return released(attempt, "CANNOT_RUN", str(error))
-    if isinstance(error, Unwell):
-        return released(attempt, "UNWELL", str(error))
+    if isinstance(intention, Snooze):
+        hold = {"hold": f"HOLD_{intention._hold.upper()}"} if intention._hold else {}
+        return failed(attempt, describe(error, plain), snooze=True, retry_after=_wait(intention.seconds), **hold)
+    if isinstance(intention, RetryAfter):
+        delay = {} if intention.seconds is None else {"retry_after": _wait(intention.seconds)}
+        return failed(attempt, describe(error, plain), **delay)
+    if isinstance(intention, CannotRun):
+        return released(attempt, "CANNOT_RUN", str(intention))
+    if isinstance(intention, Unwell):
+        return released(attempt, "UNWELL", str(intention))
     if isinstance(error, (asyncio.CancelledError, Stopped)):
         return failed(attempt, attempt._stopping or "the handler cancelled itself")
     return failed(attempt, describe(error))

@@ -5,6 +5,7 @@ import { setImmediate } from "node:timers";
 
 import { isError } from "../core/describe.js";
 import { Snooze, Stopped } from "../core/errors.js";
+import { intentionIn } from "../core/intentions.js";
 import { after, now } from "../core/pause.js";
 import type { Attempt } from "./attempt.js";
 
@@ -230,6 +231,6 @@ export class CollectorQueue {
     if (outcomes.length === 1) {
       return outcomes;
     }
-    return outcomes.map((outcome) => (outcome instanceof Snooze ? outcome : new Snooze(SNOOZE, "a call with several last retries failed")));
+    return outcomes.map((outcome) => (intentionIn(outcome) instanceof Snooze ? outcome : new Snooze(SNOOZE, "a call with several last retries failed")));
   }
 }

@@ -4,7 +4,8 @@ import * as is from "../core/checks.js";
 import { asDuration, asNumber } from "../core/coerce.js";
 import { describe, isError } from "../core/describe.js";
 import { type Duration, parseSeconds } from "../core/durations.js";
-import { Permanent, Snooze, Stopped } from "../core/errors.js";
+import { Snooze, Stopped, TaskraftError } from "../core/errors.js";
+import { intentionIn, permanentIn } from "../core/intentions.js";
 import { shared } from "../core/shared.js";
 import { runningTask } from "../core/tracking.js";
 import type { Attempt } from "./attempt.js";
@@ -109,7 +110,7 @@ async function runCall(fn: CollectorFunction<unknown, unknown>, values: unknown[
     const call = (): unknown => fn(values, { signal });
     return toOutcomes(await (span ? span.within(call) : call()), count);
   } catch (e) {
-    if (!(e instanceof Snooze)) {
+    if (!(intentionIn(e) instanceof Snooze)) {
       span?.fail(e);
     }
     return Array<unknown>(count).fill(sharedError(e, count));
@@ -134,8 +135,10 @@ function toOutcomes(returned: unknown, count: number): unknown[] {
 
 /** Returns the outcome of every item of a call that has thrown. Any one of several items may be the cause. */
 function sharedError(thrown: unknown, count: number): Error {
-  if (count > 1 && thrown instanceof Permanent) {
-    return new Error(`a call with several items failed: ${thrown.message}`, { cause: thrown });
+  const permanent = permanentIn(thrown);
+  if (count > 1 && permanent) {
+    // A TaskraftError does not pass on the intention of its cause.
+    return new TaskraftError(`a call with several items failed: ${permanent.message}`, { cause: thrown });
   }
   return isError(thrown) ? thrown : new Error(`the collector's function ended with ${describe(thrown)}`, { cause: thrown });
 }

@@ -4,6 +4,7 @@ import { show } from "../core/checks.js";
 import { describe, DESCRIBED, explain, EXPLAINED, isError } from "../core/describe.js";
 import { parseSeconds } from "../core/durations.js";
 import { CannotRun, Parked, Permanent, RetryAfter, Snooze, type SnoozeOptions, Stopped, type StopReason, Unwell } from "../core/errors.js";
+import { INTENTION, intentionIn } from "../core/intentions.js";
 import { HOLD } from "../core/retry-delay.js";
 import { Disagreement } from "../workflow/outcomes.js";
 
@@ -27,6 +28,8 @@ export interface FlatError {
   cause?: Inner | undefined;
   /** Of an AggregateError. */
   errors?: Inner[] | undefined;
+  /** The intention among its errors and causes, or null. The copies of those may be incomplete, and have lost their classes. */
+  intention?: FlatError | null;
 }
 
 /** A cause can be any value. */
@@ -41,7 +44,9 @@ export function flatten(error: unknown): FlatError {
   const text = describe(error);
   try {
     if (isError(error)) {
-      return { ...toFlat(error, [], { left: MAX_INNER }), text, explained: explain(error) };
+      const found = intentionIn(error);
+      const intention = found && found !== error ? toFlat(found, [], { left: 0 }) : null;
+      return { ...toFlat(error, [], { left: MAX_INNER }), text, explained: explain(error), intention };
     }
   } catch {
     // A getter of it throws.
@@ -84,7 +89,7 @@ function isPlain(value: unknown): boolean {
 
 /** Returns an error that has the same effect on the task as the original. */
 export function revive(flat: FlatError): Error {
-  const { name, stack, text, explained, fields = {}, cause, errors } = flat;
+  const { name, stack, text, explained, fields = {}, cause, errors, intention } = flat;
   const error = construct(flat);
   const define = (key: PropertyKey, value: unknown, enumerable = false): void => {
     if (value !== undefined) {
@@ -95,6 +100,7 @@ export function revive(flat: FlatError): Error {
   const reviveInner = (inner: Inner): unknown => ("error" in inner ? revive(inner.error) : inner.value);
   define("cause", cause && reviveInner(cause));
   define("errors", errors?.map(reviveInner));
+  define(INTENTION, intention && revive(intention));
   define("name", name);
   define("stack", stack);
   define(DESCRIBED, text);

@@ -3,6 +3,7 @@
 import { cut, describe, explain, isError } from "../core/describe.js";
 import { duration } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../core/errors.js";
+import { intentionIn } from "../core/intentions.js";
 import { now } from "../core/pause.js";
 import { HOLD, retrySeconds, snoozeSeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
@@ -63,34 +64,36 @@ export function threw(attempt: Attempt, error: unknown): Report {
 
 function classify(attempt: Attempt, error: unknown): Report {
   const stopping = attempt.stopReason;
-  if (error instanceof Disagreement) {
-    return failed(attempt, explain(error), { permanent: true, elsewhere: true });
+  const intention = intentionIn(error);
+  const text = intention && intention === error ? explain(intention) : describe(error);
+  if (intention instanceof Disagreement) {
+    return failed(attempt, text, { permanent: true, elsewhere: true });
   }
-  if (error instanceof Permanent) {
-    return failed(attempt, explain(error), { permanent: true });
+  if (intention instanceof Permanent) {
+    return failed(attempt, text, { permanent: true });
   }
   if (stopping === "draining" || stopping === "lost") {
     return released(attempt); // it did not fail by itself
   }
-  if (error instanceof Snooze || error instanceof RetryAfter) {
-    const seconds = error instanceof Snooze ? snoozeSeconds(error.seconds) : retrySeconds(error.seconds);
+  if (intention instanceof Snooze || intention instanceof RetryAfter) {
+    const seconds = intention instanceof Snooze ? snoozeSeconds(intention.seconds) : retrySeconds(intention.seconds);
     if (seconds === undefined) {
-      return failed(attempt, `${explain(error)} (the delay is not a number, so the backoff applies)`);
+      return failed(attempt, `${text} (the delay is not a number, so the backoff applies)`);
     }
     const retry_after = duration(Math.min(Math.max(seconds, 0.001), YEAR));
-    const hold = error instanceof Snooze && error[HOLD] ? `HOLD_${error[HOLD].toUpperCase()}` : undefined;
-    return failed(attempt, explain(error), { retry_after, snooze: error instanceof Snooze, hold });
+    const hold = intention instanceof Snooze && intention[HOLD] ? `HOLD_${intention[HOLD].toUpperCase()}` : undefined;
+    return failed(attempt, text, { retry_after, snooze: intention instanceof Snooze, hold });
   }
-  if (error instanceof CannotRun) {
-    return released(attempt, "CANNOT_RUN", explain(error));
+  if (intention instanceof CannotRun) {
+    return released(attempt, "CANNOT_RUN", explain(intention));
   }
-  if (error instanceof Unwell) {
-    return released(attempt, "UNWELL", explain(error));
+  if (intention instanceof Unwell) {
+    return released(attempt, "UNWELL", explain(intention));
   }
   if (stopping && (error instanceof Stopped || (isError(error) && error.name === "AbortError"))) {
     return failed(attempt, stopping);
   }
-  return failed(attempt, describe(error));
+  return failed(attempt, text);
 }
 
 /** The attempt failed, with what a Failure may have besides its error. */
