@@ -23,6 +23,7 @@ from ..background import OnCancel, Threads, in_background, may_block
 from ..convert import to_function, to_number, to_step_name
 from ..durations import Duration, backoff_seconds, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
+from ..intentions import intention_in
 from ..feature import WORKFLOWS
 from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
@@ -234,7 +235,8 @@ class _Step:
             self._give_up(done, error)
         assert policy is not None
         self._retried.append(done)
-        delay = error.seconds if isinstance(error, RetryAfter) else None
+        intention = intention_in(error)
+        delay = intention.seconds if isinstance(intention, RetryAfter) else None
         if delay is None:
             delay = _delay(policy, index - first)
         await self._back_off(index, delay)
@@ -386,7 +388,7 @@ class _Step:
             failure = {"name": self._name, "index": index, "error": _text(e), "result": FINAL * last}
             if self._nested:
                 failure["content_type"] = values.CONTENT_TYPE + NESTED
-            interrupted = steps.attempt.stopping or isinstance(e, (Snooze, CannotRun, Unwell))
+            interrupted = steps.attempt.stopping or isinstance(intention_in(e), (Snooze, CannotRun, Unwell))
             if policy is None or interrupted or self._returned:
                 with steps.lock:
                     steps.note_error(Try(self._name, self._began), self._outer, e)
@@ -436,7 +438,7 @@ class _Step:
 
     def _log_failure(self, error: Exception, number: int, last: bool) -> None:
         """Logs a failed try as the worker logs a failed attempt, so error trackers report it."""
-        level, cause = (logging.WARNING, None) if isinstance(error, RetryAfter) and not last else (logging.ERROR, error)
+        level, cause = (logging.WARNING, None) if isinstance(intention_in(error), RetryAfter) and not last else (logging.ERROR, error)
         first = _text(error).partition("\n")[0]
         with contextlib.suppress(Exception):  # from a filter or handler of the application
             log.log(level, "task %d, step %r, try %d: %s", self._steps.attempt.task, self._name, number, first, exc_info=cause)

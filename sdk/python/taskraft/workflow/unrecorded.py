@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell
+from ..intentions import intention_in
 from ..tracebacks import headline, is_permanent
 from .block import Block
 from .history import History, Json, Key
@@ -32,7 +33,7 @@ class UnrecordedError:
         if self.error is None:
             problem = f"step {self.step!r} was cancelled by an asyncio or anyio timeout, and may have had its effect"
             return Permanent(f"{problem}\nA replay would not time out, so the handler cannot go on to {going_on}. {_TIME}")
-        if isinstance(self.error, (RetryAfter, Snooze, CannotRun, Unwell)):
+        if isinstance(intention_in(self.error), (RetryAfter, Snooze, CannotRun, Unwell)):
             return self.error
         problem = f"step {self.step!r} failed without a retry policy: {headline(self.error)}"
         kind = Permanent if is_permanent(self.error) else TaskraftError

@@ -1,7 +1,8 @@
 /** The error of a step's failed try, as the history has it. */
 
 import { cut, describe, isError } from "../core/describe.js";
-import { NotInTime, Permanent, RetryAfter, TaskFailed } from "../core/errors.js";
+import { NotInTime, RetryAfter, TaskFailed } from "../core/errors.js";
+import { permanentIn } from "../core/intentions.js";
 import type { Session } from "./session.js";
 
 export const MAX_ERROR = 4 << 10; // bytes
@@ -12,8 +13,8 @@ const MAX_TRACED = 256 << 10; // bytes of a history that still takes stack trace
 
 /** Returns an error's text, and its type, causes and stack trace. An encrypted task has only the text: errors are plaintext. */
 export function describeTry(error: unknown, { attempt, history }: Session): string {
-  const plain = error instanceof Permanent || error instanceof RetryAfter;
-  const text = (plain ? error.message : printed(error)) || "error";
+  const plain = error instanceof RetryAfter ? error : permanentIn(error);
+  const text = (plain ? plain.message : printed(error)) || "error";
   const traced = isError(error) && !attempt.sealer && history.size.inline < MAX_TRACED && Buffer.byteLength(text + HEADING) < MAX_ERROR;
   return cut(traced ? text + HEADING + describe(error) : text, MAX_ERROR);
 }
@@ -26,7 +27,7 @@ export function textOfTry(error: string): string {
 /** Reports whether retrying the task cannot help. */
 export function isFinal(error: unknown): error is Error {
   const all = error instanceof AggregateError && error.errors.length > 0 && error.errors.every(isFinal); // from Promise.any
-  return all || error instanceof Permanent || error instanceof TaskFailed || error instanceof NotInTime;
+  return all || permanentIn(error) !== undefined || error instanceof TaskFailed || error instanceof NotInTime;
 }
 
 /** Returns the text of whatever was thrown. */

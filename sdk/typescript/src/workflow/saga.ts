@@ -2,6 +2,7 @@
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped } from "../core/errors.js";
+import { permanentIn } from "../core/intentions.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { CONTENT_TYPE, encode } from "../core/values.js";
 import { Block } from "./block.js";
@@ -281,7 +282,7 @@ export class Saga implements OpenSaga {
       flow.sagas.failure ??= { error: stopped };
       return stopped;
     }
-    const own = isFinal(error) ? error.message : undefined;
+    const own = isFinal(error) ? (permanentIn(error) ?? error).message : undefined;
     // Of a step's own error, a replay has only the text.
     const fromStep = [...flow.permanent.values()].some((failure) => textOfTry(failure.error) === cut(own ?? "", MAX_ERROR));
     await this.#stop(own ?? "");
@@ -299,12 +300,13 @@ export class Saga implements OpenSaga {
       try {
         await this.#undo(name, undo);
       } catch (e) {
-        if (!(e instanceof Permanent)) {
+        const permanent = permanentIn(e);
+        if (!permanent) {
           flow.sagas.failure = { error: e };
           flow.replay.suspender.mustReplay = true; // the next wait fails the attempt
           throw e;
         }
-        texts.push(`compensation "${name}" failed: ${e.message}`);
+        texts.push(`compensation "${name}" failed: ${permanent.message}`);
       }
       block.forget(name);
       // An inner saga has run this compensation while the block went on, so the replay may add more.

@@ -4,6 +4,7 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
+import { intentionIn, permanentIn } from "../core/intentions.js";
 import { LONG_HISTORIES } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
@@ -229,7 +230,8 @@ export class Step {
       this.#giveUp(step, error);
     }
     this.#retried.push(step);
-    const requested = error instanceof RetryAfter ? retrySeconds(error.seconds) : undefined;
+    const intention = intentionIn(error);
+    const requested = intention instanceof RetryAfter ? retrySeconds(intention.seconds) : undefined;
     await this.#backOff(index, requested ?? delay(policy!, index - first));
     return this.#run(index + 1, first);
   }
@@ -306,10 +308,11 @@ export class Step {
       returned = true;
       step = this.#encode(value);
     } catch (e) {
-      const last = !policy || e instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
+      const intention = intentionIn(e);
+      const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
       error = e;
-      if (!policy || returned || session.attempt.stopping || e instanceof Snooze || e instanceof CannotRun || e instanceof Unwell) {
+      if (!policy || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
         const frontier = this.#nested || this.compensation ? undefined : new Frontier(session, flow.replay.signals);
         if (returned || !frontier || !(await this.#recordsError(e, frontier))) {
@@ -350,7 +353,7 @@ export class Step {
     if (!this.policy) {
       flow.replay.detours.delete(name);
     }
-    if (error instanceof Permanent && !this.compensation) {
+    if (permanentIn(error) && !this.compensation) {
       flow.permanent.set(name, failure);
     }
     if (frontier && !this.#wasContinued) {

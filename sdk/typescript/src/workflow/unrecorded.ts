@@ -1,6 +1,7 @@
 /** The errors of steps that the history lacks. A replay runs such a step again, so the handler must not continue from its error. */
 
 import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from "../core/errors.js";
+import { intentionIn } from "../core/intentions.js";
 import { printed } from "./failure.js";
 import type { Frontier } from "./frontier.js";
 import type { Durable } from "./wait.js";
@@ -58,11 +59,12 @@ export class UnrecordedErrors {
 
 /** @internal Returns the error of an attempt whose handler has tried to continue from an unrecorded error. `next` describes with what. */
 export function explainUnrecorded({ step, error }: UnrecordedError, next: string): unknown {
-  if ([RetryAfter, Snooze, CannotRun, Unwell].some((type) => error instanceof type)) {
+  const intention = intentionIn(error);
+  if ([RetryAfter, Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
     return error; // it says what becomes of the task
   }
   const problem = `step "${step}" failed without a retry policy: ${printed(error)}\nA replay would run it again, so the handler cannot continue with ${next}.`;
   const remedy = "Catch the error inside the step and return a value, or give the step a policy such as { maxAttempts: 1 } and catch StepFailed.";
-  const type = error instanceof Permanent ? Permanent : TaskraftError;
+  const type = intention instanceof Permanent ? Permanent : TaskraftError;
   return new type(`${problem} ${remedy}`, { cause: error });
 }
