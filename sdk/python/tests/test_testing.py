@@ -271,3 +271,31 @@ def test_cause_of_a_dead_task_is_its_last_exception():
     with pytest.raises(taskraft.TaskDead) as at_result:
         task.result_sync()
     assert repr(at_submit.value.__cause__) == repr(at_result.value.__cause__) == "KeyError(2)"
+
+
+@taskraft.task(queue="local")
+def polls_again(left: int) -> None:
+    if left != 0:
+        polls_again.using(delay=60).submit_sync(left - 1)
+
+
+@taskraft.task(queue="local")
+async def turns_pages(page: int) -> None:
+    await turns_pages.submit(page + 1)
+
+
+def test_an_endless_chain_of_successors_stops_at_a_waiting_task():
+    with testing.inline() as tasks:
+        polls_again.submit_sync(5)
+        assert [task.state for task in tasks.submitted] == ["SUCCEEDED"] * 6
+        tasks.clear()
+        polls_again.submit_sync(-1)
+        assert [task.state for task in tasks.submitted] == ["SUCCEEDED"] * 21 + ["READY"]
+        tasks.clear()
+        turns_pages.submit_sync(0)
+        assert [task.state for task in tasks.submitted] == ["SUCCEEDED"] * 501 + ["READY"]
+    with testing.record() as tasks:
+        polls_again.submit_sync(-1)
+        tasks.drain_sync()
+        tasks.drain_sync()
+        assert [task.state for task in tasks.submitted] == ["SUCCEEDED"] * 42 + ["READY"]

@@ -128,3 +128,16 @@ test("the binary of the platform package is found", async (t) => {
   symlinkSync(TASKRAFT, join(cwd, "node_modules", name, "bin", "taskraft"));
   assert.equal(await run(cwd, [process.execPath, "find.cjs"], bare), "found\n");
 });
+
+test("an endless chain of successors stops at a waiting task", async (t) => {
+  const poll = task("poll", async (delay: number): Promise<void> => void (await poll.using({ delay }).submit(delay)));
+  const tasks = inline([poll]);
+  t.after(tasks.close);
+  const count = (state: string): number => tasks.submitted.filter((one) => one.state === state).length;
+  await poll.submit(60);
+  assert.deepEqual([count("SUCCEEDED"), count("READY")], [21, 1]);
+  await client().task(22).result();
+  assert.deepEqual([count("SUCCEEDED"), count("READY")], [42, 1]);
+  await poll.submit(0);
+  assert.deepEqual([count("SUCCEEDED"), count("READY")], [42 + 501, 2]);
+});

@@ -16,6 +16,7 @@ from ..twins import is_blocking
 from ..worker import Attempt, handler
 from ..worker.report import Report
 from .history import History
+from .lineage import Lineage
 
 _ANSWERS: dict[str, dict[str, Any]] = {
     "level": {"level": COMPENSATIONS},
@@ -31,9 +32,10 @@ class InlineAttempt(Attempt):
 
     inline = True
 
-    def __init__(self, assignment: dict[str, Any], history: History) -> None:
+    def __init__(self, assignment: dict[str, Any], history: History, lineage: Lineage) -> None:
         super().__init__({**assignment, **history.assignment()})
         self._history = history
+        self.lineage = lineage
 
     def record(self, step: dict[str, Any]) -> Future[str]:
         answer: Future[str] = Future()

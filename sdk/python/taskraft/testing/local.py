@@ -25,6 +25,7 @@ from ..workflow.history import CANCELLATION
 from .attempts import InlineAttempt, run_handler
 from .checks import check_spec, limit_before_start
 from .history import CALL, History, now
+from .lineage import Lineage
 
 if TYPE_CHECKING:
     from .modes import LocalClient
@@ -58,6 +59,8 @@ class LocalTask(Submitted[R]):
         self.callbacks: list[Callable[[LocalTask[Any]], Sequence[Call[Any]]]] = []  # at its end
         self._client = client
         self._history = History()
+        self._lineage = Lineage(frozenset([call.kind]))
+        self._is_postponed = False  # it ends a chain of successors, so it runs only if the test asks for that
         self._error: BaseException | None = None  # the exception that has made the task DEAD
         self._parent: LocalTask[Any] | None = None
         self._children: dict[str, LocalTask[Any]] = {}  # by the name of their step
@@ -118,7 +121,7 @@ class LocalTask(Submitted[R]):
         handler = registry.get(self.kind)
         if handler is None:
             raise TaskraftError(f"no task of kind {self.kind!r} is imported, so it cannot run here")
-        self.state = "READY"
+        self.state, self._is_postponed = "READY", False
         for _ in range(_MAX_RUNS):
             self.state = "RUNNING"
             state = await self._attempt(handler)
@@ -140,7 +143,7 @@ class LocalTask(Submitted[R]):
         assignment = {**self._record["spec"], "task": str(self.id), "fence": str(number)}
         assignment |= {"attempt": number, "submit_time": self._record["submit_time"], "timeout": ""}
         assignment["max_attempts"] = self.options.get("max_attempts") or DEFAULT_ATTEMPTS
-        attempt = self._running = InlineAttempt(assignment, self._history)
+        attempt = self._running = InlineAttempt(assignment, self._history, self._lineage)
         report = await run_handler(handler, attempt, self._client.loops.get(self.kind))
         body, cause = report.body, "released"
         self._running = None
@@ -261,7 +264,7 @@ class LocalTask(Submitted[R]):
             options["labels"] = labels
         payload = base64.b64decode(spec["payload"])
         child: LocalTask[Any] = self._client.add(
-            Call(spec["kind"], payload, options, None, spec["content_type"])
+            Call(spec["kind"], payload, options, None, spec["content_type"]), self._lineage
         )
         child._parent = self
         child._history.clock = self._history.clock
@@ -279,7 +282,7 @@ class LocalTask(Submitted[R]):
         await self._abandon(self._history.calls())
         own = {"SUCCEEDED": self.options.get("on_success"), "DEAD": self.options.get("on_dead")}
         calls = [*(own.get(self.state) or ()), *(c for f in self.callbacks for c in f(self))]
-        await self._client.run_if_inline([self._client.add(call) for call in calls])
+        await self._client.run_if_inline([self._client.add(call, self._lineage) for call in calls])
         if self._successor is not None:
             await self._client.run_if_inline([self._successor])
         if self._parent is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import threading
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from typing import Any, TypeVar
@@ -25,10 +26,15 @@ from ..submitted import Submitted
 from ..task import Task
 from ..twins import blocking
 from ..unawaited import sent_if_unawaited
+from ..worker.attempt import current
 from ..workflow.needs import Sealing
+from .attempts import InlineAttempt
 from .checks import check_spec
+from .lineage import Lineage
 from .local import LocalTask, scope_of
 from .recipient import LocalRecipient
+
+log = logging.getLogger("taskraft")
 
 R = TypeVar("R")
 
@@ -102,12 +108,21 @@ class LocalClient(Client):
         """Returns this client, which stands for all clusters."""
         return self
 
-    def add(self, call: Call[R]) -> LocalTask[R]:
-        """Records a task, without middleware."""
+    def add(self, call: Call[R], origin: Lineage | None = None) -> LocalTask[R]:
+        """Records a task, without middleware. origin is that of the task that creates it, by default of the calling handler."""
         with self._lock:
             self._last_id += 1
             task = LocalTask(self, self._last_id, call)
             self.submitted.append(task)
+        if origin is None and isinstance(attempt := current.get(None), InlineAttempt):
+            origin = attempt.lineage
+        lineage = task._lineage if origin is None else origin.extend(call)
+        if lineage is None:
+            task._is_postponed = True
+            text = "task %d, kind %s, stays waiting, because its chain of successors may be endless: drain_sync() continues it"
+            log.warning(text, task.id, task.kind)
+        else:
+            task._lineage = lineage
         return task
 
     async def _accept(self, calls: Sequence[Call[R]]) -> list[Submitted[R]]:
@@ -239,16 +254,18 @@ class LocalClient(Client):
     async def run_if_inline(self, tasks: Sequence[Submitted[Any]]) -> None:
         """Runs tasks that have become ready, unless the client only records."""
         for task in tasks:
-            if self.inline and isinstance(task, LocalTask):
+            if self.inline and isinstance(task, LocalTask) and not task._is_postponed:
                 await task.run(self.raise_errors)
 
     async def drain(self) -> None:
         """Runs each unfinished task, and the tasks that those submit, in the order of submission.
 
-        A task that snoozes or waits for a signal stays unfinished.
+        A task that snoozes or waits for a signal stays unfinished. So does the last task of a long chain of successors.
         """
-        for task in self.submitted:  # which grows meanwhile
-            await task.run(self.raise_errors)
+        earlier = len(self.submitted)
+        for i, task in enumerate(self.submitted):  # which grows meanwhile
+            if i < earlier or not task._is_postponed:
+                await task.run(self.raise_errors)
 
     async def expire_timer(self, task: Submitted[Any]) -> None:
         """Lets the next timer of a suspended task or its child tasks expire: a signal's or request's timeout, or a sleep.

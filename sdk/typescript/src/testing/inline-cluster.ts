@@ -5,6 +5,7 @@ import { COMPENSATIONS } from "../core/feature.js";
 import { log } from "../core/log.js";
 import { now, onAbort, pause } from "../core/pause.js";
 import { limitBeforeStart } from "../core/spec-checks.js";
+import { runningTask } from "../core/tracking.js";
 import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
@@ -76,6 +77,13 @@ export class InlineCluster {
   async submit(spec: Json, follows?: number): Promise<number> {
     this.#checkNotDead(keyOf({ uniqueKey: spec.uniqueKey, start: spec }));
     const task = this.#add(spec, { follows });
+    if (task.isPostponed) {
+      log(`warning: task ${task.record.id} (${spec.kind}) stays waiting, because its chain of successors may be endless: await its result to continue`);
+      return task.record.id;
+    }
+    if (runningTask()) {
+      await Promise.resolve(); // a long chain of successors would otherwise overflow the stack
+    }
     await this.#run(task);
     return task.record.id;
   }
@@ -247,6 +255,10 @@ export class InlineCluster {
   /** Waits for a task. That lets time pass, so the timeouts of signals expire. */
   async finished(id: number): Promise<Json> {
     const task = this.#task(id);
+    if (task.isPostponed) {
+      task.isPostponed = false;
+      await this.#run(task);
+    }
     for (let more = true; more; ) {
       more = await this.passTime(id);
     }
@@ -273,6 +285,11 @@ export class InlineCluster {
 
   #add(spec: Json, more: Json): InlineTask {
     const task = new InlineTask(spec, { ...more, id: this.#tasks.length + 1 }, this.#clock);
+    const originId: number | undefined = more.caller ?? more.follows ?? runningTask()?.task;
+    const origin = originId === undefined ? undefined : this.#tasks[originId - 1];
+    const lineage = origin ? origin.lineage.extend(task.record.spec) : task.lineage;
+    task.lineage = lineage ?? task.lineage;
+    task.isPostponed = !lineage;
     this.#tasks.push(task);
     return task;
   }

@@ -8,6 +8,7 @@ import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import type { Report } from "../worker/report.js";
 import { isSagaWait, isSignal, SAGA_WAIT, SIGNAL } from "../workflow/history.js";
 import { ANSWERED, REJECTED } from "../workflow/outcomes.js";
+import { Lineage } from "./lineage.js";
 
 const MAX_ATTEMPTS = 3; // the masters' default
 
@@ -38,6 +39,9 @@ export class InlineTask {
   /** A dropped handler has asked for more, so later ones are kept. */
   secondRun = false;
   snoozes = 0;
+  lineage: Lineage;
+  /** It ends a chain of successors, so its submit does not run it. */
+  isPostponed = false;
   /** It waits for its cancellation, because a saga is open. */
   inSaga = false;
   /** Set when it is cancelled inside a saga: the reason with which it finishes after its compensations. */
@@ -67,6 +71,7 @@ export class InlineTask {
     const spec: Json = { queue: "default", ...Object.fromEntries(Object.entries(given).map(asAnswered)) };
     this.record = { ...fields, state: "READY", spec, submit_time: clock.read(), attempts: 0, failures: 0, steps: [], waits: [] };
     this.keyScope = { queue: spec.queue || "default", kind: spec.kind };
+    this.lineage = new Lineage(new Set([spec.kind]));
     this.finished = new Promise((resolve) => (this.finish = resolve));
     this.#input = { payload: spec.payload, content_type: spec.content_type };
   }
