@@ -288,3 +288,23 @@ while not os.path.exists("go"):
         assert process.wait(60) == 0
         until(lambda: not any(map(alive, pids)), "all have exited")
         task.cancel_sync()
+
+
+def initialize_slowly():
+    time.sleep(1.5)
+
+
+def test_the_start_of_a_process_uses_none_of_the_timeout(taskraft_master, caplog):
+    try:
+        taskraft.on_process_start(initialize_slowly)
+        with worker():
+            record = pid_of.using(timeout=1).submit_sync().wait_sync()
+        assert record.state == "SUCCEEDED"
+        assert {ended.cause for ended in record.ended[:-1]} == {"released"}
+        taskraft.on_process_start(fail_to_initialize)
+        with worker(), pytest.raises(taskraft.TaskDead, match="cannot be set up: OSError: no licence"):
+            pid_of.using(timeout=1).run_sync()
+        assert "cannot start a pool process: OSError: no licence" in caplog.text
+    finally:
+        taskraft.remove_hook(initialize_slowly)
+        taskraft.remove_hook(fail_to_initialize)

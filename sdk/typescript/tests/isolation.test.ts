@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { Client, connect, task, TaskCancelled, TaskDead, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
@@ -291,3 +291,25 @@ test("a wrong module is named", async (t) => {
   await assert.rejects(missing.run(), /cannot import file:.*missing\.js\nCaused by: .*Cannot find module/);
   await assert.rejects(other.run(), /defines no isolated task of the kind "other"/);
 });
+
+for (const isolate of ["thread", "process"] as const) {
+  test(`the start of a ${isolate} uses none of the timeout, and its failure is logged`, async (t) => {
+    const slowly = (name: string, rest: string) => {
+      const module = `${newFile()}.mjs`;
+      writeFileSync(module, `await new Promise((resolve) => setTimeout(resolve, 1500)); ${rest}`);
+      return task(name, { queue: `slow-${isolate}`, timeout: 1, maxAttempts: 1, isolate, module }, () => 1);
+    };
+    const good = slowly(inThread.kind, `await import(${JSON.stringify(pathToFileURL(HEAVY))});`);
+    const bad = slowly("broken", `throw new Error("no licence");`);
+    const lines: string[] = [];
+    const worker = new Worker([good, bad], { log: (line) => lines.push(line), slots: 2 });
+    t.after(() => worker.stop());
+    const failing = assert.rejects(bad.run(), /cannot import .*\nCaused by: Error: no licence/);
+    const submitted = await good.submit({ act: "where" } as never);
+    await submitted.result({ timeout: 60 });
+    const causes = (await submitted.get()).ended.map(({ cause }) => cause);
+    assert.deepEqual([...new Set(causes)], ["released", "completed"]);
+    await failing;
+    assert.match(lines.join("\n"), new RegExp(`cannot start a ${isolate} for isolated handlers: .*\nCaused by: Error: no licence`));
+  });
+}

@@ -3,6 +3,7 @@
 import { spawn } from "node:child_process";
 import * as threads from "node:worker_threads";
 
+import { describe } from "../core/describe.js";
 import { Stopped } from "../core/errors.js";
 import { after, now, onAbort } from "../core/pause.js";
 import { decode, type Json } from "../core/values.js";
@@ -59,6 +60,10 @@ interface Remote {
 export class Isolate {
   /** Resolves when the thread or process is gone, with the reason. */
   readonly exited: Promise<Error>;
+  /** Resolves when it has imported its module, or has failed to. */
+  readonly started: Promise<void>;
+  isStarting = true;
+  startError: Error | undefined;
   /** It can take another attempt. */
   usable = true;
   /** Until when a handler that was dropped in it may make a late request. */
@@ -69,11 +74,27 @@ export class Isolate {
   #receive: ((message: FromIsolate) => void) | undefined;
   #interrupt: ((why: Error) => void) | undefined;
 
-  /** `module` is a URL. */
-  constructor(how: "thread" | "process", module: string, log: (text: string) => void) {
+  /** `module` is a URL, and `startTimeout` is the seconds for its import. */
+  constructor(how: "thread" | "process", module: string, startTimeout: number, log: (text: string) => void) {
+    let resolveStarted: () => void;
+    this.started = new Promise((resolve) => (resolveStarted = resolve));
+    const endStart = (error?: Error): void => {
+      if (!this.isStarting) {
+        return;
+      }
+      this.isStarting = false;
+      this.startError = error;
+      disarm();
+      if (error && this.usable) { // otherwise the worker has closed it
+        log(`cannot start a ${how} for isolated handlers: ${describe(error)}`);
+        this.#kill();
+      }
+      resolveStarted();
+    };
     let exit: (why: Error) => void;
     this.exited = new Promise((resolve) => (exit = resolve));
     const gone = (why: Error): void => {
+      endStart(why);
       this.usable = false;
       exit(why);
       this.#interrupt?.(why);
@@ -81,6 +102,9 @@ export class Isolate {
     const receive = (message: FromIsolate): void => {
       if (typeof message !== "object" || !message?.fence) {
         return; // a handler or its libraries may use the channel too, as in process.send("ready")
+      }
+      if ("started" in message) {
+        return endStart(message.error && revive(message.error));
       }
       if ("late" in message) {
         return this.#hosts.get(message.cluster)?.late(message.late);
@@ -93,11 +117,18 @@ export class Isolate {
       this.#retire();
     };
     this.#remote = (how === "thread" ? startThread : startProcess)(receive, gone);
+    const disarm = after(startTimeout, () => endStart(new Error(`importing ${module} has not finished in ${Math.round(startTimeout)} s`)));
     this.#remote.send({ source: EMBEDDED, module, parent: process.pid, argv: [process.execPath, "isolate", ...process.argv.slice(2)] });
   }
 
   /** Runs the handler of an attempt, and returns or throws what it does. */
   async execute(attempt: Attempt, assignment: Json): Promise<unknown> {
+    if (this.isStarting) {
+      await this.started;
+    }
+    if (this.startError) {
+      throw this.startError;
+    }
     attempt.isolate = this;
     this.#hosts.set(attempt.cluster, attempt.host);
     const { result, error, culprit, park, compensated = false, signals, broken, outputFailure } = await this.#run(attempt, assignment);

@@ -34,6 +34,7 @@ export type FromIsolate = { fence: string } & (
   | { sagaStepEnded: true }
   | { taskWaits: number }
   | { stray: string }
+  | { started: true; error?: FlatError }
   | Finished
 );
 
@@ -100,13 +101,16 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
   });
 
   const find = async (kind: string): Promise<AnyTask> => {
-    await loaded.catch((cause) => Promise.reject(new Error(`cannot import ${module}`, { cause })));
+    await loaded;
     return tasks.get(kind) ?? Promise.reject(new Error(`importing ${module} defines no isolated task of the kind "${kind}"`));
   };
 
   const origin = new AsyncLocalStorage<Origin>();
   catchStrays(origin, port);
-  loaded.catch(() => undefined); // the first attempt reports it
+  loaded.then(
+    () => port.send({ fence: "none", started: true }),
+    (cause) => port.send({ fence: "none", started: true, error: flatten(new Error(`cannot import ${module}`, { cause })) }),
+  );
   port.receive((message) => {
     if ("run" in message) {
       const fence: string = (presentFence = message.run.fence);

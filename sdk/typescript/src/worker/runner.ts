@@ -14,7 +14,7 @@ import type { Emitter } from "./events.js";
 import type { Isolates } from "./isolates.js";
 import type { KeptLimits } from "./kept-limits.js";
 import { type Middleware, wrap } from "./middleware.js";
-import { compensated, parked, type Report, returned, threw } from "./report.js";
+import { compensated, parked, released, type Report, returned, threw } from "./report.js";
 import type { Transfers } from "./transfers.js";
 
 /** @internal Runs the attempts of a worker. */
@@ -33,7 +33,22 @@ export class Runner {
    */
   run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
     // In a scope of its own, AsyncLocalStorage.enterWith does not reach the caller or the next attempt.
-    return new AsyncResource("TaskraftAttempt").runInAsyncScope(() => this.#run(task, attempt, worker, transfers));
+    const run = (): Promise<Report | undefined> => new AsyncResource("TaskraftAttempt").runInAsyncScope(() => this.#run(task, attempt, worker, transfers));
+    return task.handling.isolate && this.isolates ? this.#withIsolate(this.isolates, task, attempt, run) : run();
+  }
+
+  /** Runs an attempt once its isolate has started. Middleware and listeners do not see an attempt that is handed back before that. */
+  async #withIsolate(isolates: Isolates, task: AnyTask, attempt: Attempt, run: () => Promise<Report | undefined>): Promise<Report | undefined> {
+    try {
+      // If no thread or process can be created, the run meets the same error, and reports it.
+      if (await isolates.reserve(task, attempt).catch(() => true)) {
+        return await run();
+      }
+      attempt.finish();
+      return released(attempt);
+    } finally {
+      isolates.unreserve(task, attempt);
+    }
   }
 
   async #run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {

@@ -19,13 +19,13 @@ from typing import Any, NoReturn
 
 from ... import frameworks
 from ...errors import Stopped
-from ...task import Task, registry
+from ...task import registry
 from ...tracebacks import describe
 from ...workflow.context import process_handlers
 from .. import handler, logs
 from ..attempt import Attempt
 from ..buffer import WINDOW
-from ..report import Report, failed, raised
+from ..report import Report, raised
 from ..signals import install
 from ..tree import Tree
 from . import forward
@@ -52,7 +52,7 @@ class _Child:
     def __init__(self, pipe: Connection, setup: Setup) -> None:
         self._pipe, self._setup, self._pid = pipe, setup, os.getpid()
         self._sending = threading.RLock()
-        self._jobs: queue.SimpleQueue[tuple[str, _Far] | None] = queue.SimpleQueue()
+        self._jobs: queue.SimpleQueue[tuple[str, str] | _Far | None] = queue.SimpleQueue()
         self._answers: dict[int, Future[str]] = {}
         self._numbers = itertools.count()
         self._modules: set[str] = set()  # of the tasks that have run here
@@ -64,21 +64,17 @@ class _Child:
         threading.Thread(target=self._listen, name="taskraft-pipe", daemon=True).start()
         logs.add_task_fields()
         while (job := self._jobs.get()) is not None:
-            report, usable = contextvars.Context().run(self._handle, *job)
-            for stream in (sys.stdout, sys.stderr):
-                with contextlib.suppress(Exception):  # a handler may have closed it
-                    stream.flush()
-            self.tell("end", tuple(report), usable, _resident(), self._interrupted)
+            if isinstance(job, tuple):
+                problem = contextvars.Context().run(self._try_to_prepare, *job)
+                _flush_output()
+                self.tell("prepared", problem)
+            else:
+                report = contextvars.Context().run(self._handle, job)
+                _flush_output()
+                self.tell("end", tuple(report), _resident(), self._interrupted)
 
-    def _handle(self, module: str, attempt: _Far) -> tuple[Report, bool]:
-        """Returns the report, and whether the process is fit for another attempt."""
-        try:
-            task = self._prepare(module, attempt.kind)
-        except BaseException as e:
-            self._forward_logs()
-            report = failed(attempt, f"the pool process cannot be set up: {describe(e)}")
-            handler.log_failure(attempt, report, e)
-            return report, False
+    def _handle(self, attempt: _Far) -> Report:
+        task = registry[attempt.kind]
         self.tell("begun")
         process_handlers.get()[:] = [lambda: [attempt.steps]]
         try:
@@ -89,9 +85,17 @@ class _Child:
         except Stopped as e:  # it came just outside of the handler
             report = raised(attempt, e)
         process_handlers.get().clear()
-        return report, True
+        return report
 
-    def _prepare(self, module: str, kind: str) -> Task[Any, Any]:
+    def _try_to_prepare(self, module: str, kind: str) -> str:
+        """Returns why the process cannot run a kind of task, or "" if it can."""
+        try:
+            self._prepare(module, kind)
+        except BaseException as e:
+            return describe(e)
+        return ""
+
+    def _prepare(self, module: str, kind: str) -> None:
         if module not in self._modules:
             if not self._modules:
                 self._setup.begin()
@@ -102,7 +106,6 @@ class _Child:
             self._modules.add(module)
         if kind not in registry:
             raise LookupError(f"importing {module} defines no task {kind!r}: want a module-level function")
-        return registry[kind]
 
     def _forward_logs(self) -> None:
         forward.install(self._setup.levels, lambda fields: self.tell("log", fields))
@@ -149,8 +152,11 @@ class _Child:
         try:
             while True:
                 verb, *data = self._pipe.recv()
-                if verb == "run":
-                    self._jobs.put((data[0], attempt := _Far(data[1], self)))
+                if verb == "prepare":
+                    self._jobs.put((data[0], data[1]))
+                elif verb == "run":
+                    attempt = _Far(data[0], self)
+                    self._jobs.put(attempt)
                 elif verb == "answer":
                     self._answers.pop(data[0]).set_result(data[1])
                 elif verb == "stop" and attempt is not None:
@@ -165,6 +171,12 @@ class _Child:
         """Kills this process and its descendants: the worker has died, and the task will move."""
         Tree(self._pid).kill()
         os._exit(1)
+
+
+def _flush_output() -> None:
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(Exception):  # a handler may have closed it
+            stream.flush()
 
 
 def _wake_main_thread() -> None:

@@ -37,6 +37,8 @@ log = logging.getLogger("taskraft")
 
 LOOK = 0.05  # seconds between two looks at whether a handler has to stop, or its process has died
 EXIT_TIME = 5.0  # seconds for a retired process to run its exit handlers
+START_TIMEOUT = 600.0  # seconds for the imports and hooks of a process, unless its task's timeout is longer
+START_SHARE = 0.01  # of its timeout, an attempt may lose this much to the start of its process
 
 # Not fork: a copy of a process with threads may find a lock that nobody will open.
 _spawn = multiprocessing.get_context("spawn")
@@ -75,7 +77,7 @@ class Processes:
         limits: Limits,
     ) -> None:
         self._tasks, self._finish, self._modules, self._limits = tasks, finish, modules, limits
-        self._threads = Threads("taskraft-process", sys.maxsize)  # also for those that retire
+        self._threads = Threads("taskraft-process", sys.maxsize)  # also for those that start or retire
         self._changed = threading.Condition()
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
@@ -115,13 +117,16 @@ class Processes:
         task, report, fresh = self._tasks[attempt.kind], None, 0
         while report is None:
             try:
-                process = self._take()
+                process = self._take(task, attempt)
             except Exception as e:  # out of memory, processes or descriptors
                 log.exception("cannot start a pool process")
                 self._finish(attempt, released(attempt, "UNWELL", describe(e)))
                 return
             fresh += not process.tasks
-            report = process.run(task, attempt, self._limits.grace, last_try=fresh > 1)
+            if _await_start(process, attempt):
+                report = process.run(task, attempt, self._limits.grace, last_try=fresh > 1)
+            else:
+                report = released(attempt)  # the task comes back with its whole timeout, and the process is kept for it
             if report is None:
                 self._retire(process)
         kept = self._keep(process)
@@ -129,10 +134,27 @@ class Processes:
         if not kept:
             self._retire(process)
 
-    def _take(self) -> _Process:
+    def _take(self, task: Task[Any, Any], attempt: Attempt) -> _Process:
+        """Returns a process that is prepared for the task, or is being prepared."""
+        process = self._take_idle(task.kind) or self._add_process()
+        if task.kind not in process.kinds:
+            timeout = max(START_TIMEOUT, attempt.deadline - time.monotonic())
+            process.begin_preparation(task, timeout, self._threads)
+        return process
+
+    def _take_idle(self, kind: str) -> _Process | None:
         with self._changed:
-            if self._idle:
-                return self._idle.pop()
+            for process in [one for one in self._idle if not one.usable]:  # it has failed to start while it was idle
+                self._idle.remove(process)
+                self._threads.run(functools.partial(self._retire, process))
+            # The most recently used process wins a tie.
+            best = max(reversed(self._idle), key=lambda one: (kind in one.kinds, one.prepared.is_set()), default=None)
+            if best is None or not (kind in best.kinds or best.prepared.is_set()):
+                return None
+            self._idle.remove(best)
+            return best
+
+    def _add_process(self) -> _Process:
         process = _Process(Setup(self._modules))
         with self._changed:
             if not self._all:  # this runs before multiprocessing's handler, which would wait
@@ -155,14 +177,28 @@ class Processes:
             return not self._closed
 
     def _retire(self, process: _Process) -> None:
+        process.abort_preparation()
         process.end(time.monotonic() + min(EXIT_TIME, max(self._limits.grace, 1.0)))
         with self._changed:
             self._all.discard(process)
             self._changed.notify_all()
 
 
+def _await_start(process: _Process, attempt: Attempt) -> bool:
+    """Waits for the preparation of a process. False: the attempt must be handed back, because the masters' timeout runs meanwhile."""
+    if process.prepared.is_set():
+        return True
+    began = time.monotonic()
+    # A task's deadline would not move with another attempt.
+    timeout = math.inf if attempt.assignment.get("timeout_is_final") else attempt.deadline - began
+    while not process.prepared.wait(min(LOOK, timeout / 4)):
+        if attempt._stopping or time.monotonic() - began > timeout / 2:
+            return False
+    return process.start_error is not None or time.monotonic() - began <= START_SHARE * timeout
+
+
 class _Process:
-    """One pool process. One thread at a time uses it."""
+    """One pool process. One thread at a time uses it: until prepared is set, that is the thread of its preparation."""
 
     def __init__(self, setup: Setup) -> None:
         if (python := interpreter()) and python != sys.executable:
@@ -175,6 +211,10 @@ class _Process:
         self.usable = True
         self.tasks = 0  # that it was given
         self.memory = 0  # bytes, after the last one
+        self.kinds: set[str] = set()  # for which it is prepared, or is being prepared
+        self.prepared = threading.Event()  # no preparation is under way
+        self.start_error: ProcessDied | None = None
+        self._prepare_until = 0.0  # on the monotonic clock; 0 aborts the preparation
         self._tree = Tree(self.pid)
         self._ended = False
         # A thread of its own writes, because a handler that holds the GIL keeps the pipe full.
@@ -201,11 +241,49 @@ class _Process:
             forward.deliver(message[1])
         return None
 
+    def begin_preparation(self, task: Task[Any, Any], timeout: float, threads: Threads) -> None:
+        """Has the process import a task's module and run its hooks. That can outlast the attempt which needs it."""
+        self.kinds.add(task.kind)
+        self.prepared.clear()
+        self._prepare_until = time.monotonic() + timeout
+        self._outbox.put(("prepare", task.function.__module__, task.kind))
+        threads.run(functools.partial(self._watch_preparation, timeout))
+
+    def abort_preparation(self) -> None:
+        """Kills the process if it is still being prepared."""
+        self._prepare_until = 0.0
+        self.prepared.wait()
+
+    def _watch_preparation(self, timeout: float) -> None:
+        try:
+            if problem := self._await_preparation(timeout):
+                self.start_error = ProcessDied(f"the pool process cannot be set up: {problem}")
+                self.end(0.0)
+                if self._prepare_until:
+                    log.error("cannot start a pool process: %s", problem.partition("\n")[0], exc_info=self.start_error)
+        finally:
+            self.prepared.set()
+
+    def _await_preparation(self, timeout: float) -> str:
+        """Returns why the preparation has failed, or ""."""
+        try:
+            while time.monotonic() < self._prepare_until:
+                message = self._receive()
+                if message is not None and message[0] == "prepared":
+                    return str(message[1])
+                if message is not None:
+                    self._reject_stale(message[0], *message[2:])
+        except Exception:  # it has died, or an import has damaged the pipe
+            self._process.join(EXIT_TIME)
+            return f"it ended with code {self._process.exitcode} before the handler began"
+        return f"its imports and hooks have not finished in {timeout:.0f} s"
+
     def run(self, task: Task[Any, Any], attempt: Attempt, grace: float, last_try: bool) -> Report | None:
-        """Has the process run a handler. None: it has died before the handler began."""
+        """Has the prepared process run a handler. None: it has died before the handler began."""
+        if self.start_error is not None:
+            return None if self.tasks else self._fail_unstarted(task, attempt, self.start_error)
         self.tasks += 1
-        module = task.function.__module__
-        self._outbox.put(("run", module, {**attempt.assignment, "cluster": attempt.cluster, "feature_level": attempt._feature_level}))
+        self._outbox.put(("run", {**attempt.assignment, "cluster": attempt.cluster, "feature_level": attempt._feature_level}))
         begun, ended, self.usable, kill_at = False, False, False, math.inf
         report: Report | None = None
         with contextlib.suppress(Exception):  # it has died, or a handler has damaged the pipe
@@ -217,8 +295,8 @@ class _Process:
                 elif message[0] == "begun":
                     begun = True
                 elif message[0] == "end":
-                    _, fields, self.usable, self.memory, interrupted = message
-                    ended = True
+                    _, fields, self.memory, interrupted = message
+                    ended = self.usable = True
                     if self._tree.terminated and not interrupted:
                         break  # it may take the output of a terminated program for the whole
                     report = Report(*fields)
@@ -245,6 +323,12 @@ class _Process:
             log_failure(attempt, report, error)
         return report
 
+    def _fail_unstarted(self, task: Task[Any, Any], attempt: Attempt, error: ProcessDied) -> Report:
+        report = failed(attempt, str(error))
+        contextvars.Context().run(observe_failure, task, attempt, error)
+        log_failure(attempt, report, error)
+        return report
+
     def _stop(self, attempt: Attempt, grace: float) -> float:
         """Tells the handler and its programs to stop, and returns when they are killed."""
         if attempt._stopping == "lost" and attempt.assignment.get("self_fence"):
@@ -255,11 +339,8 @@ class _Process:
         return time.monotonic() + grace
 
     def _relay(self, attempt: Attempt, verb: str, fence: int, *data: Any) -> None:
-        if fence != attempt.fence:  # from a thread that an earlier handler has left behind
-            if verb == "record":
-                self._outbox.put(("answer", data[0], "STEP_VOID"))
-            elif verb == "admit":
-                self._outbox.put(("answer", data[0], "yes"))  # its record is going to be rejected
+        if fence != attempt.fence:
+            self._reject_stale(verb, *data)
         elif verb == "record":
             advances = not {"publish", "answers"} & data[1].keys()
             attempt.record(data[1]).add_done_callback(functools.partial(self._answer, attempt, data[0], advances))
@@ -278,6 +359,13 @@ class _Process:
             attempt._progress(*data)
         else:
             attempt._write(*data)
+
+    def _reject_stale(self, verb: str, *data: Any) -> None:
+        """Answers a thread that an earlier handler has left behind."""
+        if verb == "record":
+            self._outbox.put(("answer", data[0], "STEP_VOID"))
+        elif verb == "admit":
+            self._outbox.put(("answer", data[0], "yes"))  # its record is going to be rejected
 
     def _answer(self, attempt: Attempt, number: int, advances: bool, answer: Future[str]) -> None:
         attempt._advanced |= advances and answer.result() == "STEP_RECORDED"  # for the observers, if the process dies
