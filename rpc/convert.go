@@ -269,6 +269,7 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 		}
 		a.Timeout, a.SubmitTime = timeout, submitted
 		a.TimeoutIsDefault = fsm.HasDefaultTimeout(t)
+		a.RunsAlone = t.Crashes >= fsm.SoloAfterCrashes && a.Broadcast == 0
 		a.SelfFence = t.SelfFence
 		a.CompleteOutput = t.CompleteOutput
 		a.Failures = t.Failures

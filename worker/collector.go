@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +33,8 @@ type CollectOptions struct {
 }
 
 // ItemResult is the result of one item in a call of a collector's function. If Err is not nil, the
-// item's handler gets that error, which can be [Permanent].
+// item's handler gets that error, which can be [Permanent]. If R is the type error, a Value that is
+// not nil counts as Err.
 type ItemResult[R any] struct {
 	Value R
 	Err   error
@@ -46,12 +48,13 @@ type ItemResult[R any] struct {
 // fn returns one result for each item, in order, or nil if all items have succeeded. An error or a
 // panic of fn fails every item, but not permanently if there are several. A task on its last retry
 // gets such an error only from a call of its own, so that it does not die of another task's item.
+// For the same reason, it is snoozed shortly before it would time out in a shared call.
 //
 // An item is dropped if its context is done before its call starts, and its task is snoozed if the
 // item has waited for half of the time until the context's deadline. Once a call has started, its
-// handlers wait for fn to return, even if their contexts are done. The context of fn belongs to no
-// task. It is cancelled when the contexts of all items are done, and the call then no longer counts
-// towards Calls.
+// handlers wait for fn to return, even if their contexts are done, but after a timeout only until
+// the task is retried. The context of fn belongs to no task. It is cancelled when the contexts of
+// all items are done, and the call then no longer counts towards Calls.
 //
 // Collect panics if fn is nil or an option is negative.
 func Collect[I, R any](fn func(ctx context.Context, items []I) ([]ItemResult[R], error), opts CollectOptions) func(ctx context.Context, item I) (R, error) {
@@ -107,7 +110,12 @@ func (f *collectorFunc[I, R]) run(ctx context.Context, items []*collectedItem[I,
 		values[i] = item.value
 	}
 	results, err = f.fn(ctx, values)
-	if err == nil && results != nil && len(results) != len(items) {
+	switch {
+	case err != nil || results == nil || len(results) == len(items):
+	case len(results) == 0: // the function has had its effect, which a retry would repeat
+		noResults := Permanent(errors.New("the collector's function returned an empty slice, want a result for each item, or nil"))
+		results = slices.Repeat([]ItemResult[R]{{Err: noResults}}, len(items))
+	default:
 		err = fmt.Errorf("the collector's function returned %d results for %d items", len(results), len(items))
 	}
 }
@@ -155,6 +163,9 @@ func storeItemResults[I, R any](items []*collectedItem[I, R], results []ItemResu
 			item.result.Err = err
 		case results != nil:
 			item.result = results[i]
+			if failure, isError := any(&item.result.Value).(*error); isError && item.result.Err == nil {
+				item.result.Err = *failure
+			}
 		}
 	}
 }

@@ -153,6 +153,9 @@ func TestCollectorGivesEveryItemTheOutcomeOfTheWholeCall(t *testing.T) {
 		"the collector's function returned 1 results for 2 items []": func(ctx context.Context, items []int) ([]ItemResult[int], error) {
 			return doubleItems(ctx, items[:1])
 		},
+		"the collector's function returned an empty slice, want a result for each item, or nil [permanent]": func(context.Context, []int) ([]ItemResult[int], error) {
+			return []ItemResult[int]{}, nil
+		},
 		"the collector's function has called runtime.Goexit []": func(context.Context, []int) ([]ItemResult[int], error) {
 			runtime.Goexit()
 			return nil, nil
@@ -209,6 +212,53 @@ func TestCollectorSharesCallsOfLastRetriesWhileTheySucceed(t *testing.T) {
 		outcomes[7], outcomes[13] = "0", "bad []"
 		r.expect(append(calls, []int{7}, []int{13}), outcomes)
 	})
+}
+
+func TestCollectorSnoozesLastRetriesBeforeTheirSharedCallTimesOut(t *testing.T) {
+	update := func(_ context.Context, items []int) ([]ItemResult[int], error) {
+		time.Sleep(time.Second)
+		if slices.Contains(items, 13) {
+			time.Sleep(time.Hour)
+		}
+		return nil, nil
+	}
+	runCollectorTest(t, CollectOptions{Size: 3}, update, func(r *collectorRig) {
+		retry := func(items ...int) {
+			for _, item := range items {
+				r.start(item, &taskraftv1.Assignment{Failures: 2, MaxAttempts: 3, Timeout: durationpb.New(100 * time.Second)})
+			}
+			time.Sleep(91 * time.Second)
+		}
+		retry(1, 2, 13)
+		const snoozed = "a call with several last retries is too slow: snoozed for 1s [snooze 1s]"
+		r.expect([][]int{{1}, {2, 13}}, map[int]string{1: "0", 2: snoozed, 13: snoozed})
+		retry(2, 13)
+		calls := [][]int{{1}, {2, 13}, {2}, {13}}
+		time.Sleep(100 * time.Second) // the handler has timed out, and still waits
+		r.expect(calls, map[int]string{1: "0", 2: "0", 13: snoozed})
+		time.Sleep(10 * time.Second) // its retry could start now, so it frees its slot
+		r.expect(calls, map[int]string{1: "0", 2: "0", 13: ErrTimedOut.Error() + " []"})
+		time.Sleep(time.Hour)
+	})
+}
+
+func TestCollectorDoesNotWaitForATaskThatRunsAlone(t *testing.T) {
+	runCollectorTest(t, CollectOptions{Wait: time.Hour}, doubleItems, func(r *collectorRig) {
+		r.start(1, &taskraftv1.Assignment{RunsAlone: true})
+		time.Sleep(time.Millisecond)
+		r.expect([][]int{{1}}, map[int]string{1: "2"})
+	})
+}
+
+func TestCollectorTakesAValueOfTypeErrorForAFailure(t *testing.T) {
+	collect := Collect(func(_ context.Context, items []error) ([]ItemResult[error], error) {
+		return []ItemResult[error]{{Value: items[0]}}, nil
+	}, CollectOptions{Size: 1})
+	for _, want := range []error{nil, fs.ErrExist} {
+		if _, err := collect(t.Context(), want); err != want {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
 }
 
 func TestCollectorDoublesTheCallsOfLastRetriesThatAlreadyWait(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
@@ -17,9 +18,12 @@ import (
 // a line to its worker's file of calls.
 const (
 	collectedRows = 300
-	invalidRow    = 113 // gets a permanent error of its own
-	heldRow       = 120 // its call logs "held", and waits until the file "released" exists
-	rejectedRow   = -1  // makes its whole call fail permanently
+	invalidRow    = 113  // gets a permanent error of its own
+	heldRow       = 120  // its call logs "held", and waits until the file "released" exists
+	rejectedRow   = -1   // makes its whole call fail permanently
+	hangingRow    = 1005 // its call never returns, and ignores its cancellation
+	// crashingRow ends the worker's process. From this row on, a call waits an hour for four rows.
+	crashingRow = 2000
 
 	// maxCollectorCalls leaves room for the repeated and the partly filled calls around the kills.
 	maxCollectorCalls = 30
@@ -38,22 +42,59 @@ func TestCollectorsOnReleasedMasters(t *testing.T) {
 	testCollectors(t, s)
 }
 
-func testCollectors(t *testing.T, s *testEnv) {
+// TestCollectorsSpareTheNeighboursOfHangsAndCrashes is the second part of conformance case 26.
+func TestCollectorsSpareTheNeighboursOfHangsAndCrashes(t *testing.T) {
+	s := prepareEnv(t, nil)
+	workers := collectorWorkers(t, s)
+	s.startMasters(t, "")
+	hanging := map[string]map[int]uint64{}
+	for language, argv := range workers {
+		r := s.newCaseRun(t, language)
+		_, err := s.client.UpdateQueue(r.ctx, language, client.QueueSettings{StopGrace: time.Second})
+		must(t, err)
+		hanging[language] = r.submitRows(hangingRow-5, 10, 2*time.Second)
+		must(t, s.startProcess(language, repoRoot, argv...))
+	}
+	for language := range workers {
+		s.newCaseRun(t, language).expectDoubledRows(hanging[language])
+	}
+
+	for language, argv := range workers {
+		r := s.newCaseRun(t, language)
+		crashing := r.submitRows(crashingRow, 4, 0)
+		for range fsm.SoloAfterCrashes + fsm.PoisonCrashes {
+			select {
+			case <-s.processes[language].Done():
+			case <-r.ctx.Done():
+				t.Fatalf("the worker in %s has not reached the row that crashes it", language)
+			}
+			must(t, s.startProcess(language, repoRoot, argv...))
+		}
+		r.expectDoubledRows(crashing)
+	}
+}
+
+// collectorWorkers returns the command line of each language's worker.
+func collectorWorkers(t *testing.T, s *testEnv) map[string][]string {
 	goWorker := filepath.Join(s.Dir(), "gocollector")
 	if out, err := exec.Command("go", "build", "-o", goWorker, "./testdata/gocollector").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	workers := map[string][]string{
+	return map[string][]string{
 		"go":         {goWorker},
 		"python":     {"python3", "-B", "-m", "taskraft", "collector", "--slots", "100", "--id", "python"},
 		"typescript": {"node", "testdata/collector.mjs"},
 	}
+}
+
+func testCollectors(t *testing.T, s *testEnv) {
+	workers := collectorWorkers(t, s)
 	releasePath := filepath.Join(s.Dir(), "released")
 	s.processEnv = []string{"RELEASED=" + releasePath}
 	s.startMasters(t, "")
 	ids := map[string]map[int]uint64{}
 	for language := range workers {
-		ids[language] = s.newCaseRun(t, language).submitRows(0, collectedRows)
+		ids[language] = s.newCaseRun(t, language).submitRows(0, collectedRows, 0)
 	}
 
 	for starts := 1; starts <= 2; starts++ { // the second start kills the first worker
@@ -79,18 +120,20 @@ func testCollectors(t *testing.T, s *testEnv) {
 			if calls := r.countCalls("\n"); calls > maxCollectorCalls {
 				t.Errorf("%d rows took %d calls, want at most %d", collectedRows, calls, maxCollectorCalls)
 			}
-			r.expectDoubledRows(r.submitRows(rejectedRow, 10))
+			r.expectDoubledRows(r.submitRows(rejectedRow, 10, 0))
 		})
 	}
 }
 
 // submitRows submits the rows from first on in one request, and returns their tasks' ids by row.
-func (r *caseRun) submitRows(first, count int) map[int]uint64 {
+// A timeout of 0 means the default.
+func (r *caseRun) submitRows(first, count int, timeout time.Duration) map[int]uint64 {
 	r.Helper()
 	tasks := make([]client.Task, count)
 	for i := range tasks {
 		tasks[i] = r.newTask("record", first+i)
 		tasks[i].MaxAttempts = 2
+		tasks[i].Timeout = timeout
 		tasks[i].BackoffBase = time.Millisecond
 	}
 	receipts, err := r.env.client.SubmitMany(r.ctx, tasks)
@@ -112,6 +155,8 @@ func (r *caseRun) expectDoubledRows(ids map[int]uint64) {
 			r.expectDead(id, "invalid row")
 		case rejectedRow:
 			r.expectDead(id, "rejected call")
+		case hangingRow, crashingRow:
+			r.expectDead(id, "")
 		default:
 			r.expectResult(id, fmt.Sprint(2*row))
 		}

@@ -2659,8 +2659,10 @@ type Assignment struct {
 	// running, or the task is retried beside it. Do not report the handler as hung before then.
 	StopGrace        *durationpb.Duration `protobuf:"bytes,78,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
 	TimeoutIsDefault bool                 `protobuf:"varint,79,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"` // Neither the task nor its queue has set the timeout. Always false below feature level 8.
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The task has lost several workers, so this worker gets no other task during the attempt. Do not wait for more to batch it with.
+	RunsAlone     bool `protobuf:"varint,80,opt,name=runs_alone,json=runsAlone,proto3" json:"runs_alone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
@@ -2927,6 +2929,13 @@ func (x *Assignment) GetStopGrace() *durationpb.Duration {
 func (x *Assignment) GetTimeoutIsDefault() bool {
 	if x != nil {
 		return x.TimeoutIsDefault
+	}
+	return false
+}
+
+func (x *Assignment) GetRunsAlone() bool {
+	if x != nil {
+		return x.RunsAlone
 	}
 	return false
 }
@@ -5439,7 +5448,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xff\t\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\x9e\n" +
+	"\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -5482,7 +5492,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\aretried\x18M \x01(\bR\aretried\x128\n" +
 	"\n" +
 	"stop_grace\x18N \x01(\v2\x19.google.protobuf.DurationR\tstopGrace\x12,\n" +
-	"\x12timeout_is_default\x18O \x01(\bR\x10timeoutIsDefault\x1a9\n" +
+	"\x12timeout_is_default\x18O \x01(\bR\x10timeoutIsDefault\x12\x1d\n" +
+	"\n" +
+	"runs_alone\x18P \x01(\bR\trunsAlone\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +

@@ -7,11 +7,18 @@ import { collector, Permanent, task, work } from "../../../sdk/typescript/dist/i
 
 const { QUEUE: queue, LEDGER: ledger, RELEASED: released, WORKER: id } = process.env;
 const [INVALID_ROW, HELD_ROW, REJECTED_ROW] = [113, 120, -1];
+const [HANGING_ROW, CRASHING_ROW] = [1005, 2000];
 
 async function doubleRows(rows) {
   appendFileSync(`${ledger}-${queue}`, rows.includes(HELD_ROW) ? "held\n" : "call\n");
   while (rows.includes(HELD_ROW) && !existsSync(released)) {
     await setTimeout(10);
+  }
+  if (rows.includes(HANGING_ROW)) {
+    await setTimeout(3_600_000);
+  }
+  if (rows.includes(CRASHING_ROW)) {
+    process.exit(3);
   }
   if (rows.includes(REJECTED_ROW)) {
     throw new Permanent("rejected call");
@@ -20,6 +27,7 @@ async function doubleRows(rows) {
 }
 
 const double = collector(doubleRows, { size: 50, wait: 0.2 });
-const record = task("record", { queue }, (row, attempt) => double(row, attempt));
+const doubleWhenFull = collector(doubleRows, { size: 4, wait: 3600 });
+const record = task("record", { queue }, (row, attempt) => (row < CRASHING_ROW ? double : doubleWhenFull)(row, attempt));
 
 await work([record], { slots: 100, id });

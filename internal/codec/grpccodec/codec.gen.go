@@ -182,6 +182,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.StopGrace = r.assignmentStopGrace.read(&f, duration)
 		case 79:
 			m.TimeoutIsDefault = f.Number() != 0
+		case 80:
+			m.RunsAlone = f.Number() != 0
 		default:
 			return false
 		}
@@ -230,6 +232,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Bool(77, m.Retried)
 	w.duration(78, m.StopGrace)
 	w.Bool(79, m.TimeoutIsDefault)
+	w.Bool(80, m.RunsAlone)
 	return true
 }
 
@@ -262,7 +265,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 303
+	return n + 306
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -250,6 +250,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"timeout_is_default":`)
 		w.flag(m.TimeoutIsDefault)
 	}
+	if m.RunsAlone {
+		w.key(`"runs_alone":`)
+		w.flag(m.RunsAlone)
+	}
 	w.close('}')
 }
 

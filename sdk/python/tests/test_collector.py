@@ -154,8 +154,9 @@ def test_size_and_calls_are_limits():
     "function, want",
     [
         (lambda items: items[1:], "ValueError: the collector's function returned 1 results for 2 items"),
-        (len, "TypeError: the collector's function returned int, want a list with a result for each item"),
-        (dict.fromkeys, "TypeError: the collector's function returned dict, want a list with a result for each item"),
+        (lambda items: False, "Permanent: the collector's function returned bool, want a list"),
+        (lambda items: iter(()), "Permanent: the collector's function returned no results, want a list"),
+        (dict.fromkeys, "Permanent: the collector's function returned dict, want a list with a result for each item"),
         (raising(KeyError("id")), "KeyError: 'id'"),
         (raising(Permanent("bad")), "SharedCallFailed: a call with several items failed: Permanent: bad"),
         (raising(SystemExit(3)), "RuntimeError: the collector's function ended with SystemExit: 3"),
@@ -167,6 +168,33 @@ def test_size_and_calls_are_limits():
 def test_a_failed_call_fails_every_item(function, want):
     errors = gather(Collector(function, size=2), range(4))
     assert [f"{type(e).__name__}: {e}"[: len(want)] for e in errors] == [want] * 4
+
+
+def test_a_row_count_is_a_success():
+    assert gather(Collector(len, size=2), range(4)) == [None] * 4
+
+
+def test_the_failures_that_gather_returns_are_no_results():
+    async def invert(item):
+        return 1 / item
+
+    async def invert_all(items):
+        return await asyncio.gather(*map(invert, items), return_exceptions=True)
+
+    async def main():
+        collector = Collector(invert_all)
+        with pytest.raises(ZeroDivisionError):
+            await collector(0)
+        assert await collector(2) == 0.5
+
+    asyncio.run(main())
+
+
+def test_a_timed_out_task_frees_its_slot_when_its_retry_starts(serve, gate, monkeypatch):
+    monkeypatch.setattr("taskraft.collector.queue.HUNG", 0.01)
+    task = serve(Collector(gate, size=1), "async", slots=1, timeout=0.5, max_attempts=1)
+    assert outcome(task.submit_sync(0))
+    assert outcome(task.using(timeout=60).submit_sync(1)) == 2
 
 
 class Slotted(Exception):

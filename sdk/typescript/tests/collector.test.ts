@@ -79,7 +79,10 @@ test("a failed call fails every item", async () => {
   const throwing = (thrown: unknown) => () => Promise.reject(thrown);
   const cases: [(items: number[]) => any, string][] = [
     [(items) => items.slice(1), "RangeError: the collector's function returned 1 results for 2 items"],
-    [(items) => items.length, "TypeError: the collector's function returned number, want an array with a result for each item"],
+    [(items) => ({ failed: items }), "Permanent: the collector's function returned object, want an array with a result for each item"],
+    [() => [], "Permanent: the collector's function returned no results"],
+    [(items) => Promise.allSettled(items.map(throwing(new RangeError("bad")))), "RangeError: bad"],
+    [(items) => Promise.allSettled(items.map(throwing("text"))), "Error: the collector's function ended with text"],
     [() => JSON.parse("{"), "SyntaxError"],
     [throwing(new Permanent("bad")), "TaskraftError: a call with several items failed: bad"],
     [throwing("text"), "Error: the collector's function ended with text"],
@@ -91,6 +94,12 @@ test("a failed call fails every item", async () => {
   for (const error of [new Snooze(30), new RetryAfter(5)]) {
     assert.ok((await gather(collector(throwing(error)), [1, 2])).every((e) => e === error));
   }
+});
+
+test("a row count and a fulfilled promise are successes", async () => {
+  assert.deepEqual(await gather(collector((items: number[]) => items.length), [1, 2]), [undefined, undefined]);
+  const settled = collector((items: number[]) => Promise.allSettled(items.map(async (item) => 2 * item)));
+  assert.equal((await settled(2)).value, 4);
 });
 
 test("the function does not run in the async context of a caller", async () => {
@@ -138,7 +147,7 @@ test("last retries share calls while they succeed", async () => {
     calls.push(items);
     if (items.includes(13)) throw new RangeError("bad");
   }, { size: 3, wait: "1h" });
-  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 6 } } as unknown as Attempt;
+  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 6 }, assignment: {} } as unknown as Attempt;
   const retry = (...items: number[]) => Promise.all(items.map((item) => collect(item, attempt).catch((e: Error) => e.constructor)));
   await retry(1, 2);
   assert.deepEqual(await retry(4, 5, 6, 7, 13), [undefined, undefined, undefined, Snooze, Snooze]);
@@ -149,7 +158,7 @@ test("last retries share calls while they succeed", async () => {
 test("the calls of last retries that already wait double", async () => {
   const calls: number[][] = [];
   const collect = collector((items: number[]) => void calls.push(items), { size: 8, wait: "1h" });
-  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 16 } } as unknown as Attempt;
+  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 16 }, assignment: {} } as unknown as Attempt;
   await Promise.all([0, 1, 2, 3, 4, 5, 6, 7].map((item) => collect(item, attempt)));
   assert.deepEqual(calls, [[0], [1, 2], [3, 4, 5, 6], [7]]);
 });

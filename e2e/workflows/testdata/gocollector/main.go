@@ -16,15 +16,23 @@ import (
 )
 
 const invalidRow, heldRow, rejectedRow = 113, 120, -1
+const hangingRow, crashingRow = 1005, 2000
 
 func main() {
 	double := worker.Collect(doubleRows, worker.CollectOptions{Size: 50, Wait: 200 * time.Millisecond})
+	doubleWhenFull := worker.Collect(doubleRows, worker.CollectOptions{Size: 4, Wait: time.Hour})
+	record := func(ctx context.Context, row int) (int, error) {
+		if row < crashingRow {
+			return double(ctx, row)
+		}
+		return doubleWhenFull(ctx, row)
+	}
 	log.Fatal(worker.Run(context.Background(), worker.Config{
 		Masters:  strings.Split(os.Getenv("TASKRAFT_MASTERS"), ","),
 		ID:       os.Getenv("WORKER"),
 		Slots:    100,
 		Queues:   []worker.Queue{{Name: os.Getenv("QUEUE")}},
-		Handlers: task.Handlers(task.Handle(task.Define[int, int]("record"), double)),
+		Handlers: task.Handlers(task.Handle(task.Define[int, int]("record"), record)),
 	}))
 }
 
@@ -37,6 +45,12 @@ func doubleRows(_ context.Context, rows []int) ([]worker.ItemResult[int], error)
 		time.Sleep(10 * time.Millisecond)
 		_, err := os.Stat(os.Getenv("RELEASED"))
 		held = err != nil
+	}
+	if slices.Contains(rows, hangingRow) {
+		time.Sleep(time.Hour)
+	}
+	if slices.Contains(rows, crashingRow) {
+		os.Exit(3)
 	}
 	if slices.Contains(rows, rejectedRow) {
 		return nil, worker.Permanent(errors.New("rejected call"))

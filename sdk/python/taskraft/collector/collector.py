@@ -37,20 +37,20 @@ class Collector(Generic[T, R]):
     calls run at once. Each waiting task occupies a slot, so the worker needs size * (calls + 1) slots, and logs a
     warning if it has fewer.
 
-    The function returns a result or an exception for each item, in order, or None if all items have succeeded. An
-    exception that it raises fails every item, but not permanently if there are several. A task on its last retry gets
-    such an exception only from a call of its own. An `async def` function runs on the worker's event loop, and a `def`
-    function on a thread. The function has no attempt.
+    The function returns a result or an exception for each item, in order, or None or a row count if all items have
+    succeeded. An exception that it raises fails every item, but not permanently if there are several. A task on its last
+    retry gets such an exception only from a call of its own, and is snoozed before it would time out in a shared call.
+    An `async def` function runs on the worker's event loop, and a `def` function on a thread. The function has no attempt.
 
     A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
-    call waits for the function to return. When all tasks of a call are stopped, an `async def` function is cancelled,
-    and the call no longer counts towards `calls`.
+    call waits for the function to return, but after a timeout only until it is retried. When all tasks of a call are
+    stopped, an `async def` function is cancelled, and the call no longer counts towards `calls`.
     """
 
     @overload
     def __init__(
         self: Collector[T, None],
-        function: Callable[[list[T]], Awaitable[None] | None],
+        function: Callable[[list[T]], Awaitable[int | None] | int | None],
         *, size: int = 100, wait: Duration = 0.01, calls: int = 1,
     ) -> None: ...
 

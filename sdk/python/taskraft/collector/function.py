@@ -8,13 +8,14 @@ import contextlib
 import contextvars
 import functools
 import inspect
+import numbers
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Set
 from typing import Any
 
 from .. import middleware
 from ..background import Threads, in_background
-from ..errors import TaskraftError
+from ..errors import Permanent, TaskraftError
 from ..tracebacks import headline, is_permanent
 from ..worker.attempt import Attempt, Host
 
@@ -85,11 +86,14 @@ def _run_to_end(awaitable: Awaitable[Any]) -> Any:
 
 def _outcomes(returned: Any, count: int) -> list[Any]:
     """Checks what the function has returned."""
-    if returned is None:
+    is_row_count = isinstance(returned, numbers.Integral) and not isinstance(returned, bool)
+    if returned is None or is_row_count:
         return [None] * count
-    if not isinstance(returned, Iterable) or isinstance(returned, (str, bytes, Mapping, Set)):
-        raise TypeError(f"the collector's function returned {type(returned).__name__}, want a list with a result for each item")
-    outcomes = list(returned)
+    is_list = isinstance(returned, Iterable) and not isinstance(returned, (str, bytes, Mapping, Set))
+    outcomes = list(returned) if is_list else []
+    if not outcomes:  # the function has had its effect, which a retry would repeat
+        got = "no results" if is_list else type(returned).__name__
+        return [Permanent(f"the collector's function returned {got}, want a list with a result for each item, a row count or None")] * count
     if len(outcomes) != count:
         raise ValueError(f"the collector's function returned {len(outcomes)} results for {count} items")
     return [as_failure(outcome) if isinstance(outcome, BaseException) else outcome for outcome in outcomes]

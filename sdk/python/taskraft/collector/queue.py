@@ -12,8 +12,10 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any
 
-from ..errors import Snooze
+from ..durations import seconds
+from ..errors import Permanent, Snooze
 from ..intentions import intention_in
+from ..worker.activity import HUNG
 from ..worker.attempt import Attempt
 from .function import Function, as_failure
 
@@ -32,13 +34,16 @@ class Limits:
 class Item:
     """One item, with the state of the handler that waits for it."""
 
-    __slots__ = ("attempt", "call", "done", "outcome", "snooze_at", "traceback", "value", "wake", "withdrawn")
+    __slots__ = ("attempt", "call", "done", "give_up_at", "outcome", "snooze_at", "traceback", "value", "wake", "withdrawn")
 
     def __init__(self, value: Any, attempt: Attempt | None, wake: Callable[[], object]) -> None:
         self.value = value
         self.attempt = attempt
         self.wake = wake  # called once, on the queue's loop, when done is set
-        self.snooze_at = math.inf if attempt is None else (time.monotonic() + attempt.deadline) / 2
+        now = time.monotonic()
+        time_left = math.inf if attempt is None else attempt.deadline - now
+        self.snooze_at = now + 0.5 * time_left  # when it stops waiting for its call to start
+        self.give_up_at = now + 0.9 * time_left  # when a last retry stops waiting for a shared call
         self.call: _Call | None = None
         self.withdrawn = False
         self.done = False
@@ -46,7 +51,9 @@ class Item:
         self.traceback: TracebackType | None = None  # of an outcome that is an exception, as the function has left it
 
     def settle(self, outcome: Any) -> None:
-        """Gives the item its result or its exception."""
+        """Gives the item its result or its exception, unless its handler has already been let go."""
+        if self.done:
+            return
         self.outcome = outcome
         if isinstance(outcome, Exception):
             self.traceback = outcome.__traceback__
@@ -74,6 +81,7 @@ class _Call:
         self.timer_at = math.inf
         self.task: asyncio.Task[list[Any]] | None = None  # set when it starts
         self.wanted = 0  # once it has started, the number of items that have not been withdrawn
+        self.given_up = False  # its items have been snoozed
 
 
 class Queue:
@@ -86,8 +94,8 @@ class Queue:
         self._loop = asyncio.get_running_loop()
         self._pending: list[_Call] = []  # the oldest first
         self._regular = _Lane(limits.size)
-        # For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails, which singles out
-        # a bad item. It doubles with each success, so that the backlog of an outage is not processed one item at a time.
+        # For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails or hangs, which
+        # singles out a bad item. It doubles with each success, so that the backlog of an outage is not processed item by item.
         self._last_retries = _Lane(last_retry_size)
         self._started: set[_Call] = set()  # the loop holds their tasks only weakly
         self._running = 0  # started calls that some handler still wants
@@ -107,8 +115,9 @@ class Queue:
             call = lane.filling = _Call(lane)
             call.due = is_last_retry
             self._pending.append(call)
-            is_only_task = attempt is not None and attempt.link is None  # as in inline mode
-            self._schedule_check(call, time.monotonic() + (0 if is_only_task else self._limits.wait))
+            self._schedule_check(call, time.monotonic() + self._limits.wait)
+        if attempt is not None and (attempt.link is None or attempt.assignment.get("runs_alone")):
+            self._schedule_check(call, time.monotonic())  # no other task's item can come, as in inline mode
         call.items.append(item)
         item.call = call
         self._schedule_check(call, item.snooze_at)
@@ -127,11 +136,23 @@ class Queue:
         if call.task is None:
             self._drop_item(call, item, None)
             return
+        if item.attempt is not None and item.attempt._stopping == "timed_out":
+            # Once the task is retried, waiting would only keep its slot from other tasks.
+            retry_delay = max(HUNG, seconds(item.attempt.assignment.get("stop_grace", "")))
+            self._loop.call_later(retry_delay, item.settle, None, context=contextvars.Context())
         call.wanted -= 1
         if call.wanted == 0:
-            call.task.cancel()
-            self._running -= 1
-            self._start_due_calls()
+            self._release(call)
+
+    def _release(self, call: _Call) -> None:
+        """Cancels a started call that no handler wants any more, and lets the next call start."""
+        assert call.task is not None
+        call.wanted = 0
+        call.task.cancel()
+        if call.timer is not None:
+            call.timer.cancel()
+        self._running -= 1
+        self._start_due_calls()
 
     def _schedule_check(self, call: _Call, at: float) -> None:
         if at >= call.timer_at:
@@ -198,6 +219,21 @@ class Queue:
         # Not loop.create_task: an eager task factory would run the function in the middle of this queue's methods.
         call.task = asyncio.Task(self._function.call(values, attempts), loop=self._loop)
         call.task.add_done_callback(functools.partial(self._finish, call))
+        if call.lane is self._last_retries and len(call.items) > 1:
+            delay = min(item.give_up_at for item in call.items) - time.monotonic()
+            if delay < math.inf:
+                call.timer = self._loop.call_later(delay, self._give_up, call)
+
+    def _give_up(self, call: _Call) -> None:
+        """Snoozes the last retries of a shared call, without waiting for its function, which may hang.
+
+        That has to precede their timeouts, which the masters count as failures whatever a handler reports afterwards.
+        """
+        call.given_up = True
+        self._last_retries.size = 1
+        self._release(call)
+        for item in call.items:
+            item.settle(Snooze(SNOOZE, "a call with several last retries is too slow"))
 
     def _finish(self, call: _Call, task: asyncio.Task[list[Any]]) -> None:
         try:
@@ -205,11 +241,10 @@ class Queue:
         except asyncio.CancelledError as e:
             outcomes = [as_failure(e)] * len(call.items)
         self._started.remove(call)
-        if call.lane is self._last_retries:
+        if call.lane is self._last_retries and not call.given_up:
             outcomes = self._finish_last_retries(outcomes)
         if call.wanted > 0:
-            self._running -= 1
-            self._start_due_calls()
+            self._release(call)
         for item, outcome in zip(call.items, outcomes, strict=True):
             item.settle(outcome)
         self._report_if_idle()
@@ -224,7 +259,8 @@ class Queue:
         if len(outcomes) == 1:
             return outcomes
         snooze = Snooze(SNOOZE, "a call with several last retries failed")
-        return [one if isinstance(intention_in(one), Snooze) else snooze for one in outcomes]
+        # A Permanent is always an item's own.
+        return [one if isinstance(intention_in(one), (Snooze, Permanent)) else snooze for one in outcomes]
 
     def _report_if_idle(self) -> None:
         if not self._pending and not self._started:

@@ -4,12 +4,14 @@ import { AsyncResource } from "node:async_hooks";
 import { setImmediate } from "node:timers";
 
 import { isError } from "../core/describe.js";
-import { Snooze, Stopped } from "../core/errors.js";
+import { seconds } from "../core/durations.js";
+import { Permanent, Snooze, Stopped } from "../core/errors.js";
 import { intentionIn } from "../core/intentions.js";
 import { after, now } from "../core/pause.js";
 import type { Attempt } from "./attempt.js";
 
 const SNOOZE = 1; // seconds
+const HUNG = 10; // seconds after a timeout, after which the task of a waiting handler is retried
 
 /** @internal The options of a collector. `wait` is in seconds. */
 export interface Limits {
@@ -27,7 +29,10 @@ interface Item {
   readonly attempt: Attempt | undefined;
   /** When the item stops waiting for its call to start. */
   readonly snoozeAt: number;
-  /** Ends the handler's wait with a result or an Error. */
+  /** When a last retry stops waiting for a shared call. */
+  readonly giveUpAt: number;
+  stopTimer?: () => void;
+  /** Ends the handler's wait with a result or an Error. Only the first call counts. */
   readonly settle: (outcome: unknown) => void;
   /** The call that has the item. It changes if only a part of a pending call starts. */
   call: Call;
@@ -52,6 +57,8 @@ class Call {
   controller: AbortController | undefined;
   /** Once it has started, the number of items whose handlers have not been stopped. */
   wanted = 0;
+  /** Whether its items have been snoozed. */
+  givenUp = false;
 
   constructor(readonly lane: Lane) {}
 }
@@ -61,8 +68,8 @@ export class CollectorQueue {
   readonly #pending = new Set<Call>(); // the oldest first
   readonly #regular: Lane;
   /**
-   * For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails, which singles out
-   * a bad item. It doubles with each success, so that the backlog of an outage is not processed one item at a time.
+   * For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails or hangs, which
+   * singles out a bad item. It doubles with each success, so that the backlog of an outage is not processed item by item.
    */
   readonly #lastRetries: Lane = { size: 1 };
   /** How many started calls some handler still wants. */
@@ -82,23 +89,27 @@ export class CollectorQueue {
     return new Promise((resolve, reject) => {
       const isLastRetry = attempt !== undefined && attempt.failures > 0 && attempt.isLast;
       const lane = isLastRetry ? this.#lastRetries : this.#regular;
-      const call = (lane.filling ??= this.#newCall(lane, attempt));
+      const call = (lane.filling ??= this.#newCall(lane));
       const withdraw = (): void => this.#withdraw(item);
       const settle = (outcome: unknown): void => {
         attempt?.stopListeners?.delete(withdraw);
+        item.stopTimer?.();
         if (attempt?.stopping) {
           reject(new Stopped(attempt.stopping));
         } else {
           (isError(outcome) ? reject : resolve)(outcome);
         }
       };
-      const item: Item = { value, attempt, snoozeAt: attempt ? (now() + attempt.deadline) / 2 : Infinity, settle, call };
+      const time = now();
+      const timeLeft = attempt ? attempt.deadline - time : Infinity;
+      const item: Item = { value, attempt, snoozeAt: time + 0.5 * timeLeft, giveUpAt: time + 0.9 * timeLeft, settle, call };
       if (attempt) {
         attempt.stopListeners ??= new Set();
         attempt.stopListeners.add(withdraw);
       }
       call.items.push(item);
-      this.#scheduleCheck(call, item.snoozeAt);
+      const isOnlyTask = attempt !== undefined && (attempt.host.slots === undefined || attempt.assignment.runs_alone === true);
+      this.#scheduleCheck(call, isOnlyTask ? time : item.snoozeAt);
       const isFull = call.items.length >= this.limits.size;
       if (isFull) {
         lane.filling = undefined;
@@ -110,11 +121,10 @@ export class CollectorQueue {
     });
   }
 
-  #newCall(lane: Lane, attempt: Attempt | undefined): Call {
+  #newCall(lane: Lane): Call {
     const call = new Call(lane);
     this.#pending.add(call);
-    const isOnlyTask = attempt !== undefined && attempt.host.slots === undefined;
-    this.#scheduleCheck(call, now() + (isOnlyTask ? 0 : this.limits.wait));
+    this.#scheduleCheck(call, now() + this.limits.wait);
     return call;
   }
 
@@ -126,12 +136,36 @@ export class CollectorQueue {
       return;
     }
     // The task keeps its slot and its keys for as long as the function may work on its item.
+    const { stopping, assignment } = item.attempt!;
+    if (stopping === "timed_out") {
+      // Once the task is retried, waiting would only keep its slot from other tasks.
+      item.stopTimer = after(Math.max(HUNG, seconds(assignment.stop_grace)), () => item.settle(undefined));
+    }
     call.wanted--;
     if (call.wanted === 0) {
-      this.#running--;
-      call.controller.abort(new Stopped(item.attempt!.stopping!));
-      this.#startDueCallsSoon();
+      this.#abort(call, new Stopped(stopping!));
     }
+  }
+
+  /** Aborts a started call that no handler wants any more, and lets the next call start. */
+  #abort(call: Call, reason: Error): void {
+    call.wanted = 0;
+    call.stopTimer?.();
+    this.#running--;
+    call.controller!.abort(reason);
+    this.#startDueCallsSoon();
+  }
+
+  /**
+   * Snoozes the last retries of a shared call, without waiting for its function, which may hang. That has to precede
+   * their timeouts, which the masters count as failures whatever a handler reports afterwards.
+   */
+  #giveUp(call: Call): void {
+    const snooze = new Snooze(SNOOZE, "a call with several last retries is too slow");
+    call.givenUp = true;
+    this.#lastRetries.size = 1;
+    call.items.forEach((item) => item.settle(snooze));
+    this.#abort(call, new Stopped("timed_out"));
   }
 
   #scheduleCheck(call: Call, at: number): void {
@@ -211,7 +245,15 @@ export class CollectorQueue {
     call.wanted = items.length;
     call.controller = new AbortController();
     const attempts = items.map((item) => item.attempt).filter((attempt) => attempt !== undefined);
+    if (call.lane === this.#lastRetries && items.length > 1) {
+      const giveUpAt = items.reduce((first, item) => Math.min(first, item.giveUpAt), Infinity);
+      call.stopTimer = after(giveUpAt - now(), () => this.#giveUp(call));
+    }
     const returned = await this.run(items.map((item) => item.value), attempts, call.controller.signal);
+    call.stopTimer?.();
+    if (call.givenUp) {
+      return;
+    }
     const outcomes = call.lane === this.#lastRetries ? this.#finishLastRetries(returned) : returned;
     items.forEach((item, i) => item.settle(outcomes[i]));
     if (call.wanted > 0) {
@@ -231,6 +273,10 @@ export class CollectorQueue {
     if (outcomes.length === 1) {
       return outcomes;
     }
-    return outcomes.map((outcome) => (intentionIn(outcome) instanceof Snooze ? outcome : new Snooze(SNOOZE, "a call with several last retries failed")));
+    return outcomes.map((outcome) => {
+      const intention = intentionIn(outcome);
+      const isKept = intention instanceof Snooze || intention instanceof Permanent; // a Permanent is always an item's own
+      return isKept ? outcome : new Snooze(SNOOZE, "a call with several last retries failed");
+    });
   }
 }

@@ -4,7 +4,7 @@ import * as is from "../core/checks.js";
 import { asDuration, asNumber } from "../core/coerce.js";
 import { describe, isError } from "../core/describe.js";
 import { type Duration, parseSeconds } from "../core/durations.js";
-import { Snooze, Stopped, TaskraftError } from "../core/errors.js";
+import { Permanent, Snooze, Stopped, TaskraftError } from "../core/errors.js";
 import { intentionIn, permanentIn } from "../core/intentions.js";
 import { shared } from "../core/shared.js";
 import { runningTask } from "../core/tracking.js";
@@ -46,18 +46,19 @@ const COLLECTOR: is.Shape<CollectorOptions> = { size: COUNT, wait: WAIT, calls: 
  * Returns a collector, which passes the items of many tasks to one call of a function, such as a bulk insert. Each
  * waiting task occupies a slot, so the worker needs size × (calls + 1) slots, and logs a warning if it has fewer.
  *
- * The function returns a result or an Error for each item, in order, or nothing if all items have succeeded. An error
- * that it throws fails every item, but not permanently if there are several. A task on its last retry gets such an
- * error only from a call of its own.
+ * The function returns a result or an Error for each item, in order, or nothing or a row count if all items have
+ * succeeded. A rejected member of Promise.allSettled counts as its reason. An error that the function throws fails every
+ * item, but not permanently if there are several. A task on its last retry gets such an error only from a call of its
+ * own, and is snoozed before it would time out in a shared call.
  *
  * A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
- * call waits for the function to return.
+ * call waits for the function to return, but after a timeout only until it is retried.
  */
 export function collector<Item, Outcome>(
   fn: CollectorFunction<Item, readonly Outcome[]>,
   options?: CollectorOptions,
-): Collector<Item, WithoutErrors<Outcome>>;
-export function collector<Item>(fn: CollectorFunction<Item, void>, options?: CollectorOptions): Collector<Item, void>;
+): Collector<Item, WithoutErrors<Exclude<Outcome, PromiseRejectedResult>>>;
+export function collector<Item>(fn: CollectorFunction<Item, void | number | bigint>, options?: CollectorOptions): Collector<Item, void>;
 export function collector(fn: CollectorFunction<any, unknown>, options: CollectorOptions = {}): Collector<unknown, unknown> {
   if (typeof fn !== "function") {
     throw new TypeError(`collector(): function: got ${is.show(fn)}, want a function`);
@@ -121,16 +122,25 @@ async function runCall(fn: CollectorFunction<unknown, unknown>, values: unknown[
 
 /** Checks what the function has returned. */
 function toOutcomes(returned: unknown, count: number): unknown[] {
-  if (returned === undefined || returned === null) {
+  const isRowCount = Number.isInteger(returned) || typeof returned === "bigint";
+  if (returned === undefined || returned === null || isRowCount) {
     return Array<unknown>(count).fill(undefined);
   }
-  if (!Array.isArray(returned)) {
-    throw new TypeError(`the collector's function returned ${typeof returned}, want an array with a result for each item`);
+  if (!Array.isArray(returned) || returned.length === 0) {
+    // The function has had its effect, which a retry would repeat.
+    const got = Array.isArray(returned) ? "no results" : typeof returned;
+    const want = "an array with a result for each item, a row count or nothing";
+    return Array<unknown>(count).fill(new Permanent(`the collector's function returned ${got}, want ${want}`));
   }
   if (returned.length !== count) {
     throw new RangeError(`the collector's function returned ${returned.length} results for ${count} items`);
   }
-  return returned;
+  return returned.map((outcome) => (isRejection(outcome) ? asError(outcome.reason) : outcome));
+}
+
+/** Reports whether a value is a rejected member of what Promise.allSettled returns. */
+function isRejection(value: any): value is PromiseRejectedResult {
+  return value?.status === "rejected" && Object.keys(value).sort().join() === "reason,status";
 }
 
 /** Returns the outcome of every item of a call that has thrown. Any one of several items may be the cause. */
@@ -140,5 +150,9 @@ function sharedError(thrown: unknown, count: number): Error {
     // A TaskraftError does not pass on the intention of its cause.
     return new TaskraftError(`a call with several items failed: ${permanent.message}`, { cause: thrown });
   }
+  return asError(thrown);
+}
+
+function asError(thrown: unknown): Error {
   return isError(thrown) ? thrown : new Error(`the collector's function ended with ${describe(thrown)}`, { cause: thrown });
 }
