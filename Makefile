@@ -419,6 +419,12 @@ generate: ## regenerate all generated files
 	$(TOOLS) generate
 	$(TIMED) generate scripts/generate.sh
 
+.PHONY: update-tzdata
+update-tzdata: ## embed the newest time zone database; a step of every release
+	$(TOOLS) generate
+	scripts/update-tzdata.sh
+	@$(MAKE) generate
+
 .PHONY: docs
 docs: ## build the manual as a website in .data/site (scripts/docs.sh serve shows it)
 	$(TIMED) docs scripts/docs.sh

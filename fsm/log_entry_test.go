@@ -470,6 +470,9 @@ func setLevel8Fields(c *fsmpb.Command) {
 			m.SubmittedBy = 5
 		case *fsmpb.Signal:
 			m.Queue, m.Kind = "mail", new("")
+		case *fsmpb.FireItem:
+			m.NextLocalTime = 1_800_003_600
+			m.Move = true
 		case *fsmpb.OpenSession:
 			m.Supervises, m.Compensates = true, true
 		case *fsmpb.Retry:
@@ -485,7 +488,7 @@ func setLevel8Fields(c *fsmpb.Command) {
 }
 
 func TestLevel8Golden(t *testing.T) {
-	for _, name := range []string{"open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
+	for _, name := range []string{"fire", "open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel8Fields(c)
 		checkGolden(t, name+"_level8", c)

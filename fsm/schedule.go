@@ -44,6 +44,9 @@ type Schedule struct {
 	Version  uint64
 	Planned  bool  // NextFire is known
 	NextFire int64 // the next nominal fire time if Planned is set; 0 means never
+	// NextLocalTime is the wall-clock time of the run at NextFire, in seconds since 1970, or 0 if it
+	// is unknown. A leader with other time zone rules recognizes the run by it.
+	NextLocalTime int64
 	// PlanFrom is the time after which the leader searches for the next fire time.
 	PlanFrom int64
 	CaughtUp uint32 // how many misfires have been caught up in a row
@@ -288,6 +291,7 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 func (m *Machine) putScheduleAndResetFireTimes(old, s *Schedule) {
 	s.Planned = false
 	s.NextFire = 0
+	s.NextLocalTime = 0
 	s.PlanFrom = m.now
 	s.CaughtUp = 0
 	m.putScheduleVersion(old, s)

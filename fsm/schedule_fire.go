@@ -30,6 +30,8 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 		return NoSchedule, 0
 	case old.Paused, old.DormantSince != 0 && !base.Mutated("S11"), old.Version != it.GetSpecVersion(), old.NextFire != at && !(base.Mutated("M16") && at == old.LastFire), old.Planned != (at != 0):
 		return FireStale, 0
+	case it.GetMove():
+		return m.moveFireTime(old, it), 0
 	case next != 0 && (next <= max(at, old.PlanFrom) || !old.spans(next)), at > m.now:
 		return FireRefused, 0
 	}
@@ -39,6 +41,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	}
 	s := *old
 	s.Planned, s.NextFire = true, next
+	s.NextLocalTime = it.GetNextLocalTime()
 	var o Outcome
 	var id uint64
 	switch {
@@ -66,6 +69,20 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	}
 	m.putSchedule(old, &s)
 	return o, id
+}
+
+// moveFireTime gives a schedule's next run another time, which must be in the future.
+func (m *Machine) moveFireTime(old *Schedule, it *fsmpb.FireItem) Outcome {
+	next := it.GetNextFire()
+	if !old.Planned || next <= m.now || !old.spans(next) {
+		return FireRefused
+	}
+	s := *old
+	s.NextFire = next
+	s.NextLocalTime = it.GetNextLocalTime()
+	s.CaughtUp = 0
+	m.putSchedule(old, &s)
+	return Accepted
 }
 
 // shouldRunMissedFireTime reports whether the misfire policy lets a missed fire time create a task. next is the

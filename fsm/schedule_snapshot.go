@@ -64,7 +64,7 @@ func encodeSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 		FiredTotal: s.FiredTotal, MisfiresTotal: s.MisfiresTotal, OverlapsTotal: s.OverlapsTotal, RefusedTotal: s.RefusedTotal,
 		CancelBelow: s.cancelTasksBelowID, Maker: s.Maker, Jitter: s.Jitter,
 		App: s.App, Revision: s.Revision, DormantSince: s.DormantSince, StartAt: s.StartAt, EndAt: s.EndAt, RunAtCreate: s.RunAtCreate,
-		DeclaredName: s.DeclaredName, InNewestCode: s.InNewestCode, RegularRuns: s.RegularRuns,
+		DeclaredName: s.DeclaredName, InNewestCode: s.InNewestCode, RegularRuns: s.RegularRuns, NextLocalTime: s.NextLocalTime,
 	}
 	for _, run := range s.History {
 		r.History = append(r.History, run.toRecord())
@@ -85,7 +85,7 @@ func decodeSchedule(r *fsmpb.ScheduleRecord) *Schedule {
 		FiredTotal: r.FiredTotal, MisfiresTotal: r.MisfiresTotal, OverlapsTotal: r.OverlapsTotal, RefusedTotal: r.RefusedTotal,
 		cancelTasksBelowID: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: decodeRun(r.LastRun),
 		App: r.App, Revision: r.Revision, DormantSince: r.DormantSince, StartAt: r.StartAt, EndAt: r.EndAt, RunAtCreate: r.RunAtCreate,
-		DeclaredName: r.DeclaredName, InNewestCode: r.InNewestCode, RegularRuns: r.RegularRuns,
+		DeclaredName: r.DeclaredName, InNewestCode: r.InNewestCode, RegularRuns: r.RegularRuns, NextLocalTime: r.NextLocalTime,
 	}
 	for _, run := range r.History {
 		s.History = append(s.History, decodeRun(run))

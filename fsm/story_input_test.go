@@ -526,6 +526,8 @@ func (o storyArgs) trigger() *fsmpb.Command {
 // absent time is 0. The version defaults to the schedule's current version.
 func (o storyArgs) fire() *fsmpb.FireItem {
 	it := &fsmpb.FireItem{Schedule: o.positional[0], SpecVersion: o.num("version"), Skip: o.flag("skip")}
+	it.Move = o.flag("move")
+	it.NextLocalTime = int64(o.num("local"))
 	if s := o.m.Schedule(o.positional[0]); s != nil && it.SpecVersion == 0 {
 		it.SpecVersion = s.Version
 	}

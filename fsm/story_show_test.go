@@ -270,6 +270,7 @@ func (s *story) showSchedule(name string) {
 	if c.Planned {
 		next = s.formatTime(c.NextFire)
 	}
+	next += formatNonZero(" local", uint64(c.NextLocalTime))
 	s.printf("schedule %s version=%d%s paused=%v next=%s after=%s last=%s last_task=%d fired=%d misfires=%d overlaps=%d refused=%d %s", c.Name,
 		c.Version, formatNonZero(" maker", c.Maker), c.Paused, next, s.formatTime(c.PlanFrom), s.formatTime(c.LastFire), c.LastTask, c.FiredTotal, c.MisfiresTotal, c.OverlapsTotal,
 		c.RefusedTotal, c.LastRefusal)

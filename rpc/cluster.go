@@ -13,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/clock/zones"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -31,6 +32,7 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 		Position: s.position(s.node.Position()), FeatureLevel: st.Level, NewestFeatureLevel: fsm.Level,
 		DiskFree: st.DiskFree, DiskTotal: st.DiskTotal, EndedTasks: uint64(st.EndedTasks), RetainCount: st.RetainCount, Blobs: s.blobStatus(st.Blobs),
 		Archive: toAPIArchiveStatus(&st.Archive), HistoryCopy: toAPIHistoryCopy(st.HistoryCopy), DifferingSettings: st.DifferingSettings,
+		TzdataVersion:     zones.Version(),
 		UnknownKeyIssuers: st.UnknownKeyIssuers,
 	}
 	if st.Serving {

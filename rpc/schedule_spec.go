@@ -247,7 +247,8 @@ func nextFireTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
 	var out []*timestamppb.Timestamp
 	from := c.PlanFrom
 	if c.Planned {
-		out, from = append(out, toTimestamp(c.NextFire)), c.NextFire
+		out = append(out, toTimestamp(c.NextFire))
+		from = max(c.NextFire, rule.Relocate(time.Unix(0, c.NextFire), c.NextLocalTime).UnixNano())
 	}
 	for _, at := range rule.Upcoming(time.Unix(0, from), n-len(out)) {
 		out = append(out, timestamppb.New(at))

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # generate.sh [DIR]: regenerates, in place or under DIR, every .pb.go from its
 # .proto, the HTTP API (server/web/gateway, server/web/api/openapi.json) from server/web/routes.yaml, and what
-# devtools/gen derives: the fast codecs, the SDKs' option types and two reference pages.
+# devtools/gen derives: the fast codecs, the SDKs' option types and two reference pages. It also packs the time
+# zone database of internal/clock/zones.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-.}
@@ -34,6 +35,9 @@ mv "$out/server/web/api/openapi.swagger.json" "$out/server/web/api/openapi.json"
 # After the API, because the coverage table reads the gRPC stubs.
 go build -o "$scratch/protoc-gen-taskraft" ./devtools/gen
 protoc -I fsm/fsmpb -I proto --plugin="$scratch/protoc-gen-taskraft" --taskraft_out="$out" log.proto "${api[@]}"
+
+mkdir -p "$out/internal/clock/zones"
+.tools/tzdata/bin/python -B scripts/pack-tzdata.py "$out/internal/clock/zones/tzdata.zip"
 
 # Last, because it is built from the generated code.
 go run ./cmd/taskraft/internal/reference "$out"

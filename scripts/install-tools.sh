@@ -2,7 +2,7 @@
 # install-tools.sh [GROUP...]: installs the missing tools of each group (default: generate lint).
 #
 #   gotestsum   the runner of Go tests
-#   generate    protoc and the Go tools pinned in tools/go.mod
+#   generate    protoc, the Go tools pinned in tools/go.mod, and a virtual environment with tzdata
 #   docs        a virtual environment with tools/docs/requirements.txt (MkDocs)
 #   lint        generate and docs, plus ruff, mypy, griffe, oxlint, buf, tsc and shellcheck
 #   unit        a C compiler for the race detector, promtool, and the languages of the webhook examples
@@ -236,6 +236,7 @@ plan() {
 	gotestsum) go_tool gotest.tools/gotestsum ;;
 	generate)
 		go_tool tool
+		venv tzdata
 		program protoc protobuf-compiler libprotobuf-dev
 		[[ $(command -v protoc) != /usr/bin/protoc || -e /usr/include/google/protobuf/duration.proto ]] || add packages libprotobuf-dev
 		;;

@@ -88,7 +88,7 @@ func (m *minuteSample) isJump() bool { return m.repeated || m.expected != m.show
 
 func sampleMinutes(t *testing.T, zone string, from time.Time, years int) []minuteSample {
 	t.Helper()
-	loc, err := time.LoadLocation(zone)
+	loc, err := LoadZone(zone)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,9 +13,7 @@
 // A rule that matches every hour follows elapsed time. It fires in both passes through a repeated
 // hour, and keeps its spacing across a gap.
 //
-// Time zones come from the tz database of the machine, or from the copy that is embedded in the
-// binary. Only the leader evaluates rules, and the replicated state stores the results, so masters
-// with different databases do not diverge.
+// Time zones come from package zones. Only the leader evaluates rules, and the replicated state
+// stores the results, so masters with different databases do not diverge. [Rule.Relocate] finds a
+// run that was planned with another database.
 package cron
-
-import _ "time/tzdata" // for machines without a tz database

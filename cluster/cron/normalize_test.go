@@ -2,8 +2,6 @@ package cron
 
 import (
 	"archive/zip"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -72,20 +70,16 @@ func TestNormalizeRejectsInvalidInput(t *testing.T) {
 	}
 }
 
-// TestNormalizeZoneRestoresCase tries the lower-case name of every zone in the tz database that
-// ships with Go.
+// TestNormalizeZoneRestoresCase tries the lower-case name of every zone in the embedded tz
+// database.
 func TestNormalizeZoneRestoresCase(t *testing.T) {
-	goroot, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output() // -trimpath removes GOROOT from the binary
+	all, err := zip.OpenReader("../../internal/clock/zones/tzdata.zip")
 	if err != nil {
-		t.Skip(err)
-	}
-	all, err := zip.OpenReader(filepath.Join(strings.TrimSpace(string(goroot)), "lib", "time", "zoneinfo.zip"))
-	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	defer all.Close()
 	for _, f := range all.File {
-		if strings.HasSuffix(f.Name, "/") || f.Name == "Factory" || f.Name == "posixrules" {
+		if f.Name == "+VERSION" {
 			continue
 		}
 		if got, err := NormalizeZone(strings.ToLower(f.Name)); err != nil || got != f.Name {

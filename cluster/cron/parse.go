@@ -6,8 +6,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/clock/zones"
 )
 
 // MaxExprBytes is the maximum length of an expression.
@@ -98,19 +99,12 @@ func LoadZone(name string) (*time.Location, error) {
 	if name == "Local" {
 		return nil, errors.New(`time zone "Local" differs between masters, want a name like Europe/Berlin`)
 	}
-	if loc, ok := zoneCache.Load(name); ok {
-		return loc.(*time.Location), nil
-	}
-	loc, err := time.LoadLocation(name)
+	loc, err := zones.Load(name)
 	if err != nil {
 		return nil, fmt.Errorf("unknown time zone %.64q, want a name like Europe/Berlin", name)
 	}
-	zoneCache.Store(name, loc)
 	return loc, nil
 }
-
-// zoneCache maps the names of the loaded time zones to their *time.Location.
-var zoneCache sync.Map
 
 // validate checks the text of a field, which is a comma-separated list of items.
 func (f *fieldSpec) validate(s string) error {

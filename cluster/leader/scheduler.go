@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/notify"
 )
@@ -40,6 +41,9 @@ type scheduler struct {
 	// throttledUntil maps a token's number to the cluster time until which its schedules wait for
 	// its rate limit. Only fireSchedules uses it.
 	throttledUntil map[uint64]int64
+	// runsMoved is set once the planned runs have been moved to this master's time zone rules. Only
+	// fireSchedules uses it.
+	runsMoved bool
 	// fireLock is a semaphore that keeps cluster time from jumping forward while a Fire command is
 	// prepared and applied. The scheduler holds it from reading the clock until the command
 	// returns. After a jump, the command would create tasks for fire times that now count as
@@ -91,6 +95,13 @@ func (l *leadership) fireDue() time.Duration {
 	defer func() { <-l.fireLock }()
 	now := l.e.clock.Now()
 	maps.DeleteFunc(l.throttledUntil, func(_ uint64, until int64) bool { return until <= now })
+	storesLocalTimes := l.featureLevel() >= feature.LocalTimes
+	if storesLocalTimes && !l.runsMoved {
+		if moves := l.moveItems(now); len(moves) > 0 {
+			return l.proposeFire(&fsmpb.Fire{Items: moves})
+		}
+		l.runsMoved = true
+	}
 	due, wait := l.dueSchedules(now)
 	fire := &fsmpb.Fire{}
 	for _, s := range due {
@@ -105,6 +116,16 @@ func (l *leadership) fireDue() time.Duration {
 		}
 		return wait
 	}
+	if !storesLocalTimes {
+		for _, it := range fire.Items {
+			it.NextLocalTime = 0
+		}
+	}
+	return l.proposeFire(fire)
+}
+
+// proposeFire proposes a Fire command, and returns how long the scheduler should sleep afterwards.
+func (l *leadership) proposeFire(fire *fsmpb.Fire) time.Duration {
 	cmd := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Fire{Fire: fire}}
 	res, _, err := l.propose(l.ctx, cmd, applyHooks{})
 	if err != nil {
@@ -165,32 +186,46 @@ func (l *leadership) dueItems(s *fsm.Schedule, now int64) []*fsmpb.FireItem {
 // to a later fire time. If the schedule has no fire time yet, a single item sets the first one.
 // Otherwise there is one item for each fire time that is due, preceded if necessary by one that
 // skips missed fire times.
+//
+// The stored fire time may come from other time zone rules. The function therefore steps from run
+// to run by this master's rules, starting at the run that the stored time stands for.
 func buildFireItems(s *fsm.Schedule, rule *cron.Rule, now int64) (items []*fsmpb.FireItem) {
-	add := func(at, next int64, skip bool) {
-		items = append(items, &fsmpb.FireItem{Schedule: s.Name, SpecVersion: s.Version, FireTime: at, NextFire: next, Skip: skip})
+	at := s.NextFire
+	advanceTo := func(run int64, skip bool) {
+		it := &fsmpb.FireItem{Schedule: s.Name, SpecVersion: s.Version, FireTime: at, Skip: skip}
+		// Fire times must increase, but a change of the rules can move further runs before the
+		// stored time. Those runs follow it at intervals of a second.
+		if next := max(run, at+int64(time.Second)); run != 0 && (s.EndAt == 0 || next < s.EndAt) {
+			it.NextFire = next
+			it.NextLocalTime = rule.LocalTime(time.Unix(0, run))
+		}
+		items = append(items, it)
+		at = it.NextFire
 	}
 	if !s.Planned {
-		add(0, nextFireTime(rule, s.PlanFrom), false)
+		advanceTo(nextFireTime(rule, s.PlanFrom), false)
 		return items
 	}
-	at := s.NextFire
+	if at == 0 || at > now {
+		return nil
+	}
+	run := plannedRun(s, rule)
 	if now-at > fsm.MisfireAfter {
-		if to := skipMisfires(s, rule, now); to != at {
-			add(at, to, true)
-			at = to
+		if to := skipMisfires(s, rule, run, now); to != run {
+			run = to
+			advanceTo(run, true)
 		}
 	}
 	for at != 0 && at <= now && len(items) < maxFireItemsPerSchedule {
-		next := nextFireTime(rule, at)
-		add(at, next, false)
-		at = next
+		run = nextFireTime(rule, run)
+		advanceTo(run, false)
 	}
 	return items
 }
 
-// skipMisfires returns the earliest fire time, starting at s.NextFire, for which the misfire policy
-// still creates a task. It returns 0 if there is none.
-func skipMisfires(s *fsm.Schedule, rule *cron.Rule, now int64) int64 {
+// skipMisfires returns the earliest fire time, starting at run, for which the misfire policy still
+// creates a task. It returns 0 if there is none.
+func skipMisfires(s *fsm.Schedule, rule *cron.Rule, run, now int64) int64 {
 	lastMisfire := now - fsm.MisfireAfter - 1 // the latest time that counts as a misfire
 	onTime := nextFireTime(rule, lastMisfire)
 	n := 0
@@ -205,12 +240,12 @@ func skipMisfires(s *fsm.Schedule, rule *cron.Rule, now int64) int64 {
 	if n <= 0 {
 		return onTime
 	}
-	if newest := rule.Latest(time.Unix(0, s.NextFire-1), time.Unix(0, lastMisfire), n); len(newest) > 0 {
+	if newest := rule.Latest(time.Unix(0, run-1), time.Unix(0, lastMisfire), n); len(newest) > 0 {
 		return newest[0].UnixNano()
 	}
-	// The rule has no missed fire times, so the time zone's rules must have changed since NextFire
-	// was computed. NextFire is then the only missed time.
-	return s.NextFire
+	// The rule has no missed fire times, so the time zone's rules must have changed since the run
+	// was planned. It is then the only missed run.
+	return run
 }
 
 // nextFireTime returns the rule's first fire time after the given time, in Unix nanoseconds, or 0

@@ -28,6 +28,7 @@ func setSchedule(s *fsmpb.SetSchedule) *fsmpb.Command {
 type scheduleSim struct {
 	t     *testing.T
 	m     *fsm.Machine
+	level uint16 // the feature level of the entries; 0 means 1
 	index uint64
 	fired []int64 // the fire times that created a task
 }
@@ -35,7 +36,7 @@ type scheduleSim struct {
 func (sim *scheduleSim) apply(now int64, c *fsmpb.Command) {
 	sim.t.Helper()
 	sim.index++
-	a := sim.m.Apply(sim.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
+	a := sim.m.Apply(sim.index, 1, &fsm.Entry{Header: fsm.Header{Level: max(sim.level, 1), Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
 	for _, e := range a.Events {
 		if e.Kind == fsm.TaskSubmitted {
 			sim.fired = append(sim.fired, e.Task.Extras.FireTime)

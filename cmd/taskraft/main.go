@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/internal/clock/zones"
 )
 
 // version is set by make build. If it is empty, the binary reports the version from its Go build
@@ -20,6 +21,7 @@ func init() { runtime.LockOSThread() }
 
 func main() {
 	enableCrashLog()
+	zones.UpdateLocal()
 	std := app.IO{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Env: os.Environ(), Process: true}
 	os.Exit(cli.Run(context.Background(), os.Args[1:], std, version))
 }

@@ -64,12 +64,12 @@ var layers = []layer{
 	{dir: "rpc/internal/textsearch", local: []string{}, external: []string{}, reason: "it compares bytes"},
 	{dir: "internal/command/commandresult", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "clients, workers and masters share it"},
 	{dir: "cluster/store/output", local: []string{"cluster/store/backfill", "cluster/store/datadir", "cluster/store/segment", "internal/clock/aligned", "internal/clock/sleep"}, reason: "it knows nothing of Raft or of the table: the node gives it chunks and peers"},
-	{dir: "cluster/cron", local: []string{"internal/input/quantity"}, reason: "a rule is about clocks and calendars alone"},
+	{dir: "cluster/cron", local: []string{"internal/clock/zones", "internal/input/quantity"}, reason: "a rule is about clocks and calendars alone"},
 	{
 		dir: "cluster/leader", local: []string{"cluster/cron", "cluster/mutant", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/clock/aligned", "internal/clock/sleep", "internal/clock/suspended", "internal/notify"}, external: []string{"google.golang.org/protobuf"},
 		reason: "what leads knows nothing of Raft: the node gives it a replicator",
 	},
-	{dir: "rpc", local: []string{"internal/calls/tunnel", "internal/codec/blobref", "cluster", "cluster/consensus/apply/kindstats", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/wildcard", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/security/people", "internal/security/preauth", "internal/input/suggest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/notify", "internal/security/trust", "rpc/…"}, reason: "the edge validates, calls the cluster once and converts back"},
+	{dir: "rpc", local: []string{"internal/clock/zones", "internal/calls/tunnel", "internal/codec/blobref", "cluster", "cluster/consensus/apply/kindstats", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/wildcard", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/security/people", "internal/security/preauth", "internal/input/suggest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/notify", "internal/security/trust", "rpc/…"}, reason: "the edge validates, calls the cluster once and converts back"},
 	{dir: "fsm/rights", local: []string{}, external: []string{}, reason: "SDKs read a token's rights without our servers"},
 	{dir: "rpc/taskraftv1", external: grpcModules, reason: "the API's messages stand alone"},
 	{dir: "rpc/reason", external: []string{}, reason: "SDKs and the command line import the reasons without our servers"},
@@ -176,6 +176,7 @@ var layers = []layer{
 	{dir: "internal/testing/invariant", local: []string{}, external: []string{}, reason: "the tests of every package may import it"},
 	{dir: "internal/testing/testport", local: []string{}, external: []string{}, reason: "tasktest links it into users' tests"},
 	{dir: "internal/clock/sleep", local: []string{}, external: []string{}, std: []string{"context", "time"}, reason: "it waits, and does nothing else"},
+	{dir: "internal/clock/zones", local: []string{}, external: []string{}, reason: "it reads time zone data"},
 	{dir: "internal/clock/suspended", local: []string{}, external: []string{"golang.org/x/sys"}, reason: "it reads two clocks of the kernel"},
 	{dir: "internal/security/trust", local: []string{"internal/dirsync", "internal/input/textfile", "internal/security/preauth"}, external: []string{}, reason: "keys and TLS come from the standard library alone, and SDKs import them"},
 	{dir: "internal/security/preauth", local: []string{}, external: []string{}, reason: "it counts bytes, and knows no protocol"},
@@ -226,7 +227,7 @@ var layers = []layer{
 	{dir: "internal/calls/tracing", external: openTelemetry, reason: "clients and workers import it: a program that does not trace links no SDK"},
 	{dir: "verify/equivalence", local: []string{"fsm", "fsm/fsmpb", "verify/sim"}, external: []string{}, reason: "it sees the state machine as its callers do"},
 	{
-		dir: "verify/model", local: []string{"fsm/fsmpb"}, external: []string{"google.golang.org/protobuf"},
+		dir: "verify/model", local: []string{"fsm/fsmpb", "internal/clock/zones"}, external: []string{"google.golang.org/protobuf"},
 		reason: "a model that shares code with what it judges shares its bugs",
 	},
 	{

@@ -133,6 +133,7 @@ const (
 	CodeOwners   = 8 // a declared schedule belongs to its code and queue, also without an application, and outlasts edits
 	QueueRetries = 8 // a task follows the current retry policy of its queue
 	KeptTimes    = 8 // a retry keeps a task's start and expiry, and no change sets a start that the task cannot reach
+	LocalTimes   = 8 // a schedule stores the local time of its next run, which moves when the rules of its time zone change
 	KeylessHolds = 8 // the hold of a concurrency key that a task lacks applies to its queue
 
 	Compensations = 8 // a workflow that is cancelled inside a saga compensates, unless it is killed, which may also stop a running task

@@ -7206,8 +7206,13 @@ type FireItem struct {
 	FireTime    int64                  `protobuf:"varint,3,opt,name=fire_time,json=fireTime,proto3" json:"fire_time,omitempty"` // the nominal fire time; 0 if the schedule has no next fire time yet
 	// The cron rule's next time after fire_time or, with skip, the time at which the schedule
 	// continues. 0 means never.
-	NextFire      int64 `protobuf:"varint,4,opt,name=next_fire,json=nextFire,proto3" json:"next_fire,omitempty"`
-	Skip          bool  `protobuf:"varint,5,opt,name=skip,proto3" json:"skip,omitempty"` // the misfire policy skips fire_time, so no task is submitted
+	NextFire int64 `protobuf:"varint,4,opt,name=next_fire,json=nextFire,proto3" json:"next_fire,omitempty"`
+	Skip     bool  `protobuf:"varint,5,opt,name=skip,proto3" json:"skip,omitempty"` // the misfire policy skips fire_time, so no task is submitted
+	// The wall-clock time of the run at next_fire, in seconds since 1970. 0 if the rule has none.
+	NextLocalTime int64 `protobuf:"varint,6,opt,name=next_local_time,json=nextLocalTime,proto3" json:"next_local_time,omitempty"` // feature.LocalTimes
+	// The rules of the time zone have changed, so the run at fire_time moves to next_fire. No task is
+	// submitted.
+	Move          bool `protobuf:"varint,7,opt,name=move,proto3" json:"move,omitempty"` // feature.LocalTimes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7273,6 +7278,20 @@ func (x *FireItem) GetNextFire() int64 {
 func (x *FireItem) GetSkip() bool {
 	if x != nil {
 		return x.Skip
+	}
+	return false
+}
+
+func (x *FireItem) GetNextLocalTime() int64 {
+	if x != nil {
+		return x.NextLocalTime
+	}
+	return 0
+}
+
+func (x *FireItem) GetMove() bool {
+	if x != nil {
+		return x.Move
 	}
 	return false
 }
@@ -8413,13 +8432,15 @@ const file_log_proto_rawDesc = "" +
 	"fire_times\x18\x02 \x03(\x03R\tfireTimes\x12\x1a\n" +
 	"\bbackfill\x18\x03 \x01(\bR\bbackfill\"4\n" +
 	"\x04Fire\x12,\n" +
-	"\x05items\x18\x01 \x03(\v2\x16.taskraft.fsm.FireItemR\x05items\"\x97\x01\n" +
+	"\x05items\x18\x01 \x03(\v2\x16.taskraft.fsm.FireItemR\x05items\"\xd3\x01\n" +
 	"\bFireItem\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12\x1b\n" +
 	"\tfire_time\x18\x03 \x01(\x03R\bfireTime\x12\x1b\n" +
 	"\tnext_fire\x18\x04 \x01(\x03R\bnextFire\x12\x12\n" +
-	"\x04skip\x18\x05 \x01(\bR\x04skip\"\xd4\x01\n" +
+	"\x04skip\x18\x05 \x01(\bR\x04skip\x12&\n" +
+	"\x0fnext_local_time\x18\x06 \x01(\x03R\rnextLocalTime\x12\x12\n" +
+	"\x04move\x18\a \x01(\bR\x04move\"\xd4\x01\n" +
 	"\bOpenBlob\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\rR\x04size\x12\x12\n" +
 	"\x04blob\x18\x02 \x01(\tR\x04blob\x12\x14\n" +

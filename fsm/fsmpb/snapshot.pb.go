@@ -5038,9 +5038,10 @@ type ScheduleRecord struct {
 	EndAt        int64  `protobuf:"varint,32,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`
 	RunAtCreate  bool   `protobuf:"varint,33,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
 	// The following fields require level 8.
-	DeclaredName  string   `protobuf:"bytes,34,opt,name=declared_name,json=declaredName,proto3" json:"declared_name,omitempty"`      // the name in the code, if another schedule had that name
-	InNewestCode  bool     `protobuf:"varint,35,opt,name=in_newest_code,json=inNewestCode,proto3" json:"in_newest_code,omitempty"`   // the latest session or declaration has had the schedule
-	RegularRuns   []uint64 `protobuf:"varint,36,rep,packed,name=regular_runs,json=regularRuns,proto3" json:"regular_runs,omitempty"` // the tasks that the overlap policy latest may supersede
+	DeclaredName  string   `protobuf:"bytes,34,opt,name=declared_name,json=declaredName,proto3" json:"declared_name,omitempty"`       // the name in the code, if another schedule had that name
+	InNewestCode  bool     `protobuf:"varint,35,opt,name=in_newest_code,json=inNewestCode,proto3" json:"in_newest_code,omitempty"`    // the latest session or declaration has had the schedule
+	RegularRuns   []uint64 `protobuf:"varint,36,rep,packed,name=regular_runs,json=regularRuns,proto3" json:"regular_runs,omitempty"`  // the tasks that the overlap policy latest may supersede
+	NextLocalTime int64    `protobuf:"varint,37,opt,name=next_local_time,json=nextLocalTime,proto3" json:"next_local_time,omitempty"` // the wall-clock time of the run at next_fire
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5325,6 +5326,13 @@ func (x *ScheduleRecord) GetRegularRuns() []uint64 {
 		return x.RegularRuns
 	}
 	return nil
+}
+
+func (x *ScheduleRecord) GetNextLocalTime() int64 {
+	if x != nil {
+		return x.NextLocalTime
+	}
+	return 0
 }
 
 // RunRecord is an entry in a schedule's history: either a finished task, or consecutive fire times
@@ -7233,7 +7241,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\badded_at\x18\x04 \x01(\x03R\aaddedAt\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x04R\x05token\"?\n" +
 	"\fMemberRecord\x12/\n" +
-	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\xf9\b\n" +
+	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\xa1\t\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -7274,7 +7282,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rrun_at_create\x18! \x01(\bR\vrunAtCreate\x12#\n" +
 	"\rdeclared_name\x18\" \x01(\tR\fdeclaredName\x12$\n" +
 	"\x0ein_newest_code\x18# \x01(\bR\finNewestCode\x12!\n" +
-	"\fregular_runs\x18$ \x03(\x04R\vregularRuns\"\xa8\x01\n" +
+	"\fregular_runs\x18$ \x03(\x04R\vregularRuns\x12&\n" +
+	"\x0fnext_local_time\x18% \x01(\x03R\rnextLocalTime\"\xa8\x01\n" +
 	"\tRunRecord\x12\x1b\n" +
 	"\tfire_time\x18\x01 \x01(\x03R\bfireTime\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +

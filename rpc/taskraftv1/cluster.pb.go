@@ -235,6 +235,7 @@ type GetStatusResponse struct {
 	UnknownKeyIssuers []string            `protobuf:"bytes,153,rep,name=unknown_key_issuers,json=unknownKeyIssuers,proto3" json:"unknown_key_issuers,omitempty"` // The issuers for which it raises ISSUER_KEY_UNKNOWN.
 	Blobs             *BlobStatus         `protobuf:"bytes,160,opt,name=blobs,proto3" json:"blobs,omitempty"`                                                    // Unset below feature level 5.
 	Warnings          []string            `protobuf:"bytes,161,rep,name=warnings,proto3" json:"warnings,omitempty"`                                              // DISK_FILLING and MEMORY_FILLING: submits are still accepted.
+	TzdataVersion     string              `protobuf:"bytes,170,opt,name=tzdata_version,json=tzdataVersion,proto3" json:"tzdata_version,omitempty"`               // The version of the time zone database that it uses for schedules, such as 2026a.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -526,6 +527,13 @@ func (x *GetStatusResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetTzdataVersion() string {
+	if x != nil {
+		return x.TzdataVersion
+	}
+	return ""
 }
 
 // HistoryCopy is what a master is known to lack of the archive, the stored output and the event log.
@@ -2401,7 +2409,7 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12#\n" +
 	"\rfeature_level\x18\f \x01(\rR\ffeatureLevel\"\x12\n" +
-	"\x10GetStatusRequest\"\xb7\f\n" +
+	"\x10GetStatusRequest\"\xdf\f\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -2446,7 +2454,8 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x12differing_settings\x18\x98\x01 \x03(\tR\x11differingSettings\x12/\n" +
 	"\x13unknown_key_issuers\x18\x99\x01 \x03(\tR\x11unknownKeyIssuers\x12.\n" +
 	"\x05blobs\x18\xa0\x01 \x01(\v2\x17.taskraft.v1.BlobStatusR\x05blobs\x12\x1b\n" +
-	"\bwarnings\x18\xa1\x01 \x03(\tR\bwarnings\x1a;\n" +
+	"\bwarnings\x18\xa1\x01 \x03(\tR\bwarnings\x12&\n" +
+	"\x0etzdata_version\x18\xaa\x01 \x01(\tR\rtzdataVersion\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x01\n" +

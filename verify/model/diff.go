@@ -134,6 +134,7 @@ func DiffSchedule(have, want Schedule) string {
 	diffField(&d, "run at create", have.RunAtCreate, want.RunAtCreate)
 	diffField(&d, "planned", have.Planned, want.Planned)
 	diffField(&d, "next fire time", have.Next, want.Next)
+	diffField(&d, "local time of the next run", have.Local, want.Local)
 	diffField(&d, "decided up to", have.From, want.From)
 	diffField(&d, "misfires in a row", have.InARow, want.InARow)
 	diffField(&d, "last fire time", have.LastFire, want.LastFire)

@@ -6,7 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // zones exist on machines that have none
+
+	"github.com/taskraft/taskraft/internal/clock/zones"
 )
 
 // Rule is the rule of a schedule, as docs/guides/schedules.md describes it. It is evaluated minute by
@@ -35,7 +36,7 @@ var (
 // ParseRule parses a cron rule. It accepts the same syntax as the product, except for the suffix
 // "W" (the nearest weekday).
 func ParseRule(cron, zone string) (*Rule, error) {
-	loc, err := time.LoadLocation(zone)
+	loc, err := zones.Load(zone)
 	if err != nil {
 		return nil, fmt.Errorf("rule %q: %w", cron, err)
 	}

@@ -22,6 +22,7 @@ type Schedule struct {
 	Maker   uint64 // the token that set the schedule; 0: none
 	Planned bool   // the leader has set the next fire time
 	Next    int64  // the next fire time; 0: never
+	Local   int64  // the wall-clock time of the run at Next; 0: unknown
 	From    int64  // all fire times up to this one are decided
 	InARow  uint32
 
@@ -180,6 +181,7 @@ func (m *Machine) restartSchedule(s *Schedule) {
 	s.Version, s.Paused = m.lastVersion, s.spec.GetPaused()
 	s.Planned = false
 	s.Next = 0
+	s.Local = 0
 	s.From = m.now
 	s.InARow = 0
 }
@@ -242,6 +244,8 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		return "NO_SCHEDULE", 0
 	case s.Paused || s.DormantSince != 0 || s.Version != i.GetSpecVersion() || s.Planned != (at != 0) || s.Next != at:
 		return "FIRE_STALE", 0
+	case i.GetMove():
+		return m.moveRun(s, i), 0
 	case at > m.now || (next != 0 && next <= max(at, s.From)):
 		return "FIRE_REFUSED", 0
 	}
@@ -252,6 +256,7 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 	m.checkFireDecision(s, i)
 	s.Planned = true
 	s.Next = next
+	s.Local = i.GetNextLocalTime()
 	outcome = "ACCEPTED"
 	switch {
 	case skip:
@@ -276,6 +281,22 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		s.InARow = 0
 	}
 	return outcome, id
+}
+
+// moveRun gives the planned run another time in the future. The model knows only one tz database,
+// so the new time must be one of the rule's (S11).
+func (m *Machine) moveRun(s *Schedule, i *fsmpb.FireItem) (outcome string) {
+	next := i.GetNextFire()
+	if !s.Planned || next <= m.now || !s.spans(next) {
+		return "FIRE_REFUSED"
+	}
+	if s.rule.Next(next-1) != next {
+		violatef("S11", "schedule %s moves its run to %v, which its rule does not have", i.GetSchedule(), time.Unix(0, next).UTC())
+	}
+	s.Next = next
+	s.Local = i.GetNextLocalTime()
+	s.InARow = 0
+	return "ACCEPTED"
 }
 
 // submitRegularRun submits the schedule's task for a fire time, or records why it could not.

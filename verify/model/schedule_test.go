@@ -21,6 +21,9 @@ func TestFireTimes(t *testing.T) {
 		items   []*fsmpb.FireItem
 		want    string // the outcome of the last item, or the violated invariant
 	}{
+		"moved":                    {last, 100, []*fsmpb.FireItem{{FireTime: 101 * second, NextFire: 105 * second, Move: true}}, "ACCEPTED"},
+		"moved into the past":      {last, 100, []*fsmpb.FireItem{{FireTime: 101 * second, NextFire: 100 * second, Move: true}}, "FIRE_REFUSED"},
+		"moved to no time":         {last, 100, []*fsmpb.FireItem{{FireTime: 101 * second, NextFire: 105*second + 1, Move: true}}, "S11"},
 		"on time":                  {last, 101, []*fsmpb.FireItem{item(101, 102, false)}, "ACCEPTED"},
 		"too early":                {last, 100, []*fsmpb.FireItem{item(101, 102, false)}, "FIRE_REFUSED"},
 		"the same again":           {last, 101, []*fsmpb.FireItem{item(101, 102, false), item(101, 102, false)}, "FIRE_STALE"},

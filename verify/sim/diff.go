@@ -93,7 +93,7 @@ func toModelSchedule(s *fsm.Schedule) model.Schedule {
 	}
 	return model.Schedule{
 		History: history, LastRun: toModelRun(s.LastRun),
-		Version: s.Version, Maker: s.Maker, Paused: s.Paused, Planned: s.Planned, Next: s.NextFire, From: s.PlanFrom, InARow: s.CaughtUp,
+		Version: s.Version, Maker: s.Maker, Paused: s.Paused, Planned: s.Planned, Next: s.NextFire, Local: s.NextLocalTime, From: s.PlanFrom, InARow: s.CaughtUp,
 		App: s.App, Revision: s.Revision, DormantSince: s.DormantSince, StartAt: s.StartAt, EndAt: s.EndAt, RunAtCreate: s.RunAtCreate,
 		DeclaredName: cmp.Or(s.DeclaredName, s.Name), Overlap: uint32(s.Overlap),
 		LastFire: s.LastFire, LastTask: s.LastTask,

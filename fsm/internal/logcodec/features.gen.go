@@ -161,5 +161,7 @@ var addedFields = map[string]uint16{
 	"SetSchedule.keep_owner":            feature.CodeOwners,
 	"TriggerSchedule.fire_times":        feature.ScheduleRuns,
 	"TriggerSchedule.backfill":          feature.ScheduleRuns,
+	"FireItem.next_local_time":          feature.LocalTimes,
+	"FireItem.move":                     feature.LocalTimes,
 	"OpenBlob.no_disk":                  feature.Shares,
 }

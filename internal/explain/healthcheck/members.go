@@ -33,14 +33,34 @@ func (l *List) checkMembers(c *Cluster) {
 	}
 	current, supported := c.Levels()
 	if len(versions) > 1 {
-		var texts []string
-		for _, version := range slices.Sorted(maps.Keys(versions)) {
-			texts = append(texts, strings.Join(versions[version], ", ")+" "+version)
-		}
-		l.Add(Note, "versions", "", "finish the upgrade", "masters run different versions: %s", strings.Join(texts, "; "))
+		l.Add(Note, "versions", "", "finish the upgrade", "masters run different versions: %s", formatVersions(versions))
 	} else if supported > current {
 		l.Add(Note, "level", "", "taskraft cluster finalize", "the cluster is at feature level %d, and every master supports level %d", current, supported)
 	}
+}
+
+// checkTimeZoneData reports masters whose tz databases differ. Older masters report no version, and
+// checkMembers reports them.
+func (l *List) checkTimeZoneData(c *Cluster) {
+	versions := map[string][]string{}
+	for _, m := range c.Masters {
+		if version := m.Status.GetTzdataVersion(); version != "" {
+			versions[version] = append(versions[version], m.Status.GetName())
+		}
+	}
+	if len(versions) > 1 {
+		l.Add(Note, "tzdata", "", "give the masters the same tzdata package, and restart them one at a time",
+			"masters have different time zone data, so a schedule's times may depend on the leader: %s", formatVersions(versions))
+	}
+}
+
+// formatVersions formats the names of masters by version, as in "n1, n2 v1; n3 v2".
+func formatVersions(names map[string][]string) string {
+	var texts []string
+	for _, version := range slices.Sorted(maps.Keys(names)) {
+		texts = append(texts, strings.Join(names[version], ", ")+" "+version)
+	}
+	return strings.Join(texts, "; ")
 }
 
 // Levels returns the cluster's current feature level, and the highest level that every member

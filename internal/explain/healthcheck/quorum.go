@@ -43,6 +43,7 @@ func (l *List) CheckMasters(c *Cluster) {
 		}
 	}
 	l.checkMembers(c)
+	l.checkTimeZoneData(c)
 	l.checkSecurity(c)
 }
 

@@ -1092,6 +1092,8 @@ class MasterStatus(Record):
     """Unset below feature level 5."""
     warnings: Field[list[str]] = repeated(str)
     """DISK_FILLING and MEMORY_FILLING: submits are still accepted."""
+    tzdata_version: Field[str] = Field(str, "")
+    """The version of the time zone database that it uses for schedules, such as 2026a."""
 
 
 class Member(Record):

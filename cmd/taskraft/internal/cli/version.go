@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/internal/clock/zones"
 )
 
 // versionView is what `taskraft version -o json` prints.
@@ -18,6 +19,7 @@ type versionView struct {
 	Revision string `json:"revision,omitempty"`
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
+	TZData   string `json:"tzdata"`
 }
 
 func versionCommand(a *app.App) *cobra.Command {
@@ -56,7 +58,7 @@ func buildSetting(info *debug.BuildInfo, key string) string {
 }
 
 func printVersion(a *app.App) error {
-	b := versionView{Version: a.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	b := versionView{Version: a.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, TZData: zones.Version()}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		b.Revision = buildSetting(info, "vcs.revision")
 	}
@@ -64,7 +66,7 @@ func printVersion(a *app.App) error {
 		a.Config.Output = "table"
 	}
 	return a.Printer().PrintObject(b, b.Version, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "taskraft %s %s %s\n", b.Version, b.Go, b.Platform)
+		_, err := fmt.Fprintf(w, "taskraft %s %s %s tzdata %s\n", b.Version, b.Go, b.Platform, b.TZData)
 		return err
 	})
 }

@@ -1139,6 +1139,8 @@ export interface StatusRecord {
   blobs: BlobStatusRecord | undefined;
   /** DISK_FILLING and MEMORY_FILLING: submits are still accepted. */
   warnings: Array<string>;
+  /** The version of the time zone database that it uses for schedules, such as 2026a. */
+  tzdataVersion: string;
 }
 
 /** LeaderInfo is the leader's name and addresses. */
@@ -1832,6 +1834,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     unknown_key_issuers: "string[]",
     blobs: "BlobStatus?",
     warnings: "string[]",
+    tzdata_version: "string",
   },
   LeaderInfo: {
     name: "string",

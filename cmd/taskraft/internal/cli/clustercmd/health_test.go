@@ -49,6 +49,10 @@ func TestHealthFindings(t *testing.T) {
 			v.Masters[1].Answer.Alarms = []string{"ISSUER_KEY_UNKNOWN"}
 			v.Masters[1].Answer.UnknownKeyIssuers = []string{"k8s"}
 		}, "problem  issuer_key: n2 rejects JWTs that are signed with an unknown key, for the issuer k8s; fetch the keys with taskraft issuer set k8s --unset keys", false},
+		"tzdata": {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) {
+			v.Masters[0].Answer.TzdataVersion = "2026a"
+			v.Masters[1].Answer.TzdataVersion = "2026b"
+		}, "note  tzdata: masters have different time zone data, so a schedule's times may depend on the leader: n1 2026a; n2 2026b", true},
 		"clock": {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) {
 			ms[1].ClockOffset = durationpb.New(-time.Minute)
 		}, "problem  clock: n2 is 1m", false},

@@ -57,6 +57,7 @@ func masterColumns(now time.Time) []show.Column[*survey.Master] {
 		number("WORKERS", 6, S.GetSessions),
 		column("UP", 8, func(s S) string { return phrase.Since(now, s.GetStartTime()) }),
 		{Head: "VERSION", Drop: 9, Cell: func(m M) string { return m.Answer.GetVersion() }},
+		{Head: "TZDATA", Wide: true, Cell: func(m M) string { return m.Answer.GetTzdataVersion() }},
 		{Head: "ADDRESS", Full: true, Drop: 1, Cell: func(m M) string { return m.Address }},
 		{Head: "ALARMS", Room: 24, Cell: alarmsCell, Tint: func(M) int { return show.Red }},
 	}

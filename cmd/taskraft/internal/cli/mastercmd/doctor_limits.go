@@ -8,12 +8,12 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/tuning"
+	"github.com/taskraft/taskraft/internal/clock/zones"
 )
 
 const (
@@ -45,7 +45,7 @@ func checkTimeZone(a *app.App, log *slog.Logger) {
 		return
 	}
 	name = strings.TrimPrefix(name, ":")
-	if _, err := time.LoadLocation(name); err != nil && !isFile(name) {
+	if _, err := zones.Load(name); err != nil && !isFile(name) {
 		log.Warn("unknown time zone: using UTC", "tz", name)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/crontab"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/clock/zones"
 	"github.com/taskraft/taskraft/internal/input/records"
 )
 
@@ -185,12 +185,12 @@ func allStartWithUserName(jobs []crontab.Job) bool {
 // localZone returns the name of the machine's time zone, from the target of a symbolic link such as
 // /etc/localtime.
 func localZone(link string) (string, error) {
-	target, err := os.Readlink(link)
+	_, err := os.Lstat(link)
 	if errors.Is(err, fs.ErrNotExist) && runtime.GOOS != "windows" {
 		return "UTC", nil
 	}
-	if _, name, ok := strings.Cut(target, "zoneinfo/"); ok {
-		if _, err := time.LoadLocation(name); err == nil {
+	if name := zones.LinkedName(link); name != "" {
+		if _, err := zones.Load(name); err == nil {
 			return name, nil
 		}
 	}
