@@ -23,6 +23,9 @@ type sqlSyntax struct {
 	nowExpr string
 	// sizeExpr is an expression for the size of the task column in bytes.
 	sizeExpr string
+	// needsConversionExpr is an expression that is true if the connection would not return the task
+	// column as UTF-8.
+	needsConversionExpr string
 	// beginRead and beginWrite start a transaction. The isolation level is set for each
 	// transaction, because the connection may belong to the application's pool, or be shared
 	// through PgBouncer.
@@ -46,19 +49,22 @@ var (
 var syntaxes = map[Dialect]sqlSyntax{
 	PostgreSQL: {
 		nowExpr: "(extract(epoch from now()) * 1000)::bigint", sizeExpr: "octet_length(task::text)",
-		beginRead: beginPostgreSQL, beginWrite: beginPostgreSQL,
+		needsConversionExpr: "(current_setting('client_encoding') <> 'UTF8' AND task::text ~ '[^[:ascii:]]')",
+		beginRead:           beginPostgreSQL, beginWrite: beginPostgreSQL,
 		table: "taskraft_outbox", deleteFrom: "DELETE FROM taskraft_outbox", lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	MySQL: {
 		nowExpr: "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000)", sizeExpr: "LENGTH(task)",
-		beginRead: beginMySQL, beginWrite: beginMySQL,
+		needsConversionExpr: "0",
+		beginRead:           beginMySQL, beginWrite: beginMySQL,
 		table:      "taskraft_outbox FORCE INDEX (PRIMARY)",
 		deleteFrom: "DELETE taskraft_outbox FROM taskraft_outbox FORCE INDEX (PRIMARY)", // only this form accepts an index hint
 		lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	SQLite: {
 		nowExpr: "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)", sizeExpr: "length(CAST(task AS BLOB))",
-		beginRead: []string{"BEGIN"}, beginWrite: []string{"BEGIN IMMEDIATE"},
+		needsConversionExpr: "0",
+		beginRead:           []string{"BEGIN"}, beginWrite: []string{"BEGIN IMMEDIATE"},
 		table: "taskraft_outbox", deleteFrom: "DELETE FROM taskraft_outbox",
 	},
 }

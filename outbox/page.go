@@ -98,11 +98,23 @@ func (tx *transaction) loadTasks(page []row) ([]row, error) {
 	}
 	var seq int64
 	var text []byte
+	var needsConversion bool
+	var toConvert []int64
 	texts := make(map[int64][]byte, len(wanted))
-	err := tx.query("SELECT seq, task FROM taskraft_outbox WHERE sent_ids IS NULL AND seq IN "+seqList(wanted),
-		[]any{&seq, &text}, func() { texts[seq] = text })
+	query := "SELECT seq, task, " + syntaxes[tx.dialect].needsConversionExpr + " FROM taskraft_outbox WHERE sent_ids IS NULL AND seq IN " + seqList(wanted)
+	err := tx.query(query, []any{&seq, &text, &needsConversion}, func() {
+		texts[seq] = text
+		if needsConversion {
+			toConvert = append(toConvert, seq)
+		}
+	})
 	if err != nil {
 		return nil, err
+	}
+	for _, seq := range toConvert {
+		if texts[seq], err = tx.readAsUTF8(seq, texts[seq]); err != nil {
+			return nil, err
+		}
 	}
 	kept := page[:0]
 	for _, r := range page {

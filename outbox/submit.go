@@ -49,7 +49,7 @@ func (d Dialect) Insert(t client.Task) (query string, args []any, err error) {
 	if err != nil {
 		return "", nil, fmt.Errorf("outbox: write task as JSON: %w", err)
 	}
-	return d.translate("INSERT INTO taskraft_outbox (task) VALUES (?)"), []any{string(text)}, nil
+	return d.translate("INSERT INTO taskraft_outbox (task) VALUES (?)"), []any{escapeNonASCII(text)}, nil
 }
 
 // checkSelfContained returns an error if t has an option that a row of the outbox cannot support:

@@ -142,7 +142,7 @@ npm_packages() {
 	recipes) # what the TypeScript SDK's recipes are tested with
 		echo express@5.3.0 next@16.5.3 react@19.3.1 react-dom@19.3.1 @nestjs/{core,common,platform-express}@11.2.14 \
 			reflect-metadata@0.2.2 rxjs@7.8.2 esbuild@0.28.2 jest@30.5.2 vitest@4.1.12 zod@4.6.7 \
-			@opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2 @sentry/node@11.30.0 standardwebhooks@1.4.2
+			@opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2 @sentry/node@11.30.0 standardwebhooks@1.4.2 undici@7.30.4 knex@3.3.0 pg@8.23.1
 		;;
 	runtimes) echo deno@2.9.6 bun@1.5.0 ;;
 	node) echo node@20.20.2 npm@10.9.2 ;; # Debian's npm runs only on Debian's Node

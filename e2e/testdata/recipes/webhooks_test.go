@@ -31,6 +31,9 @@ func loadEndpoint(_ context.Context, id string) (*Endpoint, error) {
 	if id == "deleted" {
 		return nil, nil
 	}
+	if strings.Contains(id, "://") {
+		return &Endpoint{id, secret}, nil
+	}
 	return &Endpoint{customersURL + "/" + id, secret}, nil
 }
 
@@ -130,6 +133,26 @@ func TestWebhooks(t *testing.T) {
 	expect(t, "running tasks", must(c.Queue(ctx, "webhooks")).GetRunning(), 4)
 	hanging := must(Deliver.Submit(ctx, c, Delivery{"slow", "msg", "{}"}, func(t *client.Task) { t.Timeout, t.MaxAttempts = 200*time.Millisecond, 1 }))
 	expect(t, "the handler outlives its attempt", awaitState(t, c, hanging.ID, "DEAD").GetEnded()[0].GetNotStopped(), false)
+}
+
+// TestWebhooksUseTheProxyAndKeepSecrets is not parallel, because it sets the proxy.
+func TestWebhooksUseTheProxyAndKeepSecrets(t *testing.T) {
+	requests := make(chan string, 2)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, password, _ := r.BasicAuth()
+		requests <- r.RequestURI + " " + password
+		panic(http.ErrAbortHandler)
+	}))
+	defer server.Close()
+	defer func(before string) { proxy = before }(proxy)
+	proxy = server.URL
+	host := server.Listener.Addr().String()
+	for _, address := range []string{"http://shop:s3cret@" + host + "/?key=s3cret", "http://shop:s3cret/x@" + host} {
+		if _, err := deliver(t.Context(), Delivery{address, "msg", "{}"}); err == nil || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+	expect(t, "the request to the proxy", <-requests, "http://"+host+"/?key=s3cret s3cret")
 }
 
 // rowOf returns the other cells of the table row that has this title.

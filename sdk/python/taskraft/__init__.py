@@ -22,7 +22,7 @@ before it, even for annotations. tests/test_layers.py reads this table and check
     workflows     steps publishing workflow/combine workflow/inputs workflow/saga
     worker        worker/ middleware hooks collector/ __main__
     testing       testing/
-    integrations  django/ sqlalchemy pydantic_ai/ sentry otel periodic pytest_plugin
+    integrations  django/ sqlalchemy sqlalchemy_outbox outbox pydantic_ai/ sentry otel periodic pytest_plugin
 
 The workflow engine is below the tasks, because Call.step runs it. Administration (manage/) is a base
 class of Client. frameworks loads the integrations as plugins, for the libraries that are in use.

@@ -55,8 +55,17 @@ class Reporting(middleware.Middleware):
                 waits = attempt.steps.park and attempt.steps.error is None and not is_permanent(e)
                 is_new_failure = attempt._stopping in ("", "timed_out") and not attempt._abandoned and not attempt.steps.has_compensated
                 if is_new_failure and not waits and not attempt.inline:
-                    sentry_sdk.capture_exception(e)
+                    _capture(e)
                 raise
+
+
+def _capture(error: BaseException) -> None:
+    """Reports an attempt's error, even if the same object has failed another attempt, as the error of a collector's batch does."""
+    marks = vars(error)
+    if marks.get("_taskraft_reported"):
+        marks.pop("_handled_by_sentry", None)  # Sentry drops an exception that has this attribute
+    sentry_sdk.capture_exception(error)
+    marks["_taskraft_reported"] = True
 
 
 def _tags(attempt: Attempt) -> dict[str, str]:

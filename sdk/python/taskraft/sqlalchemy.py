@@ -1,4 +1,8 @@
-"""SQLAlchemy's transactions around steps and waits. A worker installs this if the application has imported sqlalchemy."""
+"""The integration with SQLAlchemy.
+
+Applications use create_outbox and submit_to_outbox. The rest of the module watches transactions around steps and waits. A worker
+installs that if the application has imported sqlalchemy.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +18,8 @@ from sqlalchemy.orm import Session
 from sqlalchemy.pool import Pool
 
 from . import hooks
+from .sqlalchemy_outbox import create_outbox as create_outbox
+from .sqlalchemy_outbox import submit_to_outbox as submit_to_outbox
 from .workflow.context import inside, of_attempt
 from .workflow.resources import FindOpenWrite, Library, is_write, libraries
 from .workflow.state import Steps

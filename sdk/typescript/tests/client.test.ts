@@ -236,7 +236,7 @@ test("events and output are followed across a restart of the master", async () =
 
 test("the outbox's row is a task", async () => {
   const { sql, values } = await outboxInsert("postgres", double.using({ maxAttempts: 7 }).call({ n: 21 }));
-  assert.equal(sql, "INSERT INTO taskraft_outbox (task) VALUES ($1)");
+  assert.equal(sql, "INSERT INTO taskraft_outbox (task) VALUES ($1::text::json /* ? */)");
   assert.match((await outboxInsert("mysql", call("a"))).sql, /VALUES \(\?\)$/);
   const { id } = await client.masters.change("POST", "/v1/tasks", values[0]); // the relay reads it as this route does
   assert.deepEqual([await client.task(id).result(), (await client.task(id).get()).spec.maxAttempts], [{ twice: 42 }, 7]);

@@ -40,11 +40,13 @@ const READERS_FILES = {
     import * as Sentry from "@sentry/node";
     import { Permanent, Snooze, task } from "taskraft";
     import { z } from "zod";
+    const shared = new RangeError("one object for several tasks");
     export const tasks = [task("act", { queue: "jobs", input: z.string() }, async (outcome, { number, signal, progress }) => {
       Sentry.addBreadcrumb({ category: "own", message: outcome });
       progress(0.5);
       await setTimeout(["overruns", "cancelled"].includes(outcome) ? 600_000 : 1, undefined, { signal });
       if (["recovers", "snoozes"].includes(outcome) && number > 1) return;
+      if (outcome === "shares") throw shared;
       if (outcome === "snoozes") throw new Snooze(0);
       throw outcome === "permanent" ? new Permanent(outcome) : new RangeError(outcome);
     })];`,
@@ -245,6 +247,42 @@ test("recipes", async (suite) => {
     assert.ok(!(await reaches(hanging.id, { state: "DEAD", reason: "timed_out" })).ended[0]!.notStopped);
   });
 
+  await suite.test("outgoing webhooks use the proxy, and keep a URL's secrets", async (t) => {
+    const requests: unknown[] = [];
+    const proxy = await serve(t, (request, response) => {
+      requests.push([request.url, request.headers.authorization]);
+      response.writeHead(403).end();
+    });
+    const internal = await serve(t, (_, response) => response.end());
+    const program = `
+      import { inspect } from "node:util";
+      import { app } from "./myapp.mjs";
+      import { deliver } from "./webhooks.mjs";
+      import { Worker } from "taskraft";
+      app.loadEndpoint = (url) => ({ url: url.replaceAll("*", "s3cret"), secret: "${SECRET}" });
+      const worker = new Worker([deliver], { queues: ["proxied"] });
+      for (const endpointId of ["http://shop:*%40@${internal}/hook?key=*", "http://shop:*/x@${internal}/"]) {
+        const run = deliver.using({ queue: "proxied", maxAttempts: 1 }).run({ endpointId, deliveryId: "msg", body: "{}" });
+        console.log(inspect(await run.catch((error) => error)));
+      }
+      await worker.stop();`;
+    const env = { TASKRAFT_HTTP: master.http, HTTPS_PROXY: `http://${proxy}`, NO_PROXY: "*" };
+    const output = await run(cwd, [process.execPath, "--input-type=module", "--eval", program], env);
+    assert.deepEqual(requests, [[`http://${internal}/hook?key=s3cret`, `Basic ${btoa("shop:s3cret@")}`]]);
+    assert.match(output, /HTTP 403.*invalid URL/s);
+    assert.doesNotMatch(output, /s3cret/);
+  });
+
+  await suite.test("Knex binds the task of the outbox's statement", async () => {
+    const program = `
+      import knex from "knex";
+      import { call, outboxInsert } from "taskraft";
+      const { sql, values } = await outboxInsert("postgres", call("send"));
+      const { bindings } = knex({ client: "pg" }).raw(sql, values).toSQL().toNative();
+      console.log(JSON.parse(bindings[0]).kind);`;
+    assert.equal(await run(cwd, [process.execPath, "--input-type=module", "--eval", program]), "send\n");
+  });
+
   await suite.test("Sentry", async (t) => {
     const events: any[] = [];
     const address = await serve(t, async (request, response) => {
@@ -262,6 +300,9 @@ test("recipes", async (suite) => {
       { task: await submit("overruns", { timeout: 0.2 }), attempt: 2, crumbs: ["overruns"] },
       { task: await submit(["invalid"]), attempt: 1, crumbs: [] },
     ];
+    for (const outcome of ["fails", "fails", "fails", "shares", "shares", "shares"]) {
+      want.push({ task: await submit(outcome), attempt: 2, crumbs: [outcome] });
+    }
     const recovering = [await submit("recovers"), await submit("snoozes", { maxAttempts: 1 })];
     const cancelled = await submit("cancelled", { maxAttempts: 1 });
 

@@ -1,4 +1,4 @@
-"""The table of the transactional outbox, as outbox/dialect.go defines it."""
+"""The table of the transactional outbox in a database of Django."""
 
 from __future__ import annotations
 
@@ -8,45 +8,14 @@ from typing import Any
 from django.db import DEFAULT_DB_ALIAS, NotSupportedError, connections, router
 from django.db.migrations.operations.base import Operation
 
-_COLUMNS = {
-    "postgresql": (
-        "bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY",
-        "uuid NOT NULL DEFAULT gen_random_uuid()",
-        "json NOT NULL",
-        "timestamptz NOT NULL DEFAULT now()",
-    ),
-    "mysql": (
-        "bigint AUTO_INCREMENT PRIMARY KEY",
-        "char(36) NOT NULL DEFAULT (uuid())",
-        "longtext CHARACTER SET utf8mb4 NOT NULL CHECK (json_valid(task))",
-        "datetime(3) NOT NULL DEFAULT (utc_timestamp(3))",
-    ),
-    "sqlite": (
-        "integer PRIMARY KEY AUTOINCREMENT",
-        "text NOT NULL DEFAULT (lower(hex(randomblob(16))))",
-        "text NOT NULL CHECK (json_valid(task))",
-        "text NOT NULL DEFAULT (strftime('%Y-%m-%d %H:%M:%f', 'now'))",
-    ),
-}
-_TABLE = """CREATE TABLE IF NOT EXISTS taskraft_outbox (
-  seq        {},
-  id         {},
-  task       {},
-  created_at {},
-  sent_at    bigint,
-  held_until bigint NOT NULL DEFAULT 0,
-  holder     char(32),
-  sent_until bigint NOT NULL DEFAULT 0,
-  sent_ids   text,
-  refused    text
-)"""
+from .. import outbox
 
 
 def schema(vendor: str) -> str:
     """Returns the statement that creates the table in a database of this vendor."""
-    if vendor not in _COLUMNS:
-        raise NotSupportedError(f"the outbox supports {', '.join(_COLUMNS)}, and not {vendor}")
-    return _TABLE.format(*_COLUMNS[vendor])
+    if vendor not in outbox.DATABASES:
+        raise NotSupportedError(f"the outbox supports {', '.join(outbox.DATABASES)}, and not {vendor}")
+    return outbox.schema(vendor)
 
 
 class CreateOutbox(Operation):
@@ -67,13 +36,10 @@ class CreateOutbox(Operation):
         return "Create Taskraft's outbox table"
 
 
-def insert(spec: dict[str, Any], using: str | None) -> None:
+def insert(task: str, using: str | None) -> None:
     """Adds a task, in the API's JSON, to the outbox."""
-    for option in ("request_id", "after_items"):
-        if spec.get(option):
-            raise ValueError(f"a task in the outbox cannot have the option {option}")
     with connections[using or DEFAULT_DB_ALIAS].cursor() as cursor:
-        cursor.execute("INSERT INTO taskraft_outbox (task) VALUES (%s)", [json.dumps(spec)])
+        cursor.execute("INSERT INTO taskraft_outbox (task) VALUES (%s)", [task])
 
 
 def find(label: str, value: str, using: str | None) -> tuple[dict[str, Any], str] | None:

@@ -269,7 +269,7 @@ def test_test_modes_limit_payloads(taskraft_recorder):
 
 
 def test_outbox(sql, taskraft_master, tmp_path, monkeypatch):
-    monkeypatch.setattr("taskraft.django.submit.check_spec", lambda *_: None)  # so that the masters reject a task
+    monkeypatch.setattr("taskraft.outbox.check_spec", lambda *_: None)  # so that the masters reject a task
     with transaction.atomic():
         result = tasks.second_attempt.using(backend="outbox").enqueue()
     too_late = tasks.echo.using(backend="outbox", run_after=timezone.now() + timedelta(days=40_000)).enqueue()

@@ -14,6 +14,8 @@ import taskraft
 TASKS = """
 import os, time, sentry_sdk, taskraft
 
+SHARED = LookupError("one object for several tasks")
+
 def act(outcome):
     attempt = taskraft.attempt()
     sentry_sdk.add_breadcrumb(category="own", message=outcome)
@@ -23,6 +25,8 @@ def act(outcome):
         raise taskraft.Snooze(0)
     if outcome == "permanent":
         raise taskraft.Permanent(outcome)
+    if outcome == "shares":
+        raise SHARED
     if outcome == "crashes":
         os._exit(7)
     while outcome in ("overruns", "cancelled"):
@@ -73,6 +77,8 @@ def test_only_dead_tasks_are_events(sentry, _taskraft_process, tmp_path):
         submit(kind, {"outcome": "snoozes"}, max_attempts=1)
         want[submit(kind, {"outcome": "fails"})] = (kind, 2, "ValueError")
         want[submit(kind, {"outcome": "permanent"})] = (kind, 1, "Permanent")
+    for _ in range(2):
+        want[submit("on_thread", {"outcome": "shares"})] = ("on_thread", 2, "LookupError")
     want[submit("in_process", {"outcome": "crashes"}, max_attempts=1)] = ("in_process", 1, "ProcessDied")
     cancelled = _taskraft_process.client.task(submit("on_thread", {"outcome": "cancelled"}, max_attempts=1))
     with project.serve("python3 -m taskraft reporting tasks --slots 2 --exit-when-done", "worker.log") as worker:

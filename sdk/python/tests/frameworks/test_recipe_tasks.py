@@ -278,6 +278,25 @@ def test_a_webhook_is_retried_and_replayed_with_one_id(customers, start):
     assert wait_for(webhooks.send_webhook("deleted", "e1", "{}")).state == "SUCCEEDED"
 
 
+def test_a_webhook_uses_the_proxy_and_keeps_its_secrets(customers, start, monkeypatch, caplog):
+    internal = f"127.0.0.1:{customers.server_port}"
+
+    async def load_endpoint(name):
+        url = f"http://shop:s3cret@{internal}/ok?key=s3cret" if name == "valid" else f"http://shop:s3cret/x@{internal}/"
+        return types.SimpleNamespace(url=url, secret=SECRET)
+
+    monkeypatch.setenv("HTTPS_PROXY", f"http://{internal}")  # a request to a proxy has the whole URL as its path
+    monkeypatch.setenv("NO_PROXY", "*")
+    caplog.set_level("INFO")
+    customers.load_endpoint = load_endpoint
+    customers.statuses = {f"http://{internal}/ok?key=s3cret"[1:]: 403, "ok?key=s3cret": 200}
+    webhooks = start("outgoing-webhooks", "webhooks", customers)
+    deliver = webhooks.deliver.using(max_attempts=1)
+    errors = [wait_for(deliver.submit_sync(name, "msg", "{}").id).error for name in ("valid", "invalid")]
+    assert "HTTP 403" in errors[0] and "invalid URL" in errors[1]
+    assert "s3cret" not in str(errors) + caplog.text
+
+
 def test_a_hanging_endpoint_blocks_no_other(customers, start):
     webhooks = start("outgoing-webhooks", "webhooks", customers)
     customers.project.run(customers.project.commands[0])

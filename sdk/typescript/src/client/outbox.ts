@@ -13,7 +13,9 @@ export interface Statement {
   values: [task: string];
 }
 
-const PLACEHOLDERS: Record<Dialect, string> = { postgres: "$1", mysql: "?", sqlite: "?" };
+// Prisma sends a string as text, which needs a cast, and postgres.js would encode a parameter of the type json again.
+// Knex demands a question mark for each value, and accepts one in a comment.
+const PLACEHOLDERS: Record<Dialect, string> = { postgres: "$1::text::json /* ? */", mysql: "?", sqlite: "?" };
 
 /**
  * Returns the statement that adds a task to the transactional outbox. Execute it in your transaction, with any
