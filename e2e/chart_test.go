@@ -86,7 +86,7 @@ func TestChartRenders(t *testing.T) {
 	for _, want := range []string{
 		"replicas: 5\n", "taskraft-4=taskraft-4.taskraft-masters.$(NAMESPACE).svc:7401\n", "local,tasks.example\n", `- "--raft-timing=wan"`,
 		`nodeSelector: {"disk":"fast"}`, `tolerations: [{"key":"tasks"}]`, `imagePullSecrets: [{"name":"registry"}]`, "image: example/taskraft:2.0\n",
-		"storageClassName: local\n", "storage: 1Ti}", "replicas: 2\n", "image: example/work\n", `- "--allow-command=gzip"`, `- "--ttl=5s"`,
+		"storageClassName: local\n", "storage: 1Ti}", "replicas: 2\n", "image: example/work\n", `- "--allow-command=gzip"`, "- --confine\n", `- "--ttl=5s"`,
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in what the chart makes", want)

@@ -12,7 +12,7 @@ const configureMasterScript = `cd /tmp
 	install -g taskraft -m 640 cluster.key /etc/taskraft/cluster.key
 	sed -i 's|^  # peers: .*|  peers: [n1=127.0.0.1:21001]\n  grpc_addr: 127.0.0.1:21000\n  http_addr: 127.0.0.1:21002|' /etc/taskraft/master.yaml
 	sed -i 's|^# masters: .*|masters: [127.0.0.1:21000]|' /etc/taskraft/*.yaml
-	sed -i 's|^  # allow_commands: .*|  allow_commands: [id]|' /etc/taskraft/worker.yaml`
+	sed -i 's|^  # allow_commands: .*|  allow_commands: [id, cat]|' /etc/taskraft/worker.yaml`
 
 // TestPackageDeb installs the deb, runs a task with the commands of its units, and upgrades the
 // package while the master is running. It then removes and purges the package.
@@ -35,6 +35,9 @@ func TestPackageDeb(t *testing.T) {
 	worker := root.startUnit(t, "taskraft-worker", "")
 	if out := root.run(t, cli+"submit --wait -- id --user --name"); !strings.Contains(out, "taskraft-worker") {
 		t.Errorf("a task prints %q, want the worker's user", out)
+	}
+	if out := root.run(t, "! "+cli+"submit --wait --max-attempts 1 -- cat /etc/taskraft/worker.token 2>&1"); !strings.Contains(out, "Permission denied") {
+		t.Errorf("a task that reads the worker's token printed %s", out)
 	}
 	root.run(t, "! setpriv --reuid=taskraft-worker --regid=taskraft-worker --clear-groups cat /etc/taskraft/cluster.key")
 

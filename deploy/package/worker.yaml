@@ -16,10 +16,14 @@ token_file: /etc/taskraft/worker.token
 worker:
   queues: [default]
   slots: 8
-  # The programs that tasks may run here. They run as the user taskraft-worker and can read the
-  # token, but not the cluster key.
+  # The programs that tasks may run here, as the user taskraft-worker.
   # allow_commands: [gzip, sha256sum]
 
-  # With these they cannot read the token either, and leave no process behind.
-  # confine: true
+  # Each program runs in a sandbox, in which it cannot read the token. The service sets this too.
+  confine: true
+  # The files that programs need, besides the system's and their own temporary directory.
+  # allow_read: [/srv/sources]
+  # allow_write: [/var/lib/taskraft-worker]
+
+  # With this, programs leave no process behind.
   # cgroup: true

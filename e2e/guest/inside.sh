@@ -86,7 +86,7 @@ set_up() {
 		install -m 600 -o taskraft-worker /opt/worker.token $dir/
 		install -m 600 -o analyst /opt/worker.token $dir/analyst.token
 	done
-	printf 'masters: %s\ntoken_file: /run/secrets/worker.token\nworker: {allow_commands: [seq, sh]}\n' "[$masters]" >worker.yaml
+	printf 'masters: %s\ntoken_file: /run/secrets/worker.token\nworker: {allow_commands: [seq, sh], allow_write: [/var/lib/taskraft-worker]}\n' "[$masters]" >worker.yaml
 	mkdir -p ~analyst/.config/taskraft
 	printf '%s\n' "TASKRAFT_MASTERS=$masters" TASKRAFT_TOKEN_FILE=/run/secrets/analyst.token TASKRAFT_WORKER_QUEUE=own \
 		>~analyst/.config/taskraft/worker.env

@@ -55,7 +55,7 @@ type Config struct {
 	// when the worker cannot wait for its DrainTimeout. It can be nil.
 	StopNow <-chan struct{}
 	// Confine sandboxes commands. They can access only their own directory and the system's
-	// programs and libraries, and cannot make administrative system calls. It requires Linux 6.2 or
+	// programs and libraries, and cannot make administrative system calls. It requires Linux 5.13 or
 	// later, and New fails otherwise.
 	Confine bool
 	// AllowRead lists absolute paths that sandboxed commands can read and execute. AllowWrite lists

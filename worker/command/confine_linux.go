@@ -43,23 +43,32 @@ const (
 
 // The versions of the Landlock ABI that introduced features.
 const (
-	landlockTruncateVersion = 3 // Linux 6.2; before it, a command could truncate any file
+	landlockReferVersion    = 2 // Linux 5.19; before it, a command cannot rename a file into another directory
+	landlockTruncateVersion = 3 // Linux 6.2; before it, only read-only mounts keep a command from truncating files
 	landlockIoctlVersion    = 5 // Linux 6.10
 	landlockScopeVersion    = 6 // Linux 6.12
 
 )
 
 // newSandbox returns a sandbox that uses the features of the running kernel. It fails if Landlock
-// is missing or too old.
+// is missing.
 func newSandbox(read, write []string) (*sandbox, error) {
 	version, err := landlockCreateRuleset(nil, unix.LANDLOCK_CREATE_RULESET_VERSION)
-	if err == nil && version < landlockTruncateVersion {
-		err = fmt.Errorf("its version is %d, want %d", version, landlockTruncateVersion)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot sandbox commands: Landlock is required (Linux 6.2 or later, with Landlock enabled): %w", err)
+		return nil, fmt.Errorf("cannot sandbox commands: Landlock is required (Linux 5.13 or later, with Landlock enabled): %w", err)
 	}
+	return newSandboxForVersion(version, read, write)
+}
+
+// newSandboxForVersion returns a sandbox that uses the features of a version of the Landlock ABI.
+func newSandboxForVersion(version int, read, write []string) (*sandbox, error) {
 	s := &sandbox{read: slices.Concat(systemPaths(), read), granted: read, write: write, handledAccess: writeAccess | makeDeviceAccess}
+	if version < landlockReferVersion {
+		s.handledAccess &^= unix.LANDLOCK_ACCESS_FS_REFER
+	}
+	if version < landlockTruncateVersion {
+		s.handledAccess &^= unix.LANDLOCK_ACCESS_FS_TRUNCATE
+	}
 	if version < landlockIoctlVersion {
 		s.handledAccess &^= unix.LANDLOCK_ACCESS_FS_IOCTL_DEV
 	}
@@ -81,6 +90,9 @@ func (s *sandbox) warnAboutGaps(log *slog.Logger, otherUser bool) {
 	if s.namespaceErr != nil {
 		log.Warn("sandboxed commands can change the mode, owner and times of their user's files anywhere, and use its System V IPC: preventing this requires CAP_SYS_ADMIN as root, or else user namespaces",
 			"err", s.namespaceErr)
+	}
+	if s.namespaceErr != nil && s.handledAccess&unix.LANDLOCK_ACCESS_FS_TRUNCATE == 0 {
+		log.Warn("sandboxed commands can truncate their user's files anywhere: preventing this requires namespaces, or else Linux 6.2 or later")
 	}
 	if s.landlockScopes == 0 && !otherUser {
 		log.Warn("sandboxed commands can signal the worker and other processes of its user: preventing this requires Linux 6.12 or later")

@@ -66,6 +66,31 @@ func TestConfinedFiles(t *testing.T) {
 	}
 }
 
+// The Landlock of Linux 5.13 to 6.1 also keeps a command from a file, with the help of read-only mounts.
+func TestSandboxOfOlderKernels(t *testing.T) {
+	for version := 1; version < landlockTruncateVersion; version++ {
+		r := newRunnerOrSkip(t, Config{Confine: true})
+		older, err := newSandboxForVersion(version, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		older.namespaceErr = r.sandbox.namespaceErr
+		r.sandbox = older
+		token := filepath.Join(t.TempDir(), "token")
+		if err := os.WriteFile(token, []byte("secret"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := sh(`echo x >mine && echo y >mine && ! cat "$TOKEN" && ! truncate -s 0 "$TOKEN" && ! perl -e 'truncate($ARGV[0], 0) or die' "$TOKEN"`)
+		if older.namespaceErr != nil {
+			p = sh(`echo x >mine && ! cat "$TOKEN"`)
+		}
+		p.Env = env{"TOKEN": token}
+		if got, err := runPayload(t, t.Context(), r, p); err != nil {
+			t.Errorf("version %d: %+v, %v", version, got, err)
+		}
+	}
+}
+
 // If a sandboxed script cannot read its interpreter, the error suggests --allow-read.
 func TestConfinedInterpreter(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})

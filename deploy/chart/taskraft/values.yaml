@@ -95,6 +95,7 @@ workers:
   queues: [default]
   slots: 8
   allowCommands: []
+  confine: true # sandboxes commands, so that they cannot read the token; add paths with --allow-read in extraArgs
   healthPort: 0 # a port, such as 8080, turns on the liveness and readiness probes
   extraArgs: [] # of taskraft worker run
   resources: {}

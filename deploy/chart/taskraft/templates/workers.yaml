@@ -55,6 +55,10 @@ spec:
             {{- range .Values.workers.allowCommands }}
             - {{ toJson (printf "--allow-command=%s" .) }}
             {{- end }}
+            {{- /* The value is missing after helm upgrade --reuse-values. */}}
+            {{- if ne (toJson .Values.workers.confine) "false" }}
+            - --confine
+            {{- end }}
             {{- with .Values.workers.healthPort }}
             - --health-addr=:{{ int . }}
             {{- end }}

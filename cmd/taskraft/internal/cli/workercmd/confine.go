@@ -29,7 +29,7 @@ func (c *confineConfig) rows() settings.Table {
 	return settings.Table{
 		workerSetting("confine", settings.Row{
 			Flag: "confine", Value: settings.Switch(&c.confine),
-			Doc: "sandbox each command to its own directory and the system's programs (Linux 6.2 or later)",
+			Doc: "sandbox each command to its own directory and the system's programs (Linux 5.13 or later)",
 		}),
 		c.readRow, c.writeRow,
 		workerSetting("run_as", settings.Row{
