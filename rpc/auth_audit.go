@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/internal/security/redact"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -53,7 +54,7 @@ func auditAttrs(req any) (out []any) {
 			out = append(out, "issuer", m.GetIssuer(), "subject", m.GetSubject())
 		}
 	case *taskraftv1.SetIssuerRequest:
-		out = append(out, "url", m.GetUrl(), "audience", m.GetAudience(), "client_id", m.GetClientId(), "sets_keys", m.Keys != nil)
+		out = append(out, "url", redact.URL(m.GetUrl()), "audience", m.GetAudience(), "client_id", m.GetClientId(), "sets_keys", m.Keys != nil)
 		if m.AllowUnverifiedEmail != nil {
 			out = append(out, "allow_unverified_email", m.GetAllowUnverifiedEmail())
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
+	"github.com/taskraft/taskraft/internal/security/redact"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -171,6 +172,7 @@ func (v *violations) duration(field string, d *durationpb.Duration, lo, hi time.
 // 80 bytes.
 func quoted(s string) string {
 	const maxBytes = 80
+	s = redact.URL(s)
 	if len(s) > maxBytes {
 		s = fsm.Clip(s, maxBytes) + "…"
 	}

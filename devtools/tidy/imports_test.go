@@ -179,6 +179,7 @@ var layers = []layer{
 	{dir: "internal/clock/zones", local: []string{}, external: []string{}, reason: "it reads time zone data"},
 	{dir: "internal/clock/suspended", local: []string{}, external: []string{"golang.org/x/sys"}, reason: "it reads two clocks of the kernel"},
 	{dir: "internal/security/trust", local: []string{"internal/dirsync", "internal/input/textfile", "internal/security/preauth"}, external: []string{}, reason: "keys and TLS come from the standard library alone, and SDKs import them"},
+	{dir: "internal/security/redact", local: []string{}, external: []string{}, reason: "it edits text"},
 	{dir: "internal/security/preauth", local: []string{}, external: []string{}, reason: "it counts bytes, and knows no protocol"},
 	{dir: "internal/security/people", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "the masters and the CLI find a person in the same way"},
 	{dir: "internal/security/localuser", local: []string{}, external: []string{"golang.org/x/sys"}, reason: "it asks the kernel, and nobody else"},
@@ -338,6 +339,8 @@ func (l layer) allows(from, imported string) bool {
 		return !isWithin(from, "verify/model") && !isWithin(from, "verify/checker")
 	case imported == modulePath+"/cluster/fault" && slices.Contains(l.local, "cluster"): // the errors of package cluster's API
 		return true
+	case imported == modulePath+"/internal/security/redact": // for any package that quotes its input
+		return !isWithin(from, "fsm")
 	case imported == modulePath+"/internal/testing/invariant": // for test programs
 		return isWithin(from, "e2e") || isWithin(from, "lab")
 	case isWithin(imported, modulePath):

@@ -21,6 +21,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/calls/connenv"
 	"github.com/taskraft/taskraft/internal/logqueue"
+	"github.com/taskraft/taskraft/internal/security/redact"
 	"github.com/taskraft/taskraft/outbox"
 )
 
@@ -74,6 +75,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		_, err = fmt.Fprintln(out, dialect.Schema()+";")
 		return err
 	case "run":
+		flags.SetOutput(redactingWriter{flags.Output()}) // the parser quotes an invalid argument
 		if err := flags.Parse(args[1:]); errors.Is(err, flag.ErrHelp) {
 			return nil
 		} else if err != nil {
@@ -98,6 +100,14 @@ func redactArg(arg string) string {
 		return arg[:i+1] + "…"
 	}
 	return arg
+}
+
+// redactingWriter hides the secrets of the URLs in each message that is written to it.
+type redactingWriter struct{ to io.Writer }
+
+func (w redactingWriter) Write(message []byte) (int, error) {
+	_, err := io.WriteString(w.to, redact.Text(string(message)))
+	return len(message), err
 }
 
 // relaySettings holds the flags of the run command.

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"modernc.org/sqlite"
+
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 // errNoSQLiteFile means that the application has not created its SQLite database yet.
@@ -63,6 +65,9 @@ func findSQLiteFile(rest string) (string, error) {
 				return filepath.Clean(file), nil
 			}
 		}
+	}
+	for i, file := range candidates {
+		candidates[i] = redact.URL(file) // the URL may be meant for a database server
 	}
 	return "", fmt.Errorf("%w: looked for %s", errNoSQLiteFile, strings.Join(candidates, " and "))
 }

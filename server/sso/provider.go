@@ -15,6 +15,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 const (
@@ -141,7 +142,7 @@ func oneLine(text string) string {
 // describeError shortens a provider's error, which may contain a whole web page, and adds advice
 // for common errors.
 func describeError(err error) string {
-	text := oneLine(err.Error())
+	text := oneLine(redact.Text(err.Error()))
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return text + ": set the issuer's --provider-ca"
 	}

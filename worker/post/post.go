@@ -91,11 +91,8 @@ func Handler(cfg Config) (worker.Handler, error) {
 // ParseURL parses and validates a webhook URL.
 func ParseURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if e, ok := errors.AsType[*url.Error](err); ok {
-		err = e.Err // omit the URL, which may contain a password
-	}
-	if err != nil {
-		return nil, fmt.Errorf("not a URL: %w", err)
+	if err != nil { // the parser's error can quote a part of the password
+		return nil, errors.New("not a URL: percent-encode special characters in its password and path")
 	}
 	if (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || u.Fragment != "" {
 		return nil, errors.New("want http://HOST:PORT/PATH or https://…")

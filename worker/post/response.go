@@ -1,6 +1,7 @@
 package post
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/internal/input/retryafter"
+	"github.com/taskraft/taskraft/internal/security/redact"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -65,6 +67,7 @@ func (ep *endpoint) readResponse(ctx context.Context, resp *http.Response, cance
 	timer := time.AfterFunc(failureBodyTimeout, cancel)
 	defer timer.Stop()
 	res.Data, _ = io.ReadAll(io.LimitReader(resp.Body, maxFailureBodyBytes))
+	res.Data = ep.hideQuery(res.Data)
 	f.err = ep.wrapError(errors.New(statusText(resp) + errorDetail(resp, res)))
 	f.taskErr = f.err
 	if resp.StatusCode < 500 && !slices.Contains(retryableStatuses, resp.StatusCode) {
@@ -78,6 +81,17 @@ func (ep *endpoint) readResponse(ctx context.Context, resp *http.Response, cance
 		f.holdFor = retryafter.DefaultSnooze
 	}
 	return res, f
+}
+
+// hideQuery removes the parameters of the endpoint's URL from the body of a failed response, which
+// is stored with the task. Frameworks quote the requested URL when they have no route for it.
+func (ep *endpoint) hideQuery(body []byte) []byte {
+	for parameter := range strings.SplitSeq(ep.url.RawQuery, "&") {
+		if parameter != "" {
+			body = bytes.ReplaceAll(body, []byte(parameter), []byte(redact.Placeholder))
+		}
+	}
+	return body
 }
 
 // mediaType converts a Content-Type header into a valid content type for a result. If the masters

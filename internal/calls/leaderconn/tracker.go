@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/taskraft/taskraft/internal/calls/tunnel"
+	"github.com/taskraft/taskraft/internal/security/redact"
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
@@ -219,10 +220,10 @@ func checkConfiguredAddr(addr string) error {
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" {
-		return fmt.Errorf("master address %q: want host:port", addr)
+		return fmt.Errorf("master address %q: want host:port", redact.URL(addr))
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return fmt.Errorf("master address %q: want a port from 1 to 65535", addr)
+		return fmt.Errorf("master address %q: want a port from 1 to 65535", redact.URL(addr))
 	}
 	return nil
 }

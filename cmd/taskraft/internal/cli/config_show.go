@@ -66,7 +66,7 @@ variable, and an environment variable over the configuration file.`,
 			}
 			list := show.NewList(a.Printer(), "settings", func(s S) string { return s.Path }, columns)
 			for _, r := range rows {
-				if err := list.Add(S{r.Path, r.Value.String(), r.Origin().String(), r.Flag, r.Env, r.Doc}); err != nil {
+				if err := list.Add(S{r.Path, r.DisplayValue(), r.Origin().String(), r.Flag, r.Env, r.Doc}); err != nil {
 					return err
 				}
 			}

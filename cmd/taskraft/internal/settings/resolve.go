@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 // Input holds all sources from which values are resolved.
@@ -230,6 +231,7 @@ func quoteAll(texts []string) string {
 	const maxBytes = 100
 	q := make([]string, len(texts))
 	for i, s := range texts {
+		s = redact.URL(s)
 		if len(s) > maxBytes {
 			s = strings.ToValidUTF8(s[:maxBytes], "") + "…"
 		}

@@ -3,6 +3,8 @@ package settings
 import (
 	"slices"
 	"strings"
+
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 // Value parses and stores the value of a setting. Set receives one text, or all texts for a List
@@ -94,6 +96,9 @@ func (r *Row) Choices() []string {
 	return slices.DeleteFunc(strings.Split(r.Arg, "|"), func(word string) bool { return word != strings.ToLower(word) })
 }
 
+// DisplayValue returns the row's value for display, without the secrets of a URL.
+func (r *Row) DisplayValue() string { return redact.Text(r.Value.String()) }
+
 // IsSwitch reports whether the flag takes no argument.
 func (r *Row) IsSwitch() bool {
 	switch v := r.Value.(type) {
@@ -159,7 +164,7 @@ func (p Problem) String() string {
 	if p.Do != "" {
 		b.WriteString(": " + p.Do)
 	}
-	return b.String()
+	return redact.Text(b.String())
 }
 
 // Invalid is the error with which a Value rejects a text.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 type switchValue struct{ p, isSet *bool }
@@ -247,7 +248,7 @@ func (v *listValue) Set(texts []string) error {
 			continue
 		}
 		if err := v.check(s); err != nil {
-			return fmt.Errorf("%q: %w", s, err)
+			return fmt.Errorf("%q: %w", redact.URL(s), err)
 		}
 	}
 	*v.p = slices.Clone(texts)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/kballard/go-shellquote"
+
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 // A hint tells the user what to do after an error. Each of its lines is one of:
@@ -61,9 +63,9 @@ func (a *App) suggestRerun(flag []string) {
 		return
 	}
 	words := a.CommandLine().with(flag[0], flag[1:]...).words()
-	// Name only the flag if the whole command is too long to print, or if it reads standard input
+	// Name only the flag if the whole command cannot be printed, or if it reads standard input
 	// ("-"). A pasted copy would not get the piped data.
-	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength {
+	if slices.Contains(words, "-") || !isPrintable(words) {
 		if a.IsValidCommand(words) {
 			a.Info("  hint: run the command again with %s", shellquote.Join(flag...))
 		}
@@ -72,14 +74,20 @@ func (a *App) suggestRerun(flag []string) {
 	a.suggestCommand(words)
 }
 
-// suggestCommand prints a "try:" line with a command if the command is valid and not too long, and
+// suggestCommand prints a "try:" line with a command if the command is valid and printable, and
 // reports whether it did.
 func (a *App) suggestCommand(words []string) bool {
-	ok := len(ShellCommand(words)) <= maxCommandLength && a.IsValidCommand(words)
+	ok := isPrintable(words) && a.IsValidCommand(words)
 	if ok {
 		a.Info("  try: %s", ShellCommand(words))
 	}
 	return ok
+}
+
+// isPrintable reports whether a command is short enough to suggest, and has no URL with secrets.
+func isPrintable(words []string) bool {
+	command := ShellCommand(words)
+	return len(command) <= maxCommandLength && redact.Text(command) == command
 }
 
 // CommandLine parses the command line of this invocation.

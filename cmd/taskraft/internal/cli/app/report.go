@@ -2,9 +2,11 @@ package app
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 // Report prints err with its hints, unless it is nil or an [exit.Silent], and returns the exit
@@ -26,7 +28,7 @@ func (a *App) ReportForArg(arg string, err error) int {
 		return exit.Usage
 	}
 	f := exit.Classify(err)
-	a.Info("taskraft: %v", f.Err)
+	a.Info("taskraft: %s", redact.Text(fmt.Sprint(f.Err)))
 	a.PrintHint(f.Try, arg)
 	return f.Code
 }

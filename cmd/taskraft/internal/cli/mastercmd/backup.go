@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/security/redact"
 )
 
 // BackupConfig holds the settings of continuous backups.
@@ -113,6 +114,9 @@ func (b *BackupConfig) ReadKeys() (backup.Cipher, error) {
 func CheckStore(s string) error {
 	if strings.Contains(s, "://") && !strings.HasPrefix(s, s3.Scheme) {
 		return &settings.Invalid{Problem: "not a backup store", Want: "s3://BUCKET/PREFIX or a directory"}
+	}
+	if bucket, _, _ := strings.Cut(strings.TrimPrefix(s, s3.Scheme), "/"); strings.HasPrefix(s, s3.Scheme) && strings.ContainsAny(bucket, ":@?") && redact.URL(s) != s {
+		return &settings.Invalid{Problem: "has credentials or parameters", Want: "s3://BUCKET/PREFIX", Do: "use --backup-credentials-file and --backup-endpoint"}
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func debugSources(log *slog.Logger, rows settings.Table) (debug.Sources, *slog.L
 	}
 	var all []setting
 	for _, r := range rows {
-		all = append(all, setting{r.Path, r.Value.String(), r.Origin().String()})
+		all = append(all, setting{r.Path, r.DisplayValue(), r.Origin().String()})
 	}
 	text, _ := json.MarshalIndent(all, "", "  ") // strings always marshal
 	level := slog.LevelInfo                      // record info messages even if --log-level hides them from stderr
