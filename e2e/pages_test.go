@@ -62,7 +62,7 @@ func runPageExamples(t *testing.T, root, page string) {
 
 	// Use the SDKs of this checkout. A reader would have run go get or pip install instead.
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example\n\ngo 1.26\n"), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example\n\ngo 1.27\n"), 0o644))
 	cmd := exec.CommandContext(withTimeout(t, 5*time.Minute), "bash", "-euxo", "pipefail", "-c", script)
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
 	cmd.Env = append(os.Environ(),

@@ -71,7 +71,7 @@ func TestModulesArePinned(t *testing.T) {
 // TestGoLineIsNoPatchRelease checks the go line of go.mod, which adding a dependency can raise
 // unnoticed.
 func TestGoLineIsNoPatchRelease(t *testing.T) {
-	const want = "1.26.0"
+	const want = "1.27.0"
 	mod := readGoMod(t)
 	if mod.Go != want || mod.Toolchain != "" {
 		t.Errorf("go.mod has go %s and toolchain %q, want go %s and no toolchain: who imports the SDK needs at least that release, and fetches another toolchain for it; `go list -m -f '{{.GoVersion}} {{.Path}}' all` tells which dependency asks for more", mod.Go, mod.Toolchain, want)

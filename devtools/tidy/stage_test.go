@@ -56,7 +56,7 @@ func commandWithFakeStages(t *testing.T, program string, args ...string) (cmd *e
 	goCache, err := exec.Command("go", "env", "GOCACHE").Output()
 	if err := errors.Join(err,
 		os.CopyFS(filepath.Join(dir, "devtools/testreport"), os.DirFS(filepath.Join(repoRoot, "devtools/testreport"))),
-		os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module run\ngo 1.26\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module run\ngo 1.27\n"), 0o600),
 		os.WriteFile(filepath.Join(dir, "Makefile"), []byte(fakeMakefile), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 module github.com/taskraft/taskraft/tools/release
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	aead.dev/minisign/cmd/minisign
@@ -10,7 +10,7 @@ tool (
 	github.com/taskraft/taskraft/tools/release/cacerts
 )
 
-require golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66
+require golang.org/x/crypto/x509roots/fallback v0.0.0-20261222204925-9fdfd382df7f
 
 require (
 	aead.dev/minisign v0.3.0 // indirect

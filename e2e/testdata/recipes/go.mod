@@ -1,7 +1,7 @@
 // The libraries that the Go code of docs/recipes imports. TestGoRecipes adds that code, and the SDK of this checkout.
 module myapp
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/getsentry/sentry-go v0.50.1
