@@ -135,7 +135,7 @@ LOAD   ?= $(shell getconf _NPROCESSORS_ONLN)
 flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (STAGE=e2e, or PACKAGES=./rpc; IDLE=5 LOADED=5)
 	@scripts/flakes.sh '$(STAGE)' '$(IDLE)' '$(LOADED)' '$(LOAD)'
 
-LONG_STAGES := python314 sdk-variants sdk-failover sso-providers chart-test package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
+LONG_STAGES := sdk-variants sdk-failover sso-providers chart-test package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
 
 .PHONY: all-stages
 all-stages: test-stages
@@ -278,16 +278,11 @@ sdk-workflows: test-build failover-build ## the same workflow cases in every SDK
 
 ##@ Stages that make test-all adds
 
-.PHONY: python314
-python314: test-build ## the Python SDK's annotations and workflows on Python 3.14
-	$(TOOLS) python314
-	$(RUN) python314 sdk/python/check-python314.sh $(TESTARGS)
-
 .PHONY: sdk-variants
-sdk-variants: test-build failover-build ## the workflow cases bundled with esbuild, under anyio and uvloop, and on Python 3.14
-	$(TOOLS) gotestsum frameworks python314
+sdk-variants: test-build failover-build ## the workflow cases bundled with esbuild, and under anyio and uvloop
+	$(TOOLS) gotestsum frameworks
 	$(RUN) sdk-variants $(WITH_NODE) E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh variants -count=1 ./e2e/workflows -run TestWorkflows \
-		-languages bundled,anyio,uvloop$$([[ ! -x .tools/python314/bin/python ]] || echo ,python314) $(TESTARGS)
+		-languages bundled,anyio,uvloop $(TESTARGS)
 
 .PHONY: sdk-failover
 sdk-failover: test-build failover-build ## no call fails in any SDK when masters with tokens restart or freeze

@@ -11,8 +11,7 @@
 #   chaos       ip, which partitions networks
 #   ingress     nginx, HAProxy and ip; with micromamba also Traefik
 #   python      a virtual environment with tools/requirements.txt
-#   frameworks  Django, FastAPI, Flask, their servers, Pydantic AI and PostgreSQL; with micromamba also uWSGI
-#   python314   with micromamba, Python 3.14
+#   frameworks  Django, FastAPI, Flask, their servers, Pydantic AI and PostgreSQL
 #   typescript  the SDK's compiler and test libraries
 #   typescript-tests  also Deno, Bun, and the frameworks of its recipes
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)
@@ -90,12 +89,9 @@ python=${PYTHON:-python3}
 # requirements VENV: prints the name of the file that pins the packages of .tools/VENV.
 requirements() { if [[ $1 == venv ]]; then echo tools/requirements.txt; else echo "tools/$1/requirements.txt"; fi; }
 
-# conda_packages NAME: prints the packages from conda-forge in .tools/NAME. In a venv they replace your Python.
+# conda_packages NAME: prints the packages from conda-forge in .tools/NAME.
 conda_packages() {
-	have micromamba || return 0
 	case $1 in
-	frameworks) echo python=3.13.11 uwsgi=2.0.31 pip ;; # uWSGI embeds this Python, and crashes beside another
-	python314) echo python=3.14.8 pip ;;
 	rclone) echo rclone=1.73.3 ;; # Debian's has no S3 server
 	kubernetes) echo kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 ;;
 	helm) echo kubernetes-helm=3.19.0 ;;
@@ -105,7 +101,7 @@ conda_packages() {
 
 have_conda() {
 	have micromamba && return
-	[[ -z ${CI:-} ]] || die "micromamba is not on the PATH, and CI skips no test: it installs Python 3.13, uWSGI, rclone and Traefik"
+	[[ -z ${CI:-} ]] || die "micromamba is not on the PATH, and CI skips no test: it installs rclone and Traefik"
 	return 1
 }
 
@@ -114,7 +110,7 @@ conda_set() { ! have_conda || use "$1" "$(conda_packages "$1")" || add conda_set
 
 # venv_pins NAME: prints everything that the virtual environment depends on.
 venv_pins() {
-	conda_packages "$1" | grep . || "$python" -c 'import sys; print(sys.base_prefix, sys.version_info[:2])' 2>/dev/null || true
+	"$python" -c 'import sys; print(sys.base_prefix, sys.version_info[:2])' 2>/dev/null || true
 	cat "$(requirements "$1")"
 }
 
@@ -124,7 +120,7 @@ use_venv() { use "$1" "$(venv_pins "$1")" && ".tools/$1/bin/python" -c '' 2>/dev
 venv() {
 	! use_venv "$1" || return 0
 	add venvs "$1"
-	[[ -n $(conda_packages "$1") ]] || "$python" -c 'import ensurepip' 2>/dev/null || add packages python3-venv
+	"$python" -c 'import ensurepip' 2>/dev/null || add packages python3-venv
 }
 
 # npm_packages SET: prints the pinned packages of .tools/SET.
@@ -261,11 +257,9 @@ plan() {
 		venv venv
 		;;
 	frameworks)
-		have_conda || true
 		venv frameworks
 		postgresql
 		;;
-	python314) ! have micromamba || venv python314 ;;
 	docs | openapi) venv "$1" ;;
 	typescript)
 		npm_set sdk-typescript
@@ -349,7 +343,7 @@ confirm() {
 		[[ -z $packages ]] || echo "  Debian packages, to install system-wide:$packages"
 		[[ -z $unpack ]] || echo "  Debian packages, to unpack (no service starts):$unpack"
 		for set in $venvs; do echo "  from PyPI, for $set: $(grep -oE '^[^# ]+' "$(requirements "$set")" | xargs)"; done
-		for set in $venvs $conda_sets; do [[ -z $(conda_packages "$set") ]] || echo "  from conda-forge, for $set: $(conda_packages "$set")"; done
+		for set in $conda_sets; do echo "  from conda-forge, for $set: $(conda_packages "$set")"; done
 		for set in $npm_sets; do echo "  from npm, for $set: $(npm_packages "$set")"; done
 		[[ -z $keycloak ]] || echo "  from Maven Central: $keycloak"
 		[[ -z $crds ]] || echo "  Go modules, for their CRDs: $crds"
@@ -386,12 +380,8 @@ install_conda() {
 }
 
 install_venv() {
-	if [[ -n $(conda_packages "$1") ]]; then
-		install_conda "$@"
-	else
-		"$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || die "$python is older than 3.11: set PYTHON to a newer one"
-		"$python" -m venv "$2"
-	fi
+	"$python" -c 'import sys; sys.exit(sys.version_info < (3, 15))' || die "$python is older than 3.15: set PYTHON to a newer one"
+	"$python" -m venv "$2"
 	PIP_ROOT_USER_ACTION=ignore "$2/bin/python" -m pip install --quiet --disable-pip-version-check -r "$(requirements "$1")"
 }
 

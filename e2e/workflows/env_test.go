@@ -26,7 +26,7 @@ const repoRoot = "../.."
 var languages = []string{"go", "python", "typescript"}
 
 func init() {
-	flag.Func("languages", "comma-separated: go, python, typescript, or their variants anyio, uvloop, python314 and bundled", func(list string) error {
+	flag.Func("languages", "comma-separated: go, python, typescript, or their variants anyio, uvloop and bundled", func(list string) error {
 		languages = strings.Split(list, ",")
 		return nil
 	})
@@ -116,14 +116,14 @@ func (s *testEnv) startWorkers(t testing.TB, languages []string) {
 
 // startWorker starts or restarts the worker of a queue. A Python worker uses the SDK in sourceTree.
 func (s *testEnv) startWorker(queue, sourceTree string) error {
-	python := func(program, module string) []string {
-		return []string{program, "-B", "-m", "taskraft", module, "--slots", "64", "--id", queue}
+	python := func(module string) []string {
+		return []string{"python3", "-B", "-m", "taskraft", module, "--slots", "64", "--id", queue}
 	}
 	hosted := []string{repoRoot + "/.tools/frameworks/bin/python", "-B", "testdata/hosted.py", queue}
 	argv := map[string][]string{
-		"go": {s.goWorkerPath}, "python": python("python3", "flows"), "typescript": {"node", "testdata/flows.mjs"},
-		"anyio": hosted, "uvloop": hosted, "python314": python(repoRoot+"/.tools/python314/bin/python", "flows"),
-		"bundled": {"node", "testdata/bundled.mjs"}, "released": python("python3", "released"),
+		"go": {s.goWorkerPath}, "python": python("flows"), "typescript": {"node", "testdata/flows.mjs"},
+		"anyio": hosted, "uvloop": hosted,
+		"bundled": {"node", "testdata/bundled.mjs"}, "released": python("released"),
 	}[queue]
 	if argv == nil {
 		return fmt.Errorf("unknown language %q", queue)

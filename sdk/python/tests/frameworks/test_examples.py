@@ -22,8 +22,6 @@ from workers import until
 
 import taskraft
 
-pytest.importorskip("django.tasks", reason="Django 6 needs Python 3.12, which micromamba would have installed")
-
 DJANGO, FASTAPI = REPOSITORY / "examples" / "django", REPOSITORY / "examples" / "fastapi"
 MANAGE = [sys.executable, "manage.py"]
 
@@ -88,7 +86,7 @@ def database():
 
 @pytest.fixture(scope="module")
 def shop(database, tmp_path_factory):
-    """Starts everything, and returns the cluster and a customer for each server that is installed."""
+    """Starts everything, and returns the cluster and a customer for each server."""
     logs = tmp_path_factory.mktemp("shop")
     with Cluster(CLUSTER, logs) as cluster, contextlib.ExitStack() as stack:
         env = {**database.env, "TASKRAFT_HTTP": ",".join(cluster.http), "DJANGO_SETTINGS_MODULE": "config.settings"}
@@ -99,11 +97,10 @@ def shop(database, tmp_path_factory):
         customers = {}
         for port, (name, line) in enumerate(SERVERS.items(), MOCKS + 1):
             program, *arguments = line.format(address=f"127.0.0.1:{port}", port=port).split()
-            if (BIN / program).exists():
-                more = {"CONN_MAX_AGE": "0"} if program == "uvicorn" else {}
-                home = DJANGO if "django" in name else FASTAPI
-                server = stack.enter_context(running([BIN / program, *arguments], logs / f"{name}.log", env | more, home))
-                customers[name] = Customer(name, port, server)
+            more = {"CONN_MAX_AGE": "0"} if program == "uvicorn" else {}
+            home = DJANGO if "django" in name else FASTAPI
+            server = stack.enter_context(running([BIN / program, *arguments], logs / f"{name}.log", env | more, home))
+            customers[name] = Customer(name, port, server)
         for customer in customers.values():
             until(customer.listens, f"{customer.name} listens; see {logs}", 120)
         yield cluster, customers
@@ -146,8 +143,6 @@ def faults(shop, database):
 
 @pytest.mark.parametrize("server", SERVERS)
 def test_no_accepted_request_is_lost(server, shop, faults):
-    if server not in faults:
-        pytest.skip("uWSGI comes from conda-forge, and micromamba is not installed")
     customer = shop[1][server]
     assert faults[server] == [], "a request fails only while the database is down"
     assert len(customer.accepted) >= 20
