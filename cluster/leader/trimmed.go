@@ -3,10 +3,9 @@ package leader
 import "github.com/taskraft/taskraft/fsm"
 
 const (
-	trimmedSlots         = 1 << 16
-	trimSampleIntervals  = 8
-	maxTrimmedBytes      = 16 << 20
-	trimmedOverheadBytes = 256 // estimated size of a record without its payload, result and steps
+	trimmedSlots        = 1 << 16
+	trimSampleIntervals = 8
+	maxTrimmedBytes     = 16 << 20
 )
 
 // trimmedCache holds the records of the finished tasks that retention has most recently removed
@@ -131,7 +130,7 @@ func trimmedSize(t *fsm.Task) int {
 	if t == nil {
 		return 0
 	}
-	return trimmedOverheadBytes + len(t.Payload) + len(t.Result) + t.Steps().MemorySize()
+	return t.HeapBytes()
 }
 
 // get returns the record of a task, or nil.

@@ -11,7 +11,7 @@ import (
 const (
 	// MaxWatched is how many unfinished tasks one Watch can have.
 	MaxWatched = 1 << 16
-	// maxWatchBytes limits the results and histories that a Watch buffers until the caller fetches
+	// maxWatchBytes limits the task records that a Watch buffers until the caller fetches
 	// them. Beyond the limit, Next looks the records up again.
 	maxWatchBytes = 8 << 20
 )
@@ -123,7 +123,7 @@ func (w *Watch) markFinished(e Ended) {
 	}
 	delete(w.tasks, e.ID)
 	if e.Task != nil {
-		if n := len(e.Task.Result) + e.Task.Steps().MemorySize(); w.bytes+n > maxWatchBytes {
+		if n := e.Task.HeapBytes(); w.bytes+n > maxWatchBytes {
 			e.Task = nil
 		} else {
 			w.bytes += n

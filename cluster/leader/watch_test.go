@@ -17,7 +17,7 @@ func TestWatchBuffersBoundedResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	large := make([]byte, maxWatchBytes/2)
+	large := make([]byte, maxWatchBytes/3)
 	for id := range uint64(4) {
 		w.tasks[id] = &taskWaiter{id: id, watch: w}
 		w.markFinished(Ended{ID: id, Known: true, Task: &fsm.Task{ID: id, ResultFields: &fsm.ResultFields{Result: large}}})

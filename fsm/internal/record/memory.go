@@ -1,5 +1,11 @@
 package record
 
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
 const (
 	// The approximate memory of a Task without its payload, of its TaskExtras, and of its RareExtras.
 	taskStructBytes       = 256
@@ -9,40 +15,94 @@ const (
 	// includes the Wait that the step has completed.
 	bytesPerRecordedStep = 320
 	bytesPerPendingWait  = 128
+	bytesPerEndedAttempt = 96
+	bytesPerSuperseded   = 80
 	bytesPerDependency   = 16
+	bytesPerLabel        = 32
+	bytesPerCallback     = 512
+	bytesPerAttachment   = 16
 
 	// manyStepsOrDependenciesThreshold is the total number of steps, pending waits and dependencies
 	// above which Task.IsLong reports true.
 	manyStepsOrDependenciesThreshold = 64
 )
 
-// MemorySize estimates the memory of a decoded task in bytes. It returns 0 for a task that must not
-// be packed into a block:
+// MemorySize is HeapBytes for a task that may be packed into a block, and otherwise 0:
 //   - A task with a current attempt is about to change.
 //   - A broadcast and its per-worker tasks share one payload.
 func (t *Task) MemorySize() int {
 	if t.Attempt != &NoAttempt && *t.Attempt != NoAttempt {
 		return 0
 	}
-	n := taskStructBytes + int(t.Weight().Inline)
-	if t.Extras == nil || t.Extras.sharedNumber != 0 {
-		return n
-	}
-	n += taskExtrasStructBytes
-	if t.Extras.IsPlain() {
-		return n
-	}
-	if t.Broadcast() != nil || t.Target() != nil {
+	if !t.Extras.IsPlain() && (t.Broadcast() != nil || t.Target() != nil) {
 		return 0
 	}
-	return n + rareExtrasStructBytes + t.Steps().structOverheadBytes() + bytesPerDependency*len(t.Extras.After)
+	return t.HeapBytes()
+}
+
+// HeapBytes estimates the memory of a decoded task, without the parts that it shares with other tasks.
+// Every limit on the memory of decoded tasks starts from it.
+func (t *Task) HeapBytes() int {
+	n := taskStructBytes + len(t.Payload) + len(t.RequestID)
+	n += len(t.Result) + len(t.ResultContentType) + len(t.Error) + len(t.Reason)
+	for i := range t.Ended {
+		e := &t.Ended[i]
+		n += bytesPerEndedAttempt + len(e.Worker) + len(e.Boot) + len(e.Error)
+	}
+	x := t.Extras
+	if x == nil || x.sharedNumber != 0 {
+		return n
+	}
+	n += taskExtrasStructBytes + len(x.ConcurrencyKey) + labelBytes(x.Labels)
+	if x.Trace != nil {
+		n += len(x.Trace.Parent) + len(x.Trace.State)
+	}
+	if x.IsPlain() {
+		return n
+	}
+	return n + x.RareExtras.heapBytes() + t.Steps().MemorySize()
+}
+
+// heapBytes leaves out the steps, and the fields of broadcasts.
+func (x *RareExtras) heapBytes() int {
+	n := rareExtrasStructBytes + len(x.UniqueKey) + len(x.KeyQueue) + len(x.Schedule) + len(x.CancelSignal)
+	n += labelBytes(x.Require) + len(x.pool)
+	for _, need := range x.Needs {
+		n += bytesPerLabel + len(need.Name)
+	}
+	n += bytesPerDependency*len(x.After) + 8*len(x.Avoids)
+	n += callbackHeapBytes(x.OnSuccess) + callbackHeapBytes(x.OnDead)
+	for i := range x.Superseded {
+		n += bytesPerSuperseded + len(x.Superseded[i].Worker) + len(x.Superseded[i].Result)
+	}
+	if x.FanOut != nil {
+		n += len(x.FanOut.Group)
+	}
+	n += len(x.Deferral.GetWhat().GetQueue()) + len(x.LastProgress.GetMessage())
+	n += len(x.Blobs.GetPayload()) + len(x.Blobs.GetResult())
+	for _, ref := range x.Blobs.GetAttachments() {
+		n += bytesPerAttachment + len(ref)
+	}
+	return n
+}
+
+func labelBytes(labels []Label) (n int) {
+	for _, label := range labels {
+		n += bytesPerLabel + len(label.Key) + len(label.Value)
+	}
+	return n
+}
+
+func callbackHeapBytes(specs []*fsmpb.TaskSpec) (n int) {
+	for _, spec := range specs {
+		n += bytesPerCallback + proto.Size(spec)
+	}
+	return n
 }
 
 // MemorySize estimates the memory of a decoded history.
-func (s *Steps) MemorySize() int { return s.sizeBytes + s.structOverheadBytes() }
-
-func (s *Steps) structOverheadBytes() int {
-	return bytesPerRecordedStep*len(s.Done) + bytesPerPendingWait*(len(s.Waits)+len(s.Calls))
+func (s *Steps) MemorySize() int {
+	return s.sizeBytes + bytesPerRecordedStep*len(s.Done) + bytesPerPendingWait*(len(s.Waits)+len(s.Calls))
 }
 
 // IsLong reports whether t has a large total number of steps, pending waits and dependencies. The
