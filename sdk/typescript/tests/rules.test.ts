@@ -281,6 +281,37 @@ test("a handler that returns right after it has called children in forEach stops
   await assert.rejects(hasty.run(), /has returned without awaiting the child tasks \["ada","bob"\]/);
 });
 
+for (const [when, people] of [["two children", ["ada", "bob"]], ["one child", ["ada"]]] as const) {
+  test(`a handler that goes on after it has called ${when} in forEach stops`, async (t) => {
+    const unserved = flow(() => 0);
+    const hasty = flow(async ({ callTask, step, sleep }) => {
+      await sleep("start", 0);
+      people.forEach(async (to) => void (await callTask(to, unserved.call())));
+      await step("log", () => 0);
+      await sleep("pause", 0);
+    });
+    serve(t, [hasty]);
+    await assert.rejects(hasty.run(), /has returned without awaiting the child tasks \["ada"/);
+  });
+}
+
+test("a child in an async function that loses a race passes, also beside a background branch", async (t) => {
+  const unserved = flow(() => 0);
+  for (const hasBackground of [false, true]) {
+    const racer = flow(async ({ callTask, sleep, waitSignal }) => {
+      await sleep("start", 0);
+      if (hasBackground) {
+        void (async () => void (await waitSignal("note")))();
+      }
+      const slow = (async () => 1 + (await callTask("slow", unserved.call())))();
+      await sleep("head start", 0);
+      return Promise.race([slow, (async () => (await sleep("limit", 0), "late"))()]);
+    });
+    serve(t, [racer]);
+    assert.equal(await racer.run(), "late");
+  }
+});
+
 test("losers and cancelled children pass, and a child that a branch still awaits is named", async (t) => {
   const unserved = flow(() => 0);
   const hasty = flow(async ({ callTask, sleep }) => {

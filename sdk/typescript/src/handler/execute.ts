@@ -7,7 +7,7 @@ import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { isFinal } from "../workflow/failure.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
-import { afterRunningCode, useHooks } from "../workflow/promises.js";
+import { afterRunningCode, forgetAll, useHooks } from "../workflow/promises.js";
 import type { Attempt } from "./attempt.js";
 import type { Task } from "./task.js";
 
@@ -20,6 +20,7 @@ const PROBED_STEPS = 1000;
 
 /** By handler: for how many more steps the hooks are turned on. A handler that has combined a step keeps them. */
 const probesLeft = new WeakMap<object, number>();
+const handlersWithWaits = new WeakSet<object>();
 
 /** Calls the handler, and returns its value. It throws Parked if the task waits without it: the handler then never continues. */
 export function execute(task: AnyTask, input: unknown, attempt: Attempt): Promise<unknown> {
@@ -53,10 +54,16 @@ export class Execution {
     if (attempt.abandoned) {
       attempt.checkUninterrupted(); // middleware has held it up, and its task may run elsewhere
     }
-    const handle = async (): Promise<unknown> => task.handler(input, attempt);
+    const handle = async (): Promise<unknown> => {
+      forgetAll(); // earlier promises are not the handler's
+      return task.handler(input, attempt);
+    };
     const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
     attempt.running = this;
     this.#handler = task.handler;
+    if (handlersWithWaits.has(task.handler)) {
+      this.expectWaits(); // now the hooks also see the branch that calls the first wait
+    }
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();
     }
@@ -69,6 +76,7 @@ export class Execution {
   /** Begins to follow the races between waits. That slows down promises, so plain tasks do without it. */
   expectWaits(): void {
     this.#unhook ??= useHooks();
+    handlersWithWaits.add(this.#handler);
   }
 
   /** Begins to follow races only if the step that is being called goes into one, so that a sequence of steps stays fast. */

@@ -8,6 +8,8 @@ export interface Trace {
   /** Higher for a promise that was traced later. */
   readonly serial: number;
   settled: boolean;
+  /** Whether something has awaited it, or called its `then`, since it was traced. */
+  subscribed: boolean;
   /** Called when it settles. `isReplayable`: a step or a wait has caused that, and not a timer or other I/O. */
   onSettled?: (isReplayable: boolean) => void;
 }
@@ -19,19 +21,26 @@ const owned = new WeakSet<object>();
 let serial = 0;
 let internal = false;
 let unsubscribed: object[] = []; // pending promises since the microtask began, or the latest `own`
+let entered = 0; // how many of the last ones no `await` or `then` has followed
 let isDurableTurn = false;
 let areHooksOn = false;
 let combinatorsSeen = 0;
 let supported: boolean | undefined;
 
 function init(promise: object, parent: object | undefined): void {
+  const trace = parent && traces.get(parent);
+  if (trace) {
+    trace.subscribed = true;
+  }
   if (internal) {
     return;
   }
   if (parent) {
     forget(parent);
+    entered = 0;
     return;
   }
+  entered++;
   unsubscribed.push(promise);
   if (unsubscribed.length > MAX_UNSUBSCRIBED) {
     unsubscribed.shift();
@@ -62,10 +71,13 @@ function endTurnAfterMicrotasks(): void {
 function forget(promise: object): void {
   if (unsubscribed.at(-1) === promise) {
     unsubscribed.pop();
+    entered = Math.max(entered - 1, 0);
   }
 }
 
-function forgetAll(): void {
+/** Forgets the promises that the running code has made. */
+export function forgetAll(): void {
+  entered = 0;
   if (unsubscribed.length > 0) {
     unsubscribed = [];
   }
@@ -169,7 +181,12 @@ export function combinator(): object | undefined {
 export function traceOf(promise: object): Trace {
   if (!traces.has(promise)) {
     serial++;
-    traces.set(promise, { serial, settled: false });
+    traces.set(promise, { serial, settled: false, subscribed: false });
   }
   return traces.get(promise)!;
+}
+
+/** Returns the traces of the async functions that the running code has entered, and that have not awaited anything yet. */
+export function enteredFunctions(): Trace[] {
+  return entered === 0 ? [] : unsubscribed.slice(-entered).map(traceOf);
 }

@@ -83,9 +83,9 @@ export class Suspender {
   }
 
   /** Returns a wait that the handler awaits. */
-  awaited(matches: readonly Match[]): Pick<Blocked, "name" | "promise"> | undefined {
+  awaited(matches: readonly Match[], except?: ReadonlyMap<Durable<unknown>, unknown>): Pick<Blocked, "name" | "promise"> | undefined {
     for (const blocked of this.#blocked.values()) {
-      if (blocked.promise.awaited) {
+      if (blocked.promise.awaited && !except?.has(blocked.promise)) {
         return blocked;
       }
     }

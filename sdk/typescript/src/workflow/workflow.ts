@@ -11,6 +11,7 @@ import { decodedSize, SEALED } from "../core/sizes.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { Admission } from "./admission.js";
+import { Branches } from "./branches.js";
 import { Cancellation } from "./cancellation.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL } from "./history.js";
@@ -123,6 +124,7 @@ export class Workflow {
   readonly #openCalls = new Map<Durable<unknown>, () => Json[]>();
   /** The calls that no result and no I/O has followed. They cannot have lost a race yet. */
   readonly #newCalls = new Set<Durable<unknown>>();
+  readonly #branches = new Branches();
 
   constructor(readonly attempt: Owner) {
     this.session = new Session(attempt);
@@ -274,7 +276,7 @@ export class Workflow {
 
   /**
    * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. It only
-   * warns of an older call if a branch is still waiting, because that branch may have lost a race.
+   * warns of an older call if its branch may have lost a race.
    */
   checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
     const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
@@ -284,7 +286,9 @@ export class Workflow {
     const { suspender, signals } = this.replay;
     const describe = (calls: typeof open): string | undefined => describeOpenCalls(ending, calls.flatMap(([, unfinished]) => unfinished()));
     const hasBranch = this.sagas.hasOpen || this.leftovers.isAwaited || suspender.awaited(signals.match()) !== undefined;
-    const forgotten = describe(open.filter(([promise]) => this.#newCalls.has(promise) || !(hasBranch || promise.awaited)));
+    const waitsOnlyForCalls = !this.leftovers.isAwaited && suspender.awaited(signals.match(), this.#openCalls) === undefined;
+    const hasFloatingCall = waitsOnlyForCalls && !this.sagas.hasOpen && this.#branches.isAnyFloating;
+    const forgotten = describe(open.filter(([promise]) => hasFloatingCall || this.#newCalls.has(promise) || !(hasBranch || promise.awaited)));
     if (forgotten) {
       return new Permanent(forgotten);
     }
@@ -641,6 +645,9 @@ export class Workflow {
   #operation(run: (promise: Durable<unknown>) => Promise<unknown>, name?: string): Durable<any> {
     const { running } = this.attempt;
     const { history } = this.session;
+    if (!runningStep()) {
+      this.#branches.note();
+    }
     const promise = Durable.make();
     promise.block = runningBlock();
     promise.block?.outwards.forEach((block) => block.waits.push(promise));
