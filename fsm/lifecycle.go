@@ -574,6 +574,11 @@ func (m *Machine) confirmStop(q *queueState, old *Task) {
 func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	if old.State == Stopping {
 		m.emitAttemptInvalidated(old, cause)
+		if old.StopCause == CauseCancelled && old.MustCompensate() && old.AfterKill == 0 {
+			t := old.WithAttemptEnded(EndedAttempt{Cause: cause, At: m.now}) // for WasCutOffBeforeCancellation
+			m.queueForCompensation(q, old, t)
+			return
+		}
 		m.finishStopping(q, old)
 		return
 	}
@@ -685,9 +690,12 @@ func (m *Machine) queueForCompensation(q *queueState, old, t *Task) {
 	if awaitsCancelledChildren(t) {
 		t.SetReason("")
 		m.suspendTask(q, old, t)
-		return
+	} else {
+		m.requeue(q, old, t, CauseCancelled)
 	}
-	m.requeue(q, old, t, CauseCancelled)
+	if t.IsChild() {
+		m.releaseCallerOfStoppedChild(t)
+	}
 }
 
 // finishCompensation finishes a cancelled workflow whose attempt has nothing left to compensate.

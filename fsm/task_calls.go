@@ -131,6 +131,7 @@ func (m *Machine) notifyCaller(child *Task) {
 	retryingCallerID, _ := m.childTasks.childrenToReconcile.Get(child.ID)
 	switch caller, w := m.findWaitingCaller(child.Extras.Follows, child.ID); {
 	case w == nil:
+		m.releaseCallerOfStoppedChild(child)
 	case m.atLevel(feature.Cascades) && (w.Resume || (child.State == Cancelled && (caller.Attempts == 0 || retryingCallerID != 0))):
 		m.childTasks.enqueueChildReconciliation(child.ID, caller.ID)
 	case w.Resume:

@@ -116,6 +116,30 @@ func (m *Machine) beginCompensationAtDeadline(q *queueState, t *Task) bool {
 	return t.IsPastTimeLimit(m.now) && m.beginCompensation(q, t, SagaExpired, ReasonDeadline)
 }
 
+// WasCutOffBeforeCancellation reports whether a workflow that has to compensate may have run a step that
+// its history lacks, because an attempt was lost or released. The compensating run then repeats that
+// step. It does so only until one such run has failed, because the step may fail or hang forever.
+func WasCutOffBeforeCancellation(t *Task) bool {
+	if !t.MustCompensate() {
+		return false
+	}
+	s := t.Steps()
+	cancellation := s.Find(record.CancellationKey)
+	for _, e := range slices.Backward(t.Ended) {
+		isRecordedByAttempt := func(d Step) bool { return d.Fence == e.Fence }
+		switch {
+		case cancellation == nil, e.Cause == CauseFailed, e.Cause == CauseTimedOut:
+			return false
+		case e.Fence > cancellation.LastFence: // an earlier compensating run
+		case e.WasCutOff():
+			return true
+		case e.Cause != CauseCancelled || slices.ContainsFunc(s.Done, isRecordedByAttempt):
+			return false // the attempt has got past the steps of those before it
+		}
+	}
+	return false
+}
+
 // hasCancelledCall reports whether the workflow caller waits for a child task only until that child
 // has stopped. Children that a compensation has started are not affected by the cancellation.
 func hasCancelledCall(caller *Task, w *Wait) bool {
@@ -127,6 +151,40 @@ func hasCancelledCall(caller *Task, w *Wait) bool {
 func awaitsCancelledChildren(t *Task) bool {
 	calls := t.Steps().Calls
 	return len(calls) > 0 && hasCancelledCall(t, calls[0])
+}
+
+// graceOfStoppingChildren returns for how long a workflow has to wait at most, because the attempt with
+// this fence has cancelled running child tasks inside a saga. Otherwise a child's effect could follow
+// its compensation. It returns 0 if no such child is running any more.
+func (m *Machine) graceOfStoppingChildren(t *Task, fence uint64) (grace int64) {
+	if t.Saga == NoSaga {
+		return 0
+	}
+	for _, d := range t.Steps().AddedSince(fence) {
+		if d.Kind != StepCall || d.Fence != fence || m.searchIndex.HasFinished(d.Task) {
+			continue
+		}
+		if child, ok := m.tasks.Get(d.Task); ok && child.IsHeldBySession() && child.Extras.CancelSignal == "" {
+			grace = max(grace, stopGrace(child, m.queueStates[child.Queue].rec.settings))
+		}
+	}
+	return grace
+}
+
+// releaseCallerOfStoppedChild ends the delay of graceOfStoppingChildren when the last child has stopped.
+func (m *Machine) releaseCallerOfStoppedChild(child *Task) {
+	if !m.atLevel(feature.Compensations) || m.searchIndex.HasFinished(child.Extras.Follows) {
+		return
+	}
+	t, ok := m.tasks.Get(child.Extras.Follows)
+	if !ok || t.Saga == NoSaga || t.State != Scheduled || t.Steps().Parked || len(t.Ended) == 0 {
+		return
+	}
+	last := t.Ended[len(t.Ended)-1]
+	hasCancelledChild := slices.ContainsFunc(t.Steps().AddedSince(last.Fence), func(d Step) bool { return d.Task == child.ID && d.Fence == last.Fence })
+	if last.Cause == CauseParked && hasCancelledChild && !t.IsBlocked() && m.graceOfStoppingChildren(t, last.Fence) == 0 {
+		m.emit(Event{Kind: TaskReady, Task: m.reschedule(m.queueStates[t.Queue], t, m.now)})
+	}
 }
 
 // withdrawCancellation lets a later attempt of t continue its work, unless a compensation has begun.

@@ -246,3 +246,61 @@ func TestANewPayloadMustChooseItsSteps(t *testing.T) {
 		})
 	}
 }
+
+func TestASagaGoesOnWhenItsCancelledChildHasStopped(t *testing.T) {
+	for name, stop := range map[string]func(w workflowTest, child, fence uint64){
+		"its worker reports": func(w workflowTest, child, fence uint64) {
+			w.do(failCmd("w01", &fsmpb.Failure{Task: child, Fence: fence, Error: "stopped"}))
+		},
+		"its grace passes": func(w workflowTest, _, _ uint64) { w.advance(StopGrace) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newSagaTest(t)
+			id := w.submit(new(fsmpb.TaskSpec))
+			room := &fsmpb.Park{Kind: uint32(StepCall), Name: "room", Call: &fsmpb.TaskSpec{Queue: w.task(id).Queue, Kind: "book"}}
+			w.suspendInSaga(id, room, signalWait("limit", 0))
+			child := w.task(id).Steps().Calls[0].Task
+			childFence := w.startAttempt(child)
+			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "limit"}))
+			cancel := &fsmpb.Suspend{Cancel: []*fsmpb.Park{{Kind: uint32(StepCall), Name: "room"}}}
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.startAttempt(id), Suspend: cancel}))
+			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "other"}))
+			w.wantState(child, Stopping)
+			w.wantState(id, Scheduled)
+			stop(w, child, childFence)
+			w.wantState(id, Ready)
+		})
+	}
+}
+
+func TestOnlyAnAttemptThatWasCutOffHasItsStepRepeated(t *testing.T) {
+	crash := func(w workflowTest, id, _ uint64) { w.do(expireCmd(w.task(id).Session)) }
+	fail := func(w workflowTest, id, fence uint64) {
+		w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: fence, Error: "declined"}))
+	}
+	cancel := func(w workflowTest, id, _ uint64) { w.do(cancelCmd("enough", id)) }
+	type event = func(w workflowTest, id, fence uint64)
+	for name, tt := range map[string]struct {
+		events []event
+		want   bool
+	}{
+		"a crash, then the cancellation":   {[]event{crash, cancel}, true},
+		"the cancellation, then a crash":   {[]event{cancel, crash}, true},
+		"a failure, then the cancellation": {[]event{fail, cancel}, false},
+		"the worker confirms the stop":     {[]event{cancel, fail}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newSagaTest(t)
+			id := w.submit(new(fsmpb.TaskSpec))
+			w.suspendInSaga(id, signalWait("approve", 0))
+			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"}))
+			fence := w.startAttempt(id)
+			for _, happen := range tt.events {
+				happen(w, id, fence)
+			}
+			if got := WasCutOffBeforeCancellation(w.task(id)); got != tt.want {
+				t.Errorf("got %v, want %v", got, tt.want)
+			}
+		})
+	}
+}

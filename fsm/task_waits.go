@@ -272,7 +272,10 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	if resumeRequested && !arrived {
 		m.moveToBackOfQueue(&t)
 	}
-	if (arrived || resumeRequested) && !m.reserveForHandlerSession(&t) {
+	if grace := m.graceOfStoppingChildren(&t, old.Fence); grace > 0 {
+		s.WakeAt, s.Handler.ReplayAt = 0, 0
+		m.requeueAfter(q, old, &t, grace, CauseParked)
+	} else if (arrived || resumeRequested) && !m.reserveForHandlerSession(&t) {
 		s.WakeAt = 0
 		m.requeue(q, old, &t, CauseParked)
 	} else {

@@ -288,6 +288,7 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 				a.Payload, a.ContentType = t.Input()
 				a.SecondRun = t.IsSecondRun()
 				a.Retried = t.Generation > 1
+				a.CutOff = fsm.WasCutOffBeforeCancellation(t)
 				addHistory(a, t)
 			}
 			keep, allowed := t.KeepAdvice()

@@ -30,6 +30,7 @@ var (
 // sagaState is the part of a history that tracks its sagas. It is guarded by history.mu.
 type sagaState struct {
 	cancellation *taskraftv1.Step // the signal cancellationID, or nil; it never changes during a run
+	wasCutOff    bool             // an attempt before the cancellation may have run steps without recording them
 	openSagas    []*Saga          // the sagas of branches that have neither succeeded nor compensated, oldest first
 	reportsSagas bool             // the masters know the signal cancellationID
 	// lastSagas holds the outermost sagas that have succeeded in the replay of a cancelled task.
@@ -148,6 +149,23 @@ func (b *branch) blockIfWindingDown(ctx context.Context) {
 	if b != nil && !b.mayStartWork(ctx) {
 		b.yield(noPosition, nil)
 	}
+}
+
+// ignoreLossInSaga filters the error of a request from inside a step. The masters answer a cancelled
+// task as if its attempt were lost, but a saga's step has to run to its end. An attempt that is really
+// lost cancels the step's context.
+func ignoreLossInSaga(ctx context.Context, err error) error {
+	if sagaFrom(ctx) != nil && errors.Is(err, ErrLost) {
+		return nil
+	}
+	return err
+}
+
+// mayHaveBeenCutOff reports whether a new step of a cancelled task belongs to a saga, and may have been
+// running in an attempt that was cut off. The caller must hold history.mu.
+func (s *scheduler) mayHaveBeenCutOff(ctx context.Context) bool {
+	saga := sagaFrom(ctx)
+	return s.history.wasCutOff && saga != nil && !saga.isStopped() && !s.hasPassedCancellation()
 }
 
 // hasPassedCancellation reports whether the handler has got a result that followed the cancellation of

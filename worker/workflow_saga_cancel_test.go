@@ -186,6 +186,23 @@ func TestCancellationWaitsForTheStepOfASaga(t *testing.T) {
 	r.wantEnd("CANCELLED", "", "charge, refund")
 }
 
+func TestASagasStepPublishesAndNestsAfterTheCancellation(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.inSaga(ctx, "a", func(ctx context.Context) error {
+			return runStep(ctx, "book", func(ctx context.Context) error {
+				_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+				if err := errors.Join(err, worker.Publish(ctx, "status", "booking"), r.step(ctx, "inner")); err != nil {
+					return err
+				}
+				r.record("book")
+				return nil
+			})
+		})
+	})
+	r.wantEnd("CANCELLED", "", "charge a, inner, book, refund a")
+}
+
 func TestRetryRunsAFailedCompensationAgain(t *testing.T) {
 	r := newWorkflowRig(t)
 	var isRepaired atomic.Bool

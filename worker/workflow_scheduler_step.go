@@ -24,6 +24,7 @@ func (b *branch) step(ctx context.Context, name string, call func(context.Contex
 	h.mu.Lock()
 	closing := sagaFrom(ctx).closingPosition()
 	running := s.stepping[name] != nil
+	isRepeat := s.mayHaveBeenCutOff(ctx)
 	h.mu.Unlock()
 	switch {
 	case running:
@@ -32,7 +33,9 @@ func (b *branch) step(ctx context.Context, name string, call func(context.Contex
 		b.yield(closing, nil)
 		return errSagaClosed(name)
 	}
-	b.blockIfWindingDown(ctx)
+	if !isRepeat {
+		b.blockIfWindingDown(ctx)
+	}
 	return b.runNewStep(ctx, name, call)
 }
 

@@ -43,7 +43,6 @@ var workflowCases = map[string]func(*caseRun){
 	"a cancelled saga compensates":          testCancelledSagaCompensates,
 	"a child compensates before its parent": testChildCompensatesFirst,
 	"a saga is cancelled in its last step":  testSagaCancelledInItsLastStep,
-	"a saga compensates at its deadline":    testSagaCompensatesAtItsDeadline,
 	"a killed saga does not compensate":     testKilledSagaDoesNotCompensate,
 	"successors lose no event":              testSuccessorsLoseNoEvent,
 	"a child after a compensated saga":      func(r *caseRun) { r.expectResult(r.start("afterwards", nil), `"x"`) },

@@ -33,6 +33,19 @@ func TestWorkflows(t *testing.T) {
 			}
 		}
 	})
+	t.Run("crash", func(t *testing.T) {
+		for _, language := range languages {
+			t.Run(language, func(t *testing.T) { testSagaCutOffInItsLastStep(s.newCaseRun(t, language)) })
+		}
+	})
+	t.Run("deadline", func(t *testing.T) {
+		for _, language := range languages {
+			t.Run(language, func(t *testing.T) {
+				t.Parallel()
+				testSagaCompensatesAtItsDeadline(s.newCaseRun(t, language))
+			})
+		}
+	})
 	t.Run("released", s.testReleasedWorker)
 	t.Run("kills", s.runCasesWithKills)
 }

@@ -113,6 +113,40 @@ func (m *Machine) awaitCompensation(t *Task) {
 	if slices.ContainsFunc(t.calls(), t.precedesCancellation) {
 		t.State, t.suspended = Scheduled, true
 	}
+	m.endDelayForCancelledChild(t)
+}
+
+// childrenCancelledBy returns the child tasks that the attempt with this fence has cancelled inside a saga.
+func (m *Machine) childrenCancelledBy(t *Task, fence uint64) (children []*Task) {
+	for _, s := range t.steps {
+		if child := m.tasks[s.task]; t.Saga != "" && s.kind == stepKindCall && s.fence == fence && child != nil {
+			children = append(children, child)
+		}
+	}
+	return children
+}
+
+// delayForCancelledChildren returns the longest stop grace of those children that are still on a worker.
+func (m *Machine) delayForCancelledChildren(t *Task, fence uint64) (delay int64) {
+	for _, child := range m.childrenCancelledBy(t, fence) {
+		if child.isHeld() && child.cancelSignal == "" {
+			delay = max(delay, m.stopGrace(child))
+		}
+	}
+	return delay
+}
+
+// endDelayForCancelledChild lets a saga go on whose last cancelled child has left its worker.
+func (m *Machine) endDelayForCancelledChild(child *Task) {
+	t := m.tasks[child.Follows]
+	if t == nil || t.State != Scheduled || t.suspended || t.heldBack || len(t.pendingParents) > 0 || len(t.pastAttempts) == 0 {
+		return
+	}
+	last := t.pastAttempts[len(t.pastAttempts)-1]
+	if last.cause == "parked" && slices.Contains(m.childrenCancelledBy(t, last.fence), child) && m.delayForCancelledChildren(t, last.fence) == 0 {
+		m.touch(t)
+		t.State, t.Eligible = Ready, min(t.Eligible, m.now)
+	}
 }
 
 // finishCompensating finishes a task whose worker reports that nothing is left to undo.

@@ -280,12 +280,17 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 		cause = "left"
 	}
 	for _, t := range m.heldTasks(s) {
-		if t.State == Stopping {
+		isSagaCutOff := t.Stop == "cancelled" && t.onlyCompensates() && t.AfterKill == ""
+		if t.State == Stopping && !isSagaCutOff {
 			m.finishStopping(t)
 			continue
 		}
 		m.touch(t)
 		t.endAttempt(m.now, cause, "", 0)
+		if t.State == Stopping {
+			m.awaitCompensation(t)
+			continue
+		}
 		if cause != "closed" && cause != "removed" && cause != "left" && cause != "revoked" {
 			t.crash()
 		}

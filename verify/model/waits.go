@@ -363,7 +363,10 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 		wakeNow = m.needsWakeup(t, slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool { return s.fenceAtArrival < fence })) || wakeNow
 	}
 	t.State, t.suspended = Scheduled, true
-	if wakeNow {
+	if delay := m.delayForCancelledChildren(t, fence); delay > 0 {
+		t.suspended, t.wakeAt, t.handler.replayAt = false, 0, 0
+		t.Eligible = m.now + delay
+	} else if wakeNow {
 		m.wakePreferringLastWorker(t)
 	} else if t.handler.fence == fence && t.handler.resumableFence == fence {
 		m.wakeWithoutEvent(t)
@@ -378,6 +381,7 @@ func (m *Machine) notifyParent(t *Task) {
 	if caller == nil || caller.Terminal() {
 		return
 	}
+	m.endDelayForCancelledChild(t)
 	for _, w := range caller.calls() {
 		undone := t.State == Cancelled && (caller.Attempts == 0 || m.pendingReconciles[t.ID] != 0)
 		if w.task == t.ID && m.level >= 5 && (w.resume || undone) {

@@ -193,8 +193,8 @@ define("trip", (_, a) =>
     await a.waitSignal("approve");
     await a.callTask("hotel", hotel.call());
     onFailure("check out", () => effect(a, "check out"));
-    onFailure("void", () => effect(a, "void"));
     await a.step("ticket", () => (effect(a, "ticket"), until(() => times(a, "print") > 0)));
+    onFailure("void", () => effect(a, "void"));
   }),
 );
 

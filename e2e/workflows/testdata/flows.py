@@ -232,8 +232,8 @@ async def trip() -> None:
         await taskraft.wait_signal("approve")
         await hotel.step("hotel")
         undo.on_failure("check out", effect, "check out")
-        undo.on_failure("void", effect, "void")
         await taskraft.step("ticket", ticket)
+        undo.on_failure("void", effect, "void")
 
 
 @task

@@ -70,8 +70,7 @@ def child_effect(trial: Trial, parent: int, name: str) -> None:
 class Program:
     """One handler. Its sagas have no options, and add each compensation after its step, as the guide does.
 
-    A kill can come between an effect and its record. A cancelled child task may be running. In these cases
-    they add it before the step, as the guide advises.
+    For a child task that may be running when it is cancelled, they add it before the call, as the guide advises.
     """
 
     def __init__(self, trial: Trial) -> None:
@@ -125,7 +124,7 @@ class Program:
         async def do(saga: taskraft.Saga, i: int) -> None:
             if between[i] is not None:
                 await between[i]()
-            adds_first = trial.has_kills or names[i] in self.running_children
+            adds_first = names[i] in self.running_children
             if adds_first:
                 saga.on_failure(f"undo {names[i]}", undo, names[i])
             await steps[i]()

@@ -25,11 +25,14 @@ func handleTrip(ctx context.Context, _ none) (_ string, err error) {
 		return "", err
 	}
 	saga.OnFailure("check out", compensation("check out", 0))
-	saga.OnFailure("void", compensation("void", 0))
-	return worker.Step(ctx, "ticket", func(ctx context.Context) (string, error) {
+	ticket, err := worker.Step(ctx, "ticket", func(ctx context.Context) (string, error) {
 		defer awaitEffect(ctx, "print")
 		return effectStep("ticket")(ctx)
 	})
+	if err == nil {
+		saga.OnFailure("void", compensation("void", 0))
+	}
+	return ticket, err
 }
 
 func handleHotel(ctx context.Context, _ none) (_ bool, err error) {

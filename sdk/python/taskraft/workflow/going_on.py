@@ -43,10 +43,16 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "") -> N
         await sagas.compensate_cancelled(blocking)
     if steps.undo_error is not None:
         await steps.fail(steps.undo_error, blocking)
-    if sagas.awaits_cancellation and not steps.reruns.is_named(step):
+    if sagas.awaits_cancellation and not (step and (steps.reruns.is_named(step) or _may_have_been_cut_off(steps))):
         await sagas.meet_cancellation(blocking)
     if steps.unstarted:
         await steps.check_awaited(blocking)
+
+
+def _may_have_been_cut_off(steps: Steps) -> bool:
+    """Reports whether a new step of a cancelled task belongs to a saga, and may have been running in an attempt that was cut off."""
+    is_in_saga = block_of.get() is not None
+    return is_in_saga and bool(steps.attempt.assignment.get("cut_off")) and not steps.history.has_passed_cancellation
 
 
 def _end_cancelled_branch() -> None:
