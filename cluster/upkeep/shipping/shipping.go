@@ -30,7 +30,7 @@ const (
 	// interval between log uploads. A master that becomes the leader can then continue the uploads
 	// where the previous leader stopped.
 	retainedLogIntervals = 3
-	// deletionPollInterval is how often the uploader reads the state's list of recent deletions. It
+	// deletionPollInterval is how often a master reads the state's list of recent deletions. It
 	// is much shorter than the time in which bulk deletions can overflow that list.
 	deletionPollInterval = 100 * time.Millisecond
 	// staleBackupAge is the age of the newest restorable state at which cluster.AlarmBackupStale is
@@ -74,6 +74,7 @@ type Service struct {
 	// (retainedLogIntervals).
 	recentIndex atomic.Uint64
 	counters    chain.Counters
+	deletions   mirror.DeletionBuffer
 }
 
 // New returns a Service.
@@ -126,6 +127,10 @@ func (s *Service) Run(ctx context.Context) {
 	if s.Backups.Store != nil {
 		wg.Go(func() { s.trackRecentIndex(ctx) })
 	}
+	if s.Backups.Store != nil && s.Backups.History {
+		wg.Go(func() { s.trackDeletionsLoop(ctx) })
+		wg.Go(func() { s.trimDeletionsLoop(ctx) })
+	}
 	for ctx.Err() == nil {
 		l, changed := s.Leader.Get()
 		stop := func() { s.leaderSince.Store(nil) }
@@ -152,9 +157,8 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { shipper.Run(termCtx) })
 	if s.Backups.History {
-		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.counters, s.Log, s.History.Sources()...)
+		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.deletions, &s.counters, s.Log, s.History.Sources()...)
 		wg.Go(func() { s.uploadHistoryLoop(termCtx, uploader) })
-		wg.Go(func() { s.trackDeletionsLoop(termCtx, uploader) })
 		wg.Go(func() { s.saveDeletionsLoop(termCtx, uploader) })
 	}
 	s.shipper.Store(shipper)
@@ -199,12 +203,22 @@ func (s *Service) uploadHistoryLoop(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
-// trackDeletionsLoop passes the state's recent deletions to the uploader. It keeps up with bulk
+// trackDeletionsLoop buffers the state's recent deletions. It keeps up with bulk
 // deletions even if the backup store is slow or down.
-func (s *Service) trackDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
+func (s *Service) trackDeletionsLoop(ctx context.Context) {
 	for await.Sleep(ctx, deletionPollInterval) {
 		state := s.State.Archive()
-		u.RecordDeletions(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
+		s.deletions.Record(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
+	}
+}
+
+// trimDeletionsLoop keeps a follower's buffer of deletions small while the store works.
+func (s *Service) trimDeletionsLoop(ctx context.Context) {
+	for await.Sleep(ctx, time.Minute) {
+		if s.uploader.Load() == nil {
+			// The leader reports the store's failures. A hung file system must not hold up the shutdown.
+			_ = await.Call(ctx, func() error { return s.deletions.Trim(ctx, s.Backups.Repository, s.Dir.Identity().ClusterID) })
+		}
 	}
 }
 

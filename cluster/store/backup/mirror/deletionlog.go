@@ -42,6 +42,12 @@ type deletionLog struct {
 	listed bool
 	files  []chain.File // in ascending order
 
+	*DeletionBuffer
+}
+
+// DeletionBuffer holds the deletions that may not be saved yet. Every master has one, so that a new
+// leader can save the deletions of an outage of the store. The zero value is ready to use.
+type DeletionBuffer struct {
 	lastSaved atomic.Uint64
 	recentMu  sync.Mutex
 	// buffered holds the deletions that the replicated state retains, and the earlier ones that are
@@ -53,14 +59,30 @@ type deletionLog struct {
 // are numbered from 1.
 func (s State) oldestDeletionNumber() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
 
-// RecordDeletions buffers the deletions in s.Erasures until they are saved. It never waits for the
+// Record buffers the deletions in s.Erasures until they are saved. It never waits for the
 // store. The replicated state retains only the latest deletions, so the caller must call it often
 // enough not to miss any.
-func (u *Uploader) RecordDeletions(s State) { u.deletions.record(s) }
+func (l *DeletionBuffer) Record(s State) { l.record(s) }
+
+// Trim lets a follower's buffer drop the deletions that the leader has saved. It lists the store only
+// if the buffer has grown.
+func (l *DeletionBuffer) Trim(ctx context.Context, r chain.Repository, cluster string) error {
+	l.recentMu.Lock()
+	hasGrown := len(l.buffered.Erasures) > fsm.KeepErasures+deletionsPerFile
+	l.recentMu.Unlock()
+	if !hasGrown {
+		return nil
+	}
+	files, err := r.List(ctx, Dir(cluster))
+	if files, _ = splitDeletionFiles(files); len(files) > 0 {
+		l.lastSaved.Store(files[len(files)-1].Last)
+	}
+	return err
+}
 
 // record adds the deletions in s.Erasures to the buffer. It returns a copy of s whose Erasures are
 // all buffered deletions.
-func (l *deletionLog) record(s State) State {
+func (l *DeletionBuffer) record(s State) State {
 	l.recentMu.Lock()
 	defer l.recentMu.Unlock()
 	recent := &l.buffered

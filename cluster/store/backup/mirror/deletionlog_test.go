@@ -82,25 +82,34 @@ func TestEveryRestorePointHasItsTasksAfterManyDeletions(t *testing.T) {
 	})
 }
 
-func TestDeletionsDuringAnOutageAreSavedAfterIt(t *testing.T) {
+func TestDeletionsDuringAnOutageAreSavedByTheNextLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newEnvWithTasks(t, "abcd")
+		var nextLeader, follower DeletionBuffer
 		points := map[string]fsm.Archive{}
 		for i, remaining := range []string{"-bcd", "--cd", "---d"} {
 			b.deleteTask("abc"[i])
 			for range 3 {
 				b.eraseOthers(fsm.KeepErasures / 2)
-				b.uploader.RecordDeletions(State{Erased: b.erased, Erasures: b.erasures})
+				nextLeader.Record(State{Erased: b.erased, Erasures: b.erasures})
+				follower.Record(State{Erased: b.erased, Erasures: b.erasures})
 			}
 			points[remaining] = b.restorePoint()
 		}
+		b.uploader = NewUploader(b.cfg, "c", &nextLeader, new(chain.Counters), discardLogger, &b.fakeSource)
 		b.passAfter(time.Second)
 		for want, state := range points {
 			b.wantRestored(state, want, nil)
 		}
 		b.passAfter(time.Second)
-		if n := len(b.uploader.deletions.buffered.Erasures); n != fsm.KeepErasures {
-			t.Errorf("%d erasures stay in memory", n)
+		if err := follower.Trim(t.Context(), b.cfg.Repository, "c"); err != nil {
+			t.Fatal(err)
+		}
+		follower.Record(State{Erased: b.erased, Erasures: b.erasures})
+		for _, buffer := range []*DeletionBuffer{&nextLeader, &follower} {
+			if n := len(buffer.buffered.Erasures); n != fsm.KeepErasures {
+				t.Errorf("%d erasures stay in memory", n)
+			}
 		}
 	})
 }

@@ -39,7 +39,7 @@ type State struct {
 	Erasures []*fsmpb.Erasure // the latest deletions, oldest first
 }
 
-// Uploader backs up the history during one term of a leader. Only Age, RecordDeletions and
+// Uploader backs up the history during one term of a leader. Only Age and
 // SaveDeletions are safe for concurrent use.
 type Uploader struct {
 	cfg           chain.Config
@@ -71,8 +71,11 @@ type storedFile struct {
 // NewUploader returns an Uploader for a master that has just become the leader. Sources whose items
 // name their task's queue must come before the others, such as stored output. Purging learns from
 // the former which tasks belong to a deleted queue.
-func NewUploader(cfg chain.Config, cluster string, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
-	return &Uploader{cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log, unneededSince: map[chain.File]time.Time{}}
+func NewUploader(cfg chain.Config, cluster string, deletions *DeletionBuffer, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
+	return &Uploader{
+		cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log,
+		deletions: deletionLog{DeletionBuffer: deletions}, unneededSince: map[chain.File]time.Time{},
+	}
 }
 
 // Age returns how long ago the Uploader last succeeded. It keeps growing while calls of Pass fail
