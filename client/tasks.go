@@ -441,7 +441,8 @@ func (c *Client) Kill(ctx context.Context, id uint64, reason string) (taskraftv1
 	return resp.GetOutcome(), resp.GetTask(), err
 }
 
-// Delete deletes the record of a finished task, and frees its idempotency key.
+// Delete deletes the record of a finished task and of its child tasks. Its idempotency key stays
+// until it expires.
 func (c *Client) Delete(ctx context.Context, id uint64) error {
 	_, err := mutate(ctx, c, "delete task", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).DeleteTask(ctx, &taskraftv1.DeleteTaskRequest{Id: id, Call: call})

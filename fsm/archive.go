@@ -117,9 +117,9 @@ func (m *Machine) setArchive(c *fsmpb.SetArchive) Result {
 	return Result{Outcome: Accepted}
 }
 
-// eraseTask deletes a task from the archive, and frees its request id.
+// eraseTask deletes a task from the archive. Below feature level 8, it also frees its request id.
 func (m *Machine) eraseTask(id uint64, requestID string) {
-	if r := m.requests.ofTask(requestID, id); r != nil {
+	if r := m.requests.ofTask(requestID, id); r != nil && !m.atLevel(feature.KeptKeys) {
 		m.deleteRequestRecord(r)
 	}
 	m.recordErasure(&fsmpb.Erasure{Task: id})

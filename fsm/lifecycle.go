@@ -575,8 +575,9 @@ func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	if old.State == Stopping {
 		m.emitAttemptInvalidated(old, cause)
 		if old.StopCause == CauseCancelled && old.MustCompensate() && old.AfterKill == 0 {
-			t := old.WithAttemptEnded(EndedAttempt{Cause: cause, At: m.now}) // for WasCutOffBeforeCancellation
-			m.queueForCompensation(q, old, t)
+			t := *old
+			t.EndAttempt(EndedAttempt{Cause: cause, At: m.now}) // for WasCutOffBeforeCancellation
+			m.queueForCompensation(q, old, &t)
 			return
 		}
 		m.finishStopping(q, old)
@@ -904,6 +905,7 @@ func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, 
 		followUps = takeFollowUps(t)
 		m.pinForFollowUps(t, followUps)
 		m.finishHistory(q, t)
+		m.noteUnarchivedKey(q, t)
 		t.ClearDeferral()
 	}
 	m.put(q, old, t)

@@ -12,6 +12,8 @@ import (
 
 // deadLimits holds the retention limits that apply to each of a queue's lists of dead letters.
 type deadLimits struct {
+	isMinimumAge bool // a task's own retention period applies only if it is longer than maxAge
+
 	maxAge   int64 // the age limit of dead letters that set no retain of their own
 	maxCount uint64
 	maxBytes byteLimit
@@ -37,6 +39,7 @@ func deadLimitsFromSettings(s *fsmpb.QueueSettings, level uint16) deadLimits {
 		maxCount: firstSet(nil, s.RetainDeadCount, count),
 		maxBytes: newByteLimit(s.RetainDeadBytes, bytes),
 
+		isMinimumAge:               level >= feature.DeadLetterAges,
 		evictsOversizedRecordFirst: s.RetainDeadBytes != nil && level >= feature.Weights,
 	}
 }
@@ -47,8 +50,11 @@ func (q *queueState) deadLimits() deadLimits {
 
 // ageLimit returns how long a dead letter is retained after it finishes.
 func (l deadLimits) ageLimit(o *Options) int64 {
-	if o.QueueRetain {
+	switch {
+	case o.QueueRetain:
 		return l.maxAge
+	case l.isMinimumAge:
+		return max(o.Retain, l.maxAge)
 	}
 	return o.Retain
 }

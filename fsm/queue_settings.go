@@ -179,6 +179,13 @@ func (m *Machine) raiseLevel(level uint16) {
 	if crosses(feature.Lifetimes) {
 		relistings = m.registerRepositionJobs(m.repositionJobsForLevel7Upgrade())
 	}
+	if crosses(feature.DeadLetterAges) {
+		m.queues.Scan(func(name string, _ *queueRecord) bool {
+			m.reorderDeadLetters(m.queueStates[name])
+			m.retention.indexQueue(m.queueStates[name])
+			return true
+		})
+	}
 	if crosses(feature.QueueRemoval) {
 		m.upgradeQueuesToLevel2()
 	}

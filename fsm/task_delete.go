@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// deleteTasks applies a Delete command. It removes finished tasks along with their request ids, and
-// broadcasts along with their targets.
+// deleteTasks applies a Delete command. It removes finished tasks, and broadcasts along with their
+// targets. From feature level 8 on, their request ids stay until they expire.
 func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
@@ -42,7 +42,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 // deleteTask removes a finished task before retention would.
 func (m *Machine) deleteTask(q *queueState, t *Task) {
 	m.workBudget--
-	if r := m.requestOf(t); r != nil {
+	if r := m.requestOf(t); r != nil && !m.atLevel(feature.KeptKeys) {
 		m.deleteRequestRecord(r)
 	}
 	for last := m.lastTarget(t); last != nil; last = m.lastTarget(t) {

@@ -22,6 +22,25 @@ func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
 	return id > t.ID
 }
 
+// MayHaveUnarchivedSuccessor reports whether a later task with the unique key of t may have finished,
+// although a search of the archive does not find it.
+func (m *Machine) MayHaveUnarchivedSuccessor(t *Task) bool {
+	id, _ := m.uniqueKeys.newestDeletedIDByKeySlot.Get(uint64(t.ScopedKeySlot()))
+	return id > t.ID
+}
+
+// noteUnarchivedKey is called for a task that has just finished. If a move or its own retention period keeps
+// it out of the archive, then its unique key is remembered as for a deletion. The settings of the key's
+// own queue need no note, because a retry reads them (see ArchivesSuccessOf).
+func (m *Machine) noteUnarchivedKey(q *queueState, t *Task) {
+	if t.Extras.UniqueKey == "" || !m.atLevel(feature.UnarchivedKeys) || (t.QueueRetain && t.KeyScope().Queue == t.Queue) {
+		return
+	}
+	if q.policy().archivePeriod(t.Options, classifyFinish(t)) < m.archive.Retain {
+		m.uniqueKeys.recordDeletion(t.ScopedKeySlot(), t.ID)
+	}
+}
+
 // onTaskDeleted handles the deletion of a task that retention had not removed yet. It remembers the
 // task's id for its unique key, and erases the task's error from its schedule's history.
 func (m *Machine) onTaskDeleted(t *Task) {

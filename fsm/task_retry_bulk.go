@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // retryInBulk retries one task of a bulk retry, and reports whether the task will run again.
@@ -80,4 +81,15 @@ func (m *Machine) resumesWithCaller(t *Task, deadRetry *fsmpb.DeadRetry) bool {
 		}
 	}
 	return false
+}
+
+// BulkRetryCovers reports whether a bulk retry that has begun at the time start applies to the archived task t.
+// It does if only a limit on counts or bytes has removed t from the state, and t is not stale.
+func (m *Machine) BulkRetryCovers(t *Task, start int64) bool {
+	settings := new(fsmpb.QueueSettings)
+	if q := m.queueStates[t.Queue]; q != nil {
+		settings = q.rec.settings
+	}
+	expiry := base.AddTime(t.FinishedAt, m.retentionPolicyFor(settings).ageLimit(t.Options, classifyFinish(t)))
+	return t.FinishedAt <= start && expiry > start && !m.isStale(t)
 }

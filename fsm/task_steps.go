@@ -55,6 +55,12 @@ func (m *Machine) finishHistory(q *queueState, t *Task) {
 		if !q.rec.settings.GetKeepSteps() {
 			done = withoutResults(s)
 		}
+		if m.atLevel(feature.KnownChildren) { // so that a deletion of the workflow finds them
+			done = slices.Clip(done)
+			for _, w := range s.Calls {
+				done = append(done, Step{StepKey: w.StepKey, Error: Cancelled.String() + ": " + ReasonCaller, At: m.now, LastFence: m.lastFence, Task: w.Task, Ends: w})
+			}
+		}
 		t.ReplaceSteps(done, nil)
 		if t.HasBlobs {
 			q.updateRequiredWorkerFeatures(t)

@@ -12,7 +12,7 @@ import (
 
 // uniqueKeyTable finds tasks by their unique keys.
 type uniqueKeyTable struct {
-	// newestDeletedIDByKeySlot maps each bucket of unique keys (Task.KeySlot) to the id of its
+	// newestDeletedIDByKeySlot maps each bucket of unique keys (Task.KeySlot, Task.ScopedKeySlot) to the id of its
 	// newest deleted task. See task_deleted.go.
 	newestDeletedIDByKeySlot ordered.Map[uint64, uint64]
 

@@ -279,26 +279,6 @@ func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) 
 	return &taskraftv1.KillTaskResponse{Outcome: toAPIOutcome(o), Task: t, Position: pos}, nil
 }
 
-// DeleteTask removes the record of a finished task.
-func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskRequest) (*taskraftv1.DeleteTaskResponse, error) {
-	var v violations
-	v.checkID(req.GetId())
-	cmd := newCommand(ctx, &v, req.GetCall())
-	if err := v.err(); err != nil {
-		return nil, err
-	}
-	deletion, err := s.newDeleteCommand(ctx, req.GetId())
-	if err != nil {
-		return nil, s.toStatus(err)
-	}
-	cmd.Kind = &fsmpb.Command_Delete{Delete: deletion}
-	_, _, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
-	if err != nil {
-		return nil, err
-	}
-	return &taskraftv1.DeleteTaskResponse{Position: pos}, nil
-}
-
 // proposeForTask proposes a command for one task, and returns the outcome and the task's updated
 // record. It converts a rejection to a status with an explanation.
 func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm.Outcome, *taskraftv1.Task, *taskraftv1.Position, error) {
@@ -392,7 +372,7 @@ const waitOrCancelAdvice = "wait for it, or cancel it"
 // deadKeyHolderMessage explains that a Dead task holds a unique key, and names the remedies.
 func deadKeyHolderMessage(holder uint64) string {
 	return fmt.Sprintf("task %d is DEAD, and keeps the unique key until it is resolved: "+
-		"continue it with taskraft task retry %[1]d, or discard it with taskraft task delete %[1]d", holder)
+		"continue it with taskraft task retry %[1]d, or discard it and its unhandled signals with taskraft task delete %[1]d", holder)
 }
 
 func deadKeyHolderError(holder uint64, meta map[string]string) error {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/testing/invariant"
 	"github.com/taskraft/taskraft/rpc/reason"
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -20,6 +21,15 @@ import (
 func archiveDead(t *testing.T, m *testMaster, queue string, payloads bool) {
 	t.Helper()
 	settings := &v1.QueueSettings{RetainDeadCount: new(uint64(0)), ArchivePayloads: &payloads}
+	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: queue, Settings: settings}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// neverArchiveDead makes the queue drop its dead tasks immediately.
+func neverArchiveDead(t *testing.T, m *testMaster, queue string) {
+	t.Helper()
+	settings := &v1.QueueSettings{RetainDeadCount: new(uint64(0)), Archive: new(v1.Archiving_ARCHIVING_NONE)}
 	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: queue, Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
@@ -83,12 +93,12 @@ func TestListsMergeStateAndArchive(t *testing.T) {
 	if err != nil || !page.GetTasks()[0].GetArchived() || len(page.GetTasks()[0].GetSpec().GetPayload()) == 0 {
 		t.Errorf("%v, %v", page, err)
 	}
-	for filter, want := range map[string]uint64{`text="müller 1"`: 1, "text=nobody": 0} {
+	for filter, want := range map[string]uint64{`text="müller 1"`: 3, "text=nobody": 0} {
 		if got, err := m.RetryTasks(t.Context(), &v1.RetryTasksRequest{Filter: filter}); err != nil || got.GetCount() != want {
 			t.Errorf("retry %s: %v, %v", filter, got, err)
 		}
 	}
-	if got := listIDs(t, m, "state=READY"); !slices.Equal(got, []uint64{3}) {
+	if got := listIDs(t, m, "state=READY"); !slices.Equal(got, []uint64{7, 5, 3}) { // task 5 has had the key of task 1
 		t.Errorf("retried %v", got)
 	}
 }
@@ -145,7 +155,8 @@ func TestDeletionReachesTheArchive(t *testing.T) {
 	first := submitKilled(t, m, &v1.TaskSpec{Queue: "a", RequestId: "r"})
 	second := submitKilled(t, m, &v1.TaskSpec{Queue: "a"})
 	ofQueue := submitKilled(t, m, &v1.TaskSpec{Queue: "b"})
-	promised := submitKilled(t, m, &v1.TaskSpec{Queue: "a", Retain: durationpb.New(1e12)})
+	neverArchiveDead(t, m, "c")
+	promised := submitKilled(t, m, &v1.TaskSpec{Queue: "c"})
 	if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: first}); err != nil || !got.GetDone() {
 		t.Errorf("%v, %v", got, err)
 	}
@@ -173,8 +184,8 @@ func TestDeletionReachesTheArchive(t *testing.T) {
 	if got := listIDs(t, m, ""); !slices.Equal(got, []uint64{second}) {
 		t.Errorf("left: %v", got)
 	}
-	if id := submit(t, m, &v1.TaskSpec{Queue: "a", RequestId: "r"}); id == first {
-		t.Error("the request id was not released")
+	if id := submit(t, m, &v1.TaskSpec{Queue: "a", RequestId: "r"}); id != first {
+		t.Error(invariant.Violation("S3", "the deletion has freed the idempotency key"))
 	}
 	if _, err := m.SetArchive(t.Context(), &v1.SetArchiveRequest{Retain: durationpb.New(0)}); err != nil {
 		t.Fatal(err)
@@ -225,9 +236,8 @@ func TestArchiveKeepsPermissions(t *testing.T) {
 
 func TestDeletingAForgottenTaskKeepsPermissions(t *testing.T) {
 	k := startKeyedMaster(t)
-	archiveDead(t, k.testMaster, "mail", true)
-	// its own retention keeps it out of the archive
-	id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "mail", Retain: durationpb.New(1e12)})
+	neverArchiveDead(t, k.testMaster, "mail")
+	id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "mail"})
 	for i, c := range []struct {
 		role   string
 		erases bool

@@ -153,22 +153,36 @@ func (s *Server) archivedTargets(ctx context.Context, broadcast *fsm.Task) (ids 
 		return nil, nil
 	}
 	q := archive.Query{
-		Low: broadcast.ID + 1, High: 1<<64 - 1, Filter: &fsmpb.TaskFilter{Queue: broadcast.Queue, Until: broadcast.FinishedAt + 1}, For: searchTimeout,
+		Low: broadcast.ID + 1, High: 1<<64 - 1, Filter: &fsmpb.TaskFilter{Queue: broadcast.Queue, Until: broadcast.FinishedAt + 1},
 		Match: func(t *fsm.Task) bool {
 			return t.Extras != nil && t.Extras.Target != nil && t.Extras.Target.Broadcast == broadcast.ID
 		},
 	}
-	for q.High >= q.Low {
-		found, err := s.node.SearchArchive(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		for _, r := range found.Records {
+	err = s.forEachArchivePage(ctx, q, func(page *archive.SearchResult) error {
+		for _, r := range page.Records {
 			ids = append(ids, r.ID)
 		}
-		q.High = found.Low - 1
+		return nil
+	})
+	return ids, err
+}
+
+// forEachArchivePage calls visit with all matches of a query, newest first. visit may raise the page's Low,
+// to see the records below it again.
+func (s *Server) forEachArchivePage(ctx context.Context, q archive.Query, visit func(*archive.SearchResult) error) error {
+	const pageSize = 256
+	q.Low, q.Limit, q.For = max(q.Low, 1), pageSize, searchTimeout
+	for q.High >= q.Low {
+		page, err := s.node.SearchArchive(ctx, q)
+		if err == nil {
+			err = visit(&page)
+		}
+		if err != nil || page.Low <= q.Low {
+			return err
+		}
+		q.High = page.Low - 1
 	}
-	return ids, nil
+	return nil
 }
 
 // mayHaveArchived reports whether the archive may have tasks of a queue by the time a command is

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -104,12 +105,17 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	if err := v.err(); err != nil {
 		return nil, err
 	}
+	start, each := time.Now(), &taskraftv1.RetryTaskRequest{Dependents: req.Dependents}
 	forecast, at, err := s.forecastDead(ctx, filter)
 	if err != nil {
 		return nil, s.toStatus(err)
 	}
 	if req.GetValidateOnly() {
-		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried, Position: at}, nil
+		evicted, err := s.retryEvicted(ctx, deadTaskFilter(filter), each, start, true)
+		if err != nil {
+			return nil, err
+		}
+		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried + evicted, Position: at}, nil
 	}
 	filter.Dependents = s.retriesDependents(ctx, req.Dependents) && s.hasFeatureLevel(ctx, feature.RetryDependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
@@ -120,10 +126,14 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	case res.Outcome != fsm.Accepted:
 		return nil, outcomeError(res.Outcome, nil)
 	}
+	evicted, err := s.retryEvicted(ctx, deadTaskFilter(filter), each, start, false)
+	if err != nil {
+		return nil, err
+	}
 	// res.Count includes the matching tasks that the state machine skips, so subtract the number of
 	// those that was counted beforehand. Returning forecast.Retried instead would be wrong for a
 	// repeated call, whose tasks have already been retried.
-	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count), Position: s.position(pos)}, nil
+	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count) + evicted, Position: s.position(pos)}, nil
 }
 
 // forecastPageSize is how many DEAD tasks forecastDead examines in one read of the state, so that

@@ -36,6 +36,8 @@ type taskFilter struct {
 	text      *textsearch.Needle // nil if the filter has no text term
 	uniqueKey fsm.KeyQuery
 	archived  *bool // nil matches tasks both in the state and in the archive
+
+	withoutKind bool // only tasks whose kind is empty match; see deadTaskFilter
 }
 
 // needsScan reports whether the filter has a term that requires reading each task.

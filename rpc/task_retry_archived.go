@@ -76,7 +76,7 @@ func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) erro
 	var key fsm.KeyQuery
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		key = m.UniqueKeyOf(t)
-		held, complete = m.TaskOfUniqueKey(key) != 0, m.ArchivesSuccessOf(t)
+		held, complete = m.TaskOfUniqueKey(key) != 0, m.ArchivesSuccessOf(t) && !m.MayHaveUnarchivedSuccessor(t)
 		deleted = m.MayHaveDeletedSuccessor(t)
 	})
 	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, uniqueKey: key}

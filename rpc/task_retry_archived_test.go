@@ -15,10 +15,11 @@ func TestArchivedVersionIsOutdatedByLiveArchivedOrDeletedSuccessor(t *testing.T)
 	m := startMaster(t)
 	archiveDead(t, m, "shop", true)
 	archiveDead(t, m, "archived", true)
+	neverArchiveDead(t, m, "unarchived")
 	for _, c := range []struct {
 		queue   string
 		deleted bool
-	}{{"kept", false}, {"archived", false}, {"kept", true}, {"archived", true}} {
+	}{{"kept", false}, {"archived", false}, {"kept", true}, {"archived", true}, {"unarchived", false}} {
 		key := fmt.Sprint(c)
 		older := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: key})
 		other := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: "other " + key})
@@ -72,5 +73,41 @@ func TestRetriedArchivedChildrenKeepGroupLimit(t *testing.T) {
 		if _, err := m.CancelTask(t.Context(), &v1.CancelTaskRequest{Id: first}); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestBulkRetriesCoverEvictedDeadLetters(t *testing.T) {
+	const tasks = 300 // more than one page of the archive
+	for name, retry := range map[string]func(m *testMaster, countOnly bool) (uint64, error){
+		"RetryDead": func(m *testMaster, countOnly bool) (uint64, error) {
+			resp, err := m.RetryDead(t.Context(), &v1.RetryDeadRequest{Filter: &v1.DeadFilter{Queue: "mail", Kind: new("")}, ValidateOnly: countOnly})
+			return resp.GetCount(), err
+		},
+		"RetryTasks": func(m *testMaster, countOnly bool) (uint64, error) {
+			resp, err := m.RetryTasks(t.Context(), &v1.RetryTasksRequest{Filter: "queue=mail id>=3", ValidateOnly: countOnly})
+			return resp.GetCount(), err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := startMaster(t)
+			archiveDead(t, m, "other", true)
+			settings := &v1.QueueSettings{RetainDeadCount: new(uint64(10))}
+			if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: "mail", Settings: settings}); err != nil {
+				t.Fatal(err)
+			}
+			submitKilled(t, m, &v1.TaskSpec{Queue: "other"})
+			submitKilled(t, m, &v1.TaskSpec{Queue: "mail", Kind: "other"})
+			for range tasks {
+				submitKilled(t, m, &v1.TaskSpec{Queue: "mail"})
+			}
+			for _, countOnly := range []bool{true, false} {
+				if count, err := retry(m, countOnly); count != tasks || err != nil {
+					t.Errorf("count only %v: got %d, %v, want %d", countOnly, count, err, tasks)
+				}
+			}
+			if dead := listIDs(t, m, "state=DEAD"); !slices.Equal(dead, []uint64{2, 1}) {
+				t.Errorf("the tasks %v are dead, want only those that do not match", dead)
+			}
+		})
 	}
 }

@@ -211,7 +211,7 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter, error) {
 	switch {
 	case f.archived != nil && *f.archived:
-		return nil, invalidFieldError("filter", "archived=true: bulk operations do not apply to archived tasks, but a retry by id does")
+		return nil, invalidFieldError("filter", "archived=true: leave it out, because a bulk retry covers the archived tasks within their retention period, and retry older ones by id")
 	case !f.needsScan():
 		return f.TaskFilter, nil
 	case !s.hasFeatureLevel(ctx, feature.Archive):

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -74,11 +75,18 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "a retry by filter")
 	}
+	start, unresolved := time.Now(), *filter
+	unresolved.TaskFilter = proto.CloneOf(filter.TaskFilter)
 	r, err := s.startSweep(ctx, cmd, filter, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count, Position: r.position, Warnings: v.warnings}, nil
+	each := &taskraftv1.RetryTaskRequest{Changes: req.GetChanges(), Dependents: req.Dependents}
+	evicted, err := s.retryEvicted(ctx, &unresolved, each, start, req.GetValidateOnly())
+	if err != nil {
+		return nil, err
+	}
+	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + evicted, Position: r.position, Warnings: v.warnings}, nil
 }
 
 // parseFilterForStates parses the filter of a bulk operation that applies only to the allowed

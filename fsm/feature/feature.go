@@ -140,4 +140,9 @@ const (
 	PassedSignals = 8 // signal-with-start keeps the key of a dead task, and its unreceived signals pass to a successor
 	ChosenSteps   = 8 // a retry with a new payload must say which steps a workflow keeps
 	WholeRetries  = 8 // a retry brings back dependents by default
+
+	DeadLetterAges = 8 // a task's own retention period does not shorten that of its dead letter
+	KeptKeys       = 8 // a deletion leaves the task's idempotency key
+	KnownChildren  = 8 // a workflow that succeeds records the child tasks that it leaves unfinished
+	UnarchivedKeys = 8 // a unique key is noted if the archive will lack its task, but not that task's neighbours
 )

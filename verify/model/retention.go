@@ -59,14 +59,14 @@ func (m *Machine) retainedUntil(t *Task) int64 {
 	if m.level >= 7 && t.usesQueueRetention { // the queue's current period applies if it is longer
 		asOther = max(asOther, pickOption(nil, settings.Retain, 24*hour))
 	}
-	if kind == otherRecord || (kind != keptForRetryRecord && !t.usesQueueRetention) {
+	if kind == otherRecord || (kind != keptForRetryRecord && !t.usesQueueRetention && m.level < 8) {
 		return t.Finished + asOther
 	}
 	asDead := pickOption(settings.RetainDead, settings.Retain, 14*24*hour)
 	if m.level >= 4 && settings.RetainDead == nil {
 		asDead = max(asDead, 14*24*hour)
 	}
-	if kind == keptForRetryRecord {
+	if kind == keptForRetryRecord || !t.usesQueueRetention {
 		return t.Finished + max(asDead, asOther)
 	}
 	return t.Finished + asDead

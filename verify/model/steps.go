@@ -262,6 +262,12 @@ func (m *Machine) finishSteps(t *Task) {
 	t.heldBack = false
 	t.handler = suspendedHandler{}
 	// No retry will resume the task's children, so the waits for them can be dropped.
+	if t.State == Succeeded && m.level >= 8 {
+		for _, w := range t.waits {
+			left := step{stepKey: w.stepKey, error: "CANCELLED: caller", task: w.task, at: m.now, fenceAtArrival: m.lastFence, wait: w}
+			t.steps = append(slices.Clip(t.steps), left)
+		}
+	}
 	if t.State == Succeeded || m.level < 4 {
 		t.waits = nil
 	}

@@ -222,7 +222,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 		}
 		switch {
 		case t == nil && c.GetArchived() && m.missingTaskOutcome(id) == "FORGOTTEN":
-			if key, q := m.requestOfTask(c.GetRequestId(), id); q != nil {
+			if key, q := m.requestOfTask(c.GetRequestId(), id); q != nil && m.level < 8 {
 				delete(m.requests, key)
 			}
 		case t == nil:
@@ -235,7 +235,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcome = "BATCH_UNFINISHED"
 		default:
 			m.discard(t)
-			if key, q := m.requestOfTask(t.RequestID, id); q != nil {
+			if key, q := m.requestOfTask(t.RequestID, id); q != nil && m.level < 8 {
 				delete(m.requests, key)
 			}
 		}

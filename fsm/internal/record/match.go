@@ -32,6 +32,16 @@ func (t *Task) Matches(f *fsmpb.TaskFilter) bool {
 
 const numUniqueKeyHashBuckets = 1 << 14
 
+// ScopedKeySlot is like KeySlot, but its numbers lie above those of KeySlot. The keys of one queue and
+// kind share a few of them, so that a busy queue leaves the others free.
+func (t *Task) ScopedKeySlot() uint32 {
+	const slotsPerScope = 64
+	if t.KeySlot() == 0 {
+		return 0
+	}
+	return 1 + numUniqueKeyHashBuckets + uint32((t.KeyScope().Hash()+uint64(t.KeySlot()%slotsPerScope))%numUniqueKeyHashBuckets)
+}
+
 // KeySlot hashes t's unique key to a number from 1 to numUniqueKeyHashBuckets, so that a deletion can be
 // recorded without storing the key. It returns 0 if t has no unique key.
 func (t *Task) KeySlot() uint32 {

@@ -251,7 +251,7 @@ export class Submitted<Result> {
     return toInfo(record, this.#keys);
   }
 
-  /** Deletes the record of a finished task, and releases its idempotency key. */
+  /** Deletes the record of a finished task and of its child tasks. Its idempotency key stays until it expires. */
   async delete(options: RequestOptions = {}): Promise<void> {
     requireOptions("delete()", options, REQUEST);
     await this.#masters.change("DELETE", `/v1/tasks/${this.id}`, undefined, options);

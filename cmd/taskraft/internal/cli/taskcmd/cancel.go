@@ -178,9 +178,10 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 		}
 	}
 	var sweep *taskraftv1.Sweep
+	var archived uint64 // the tasks that a retry has taken from the archive, which its sweep does not count
 	if n > 0 {
 		callCtx, cancel = a.CallContext(ctx)
-		id, _, err := s.start(callCtx)
+		id, matched, err := s.start(callCtx)
 		cancel()
 		if err != nil {
 			return err
@@ -188,8 +189,9 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 		if sweep, err = awaitSweep(ctx, a, c, id, s); err != nil {
 			return err
 		}
+		archived = matched - min(sweep.GetMatched(), matched)
 	}
-	handled := sweep.GetCancelled() + sweep.GetChanged()
+	handled := sweep.GetCancelled() + sweep.GetChanged() + archived
 	err = printCount(a, handled)
 	a.Info("%s %s", s.formatCount(handled), s.pastVerb)
 	switch {

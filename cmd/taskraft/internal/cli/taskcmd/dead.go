@@ -168,6 +168,7 @@ func deadRetryCommand(a *app.App) *cobra.Command {
 		Long: `Retry the DEAD tasks with the given ids, or all DEAD tasks that match the flags. The number
 of matches is shown first, and on a terminal you are asked to confirm. Dependent tasks that
 were cancelled because these tasks failed are retried too, and wait for their parents again.
+So are the matches that a full dead-letter queue has moved to the archive.
 
 A match stays DEAD, and is not counted, if its queue is full, if a later task has had its
 unique key, if it has expired, or if it is the child of a workflow that has gone on
