@@ -59,6 +59,9 @@ const restoreChunkBytes = 256 << 10
 // RestoreSnapshot restores the backup in r into this cluster. The cluster must be new: nothing may
 // ever have been submitted to it or configured in it. The restore is atomic. If the leader fails
 // during the call, the backup is read again from its start and sent to the next leader.
+//
+// The restored cluster is paused, because it would repeat the work that has finished since the
+// backup. [Client.ResumeCluster] starts it.
 func (c *Client) RestoreSnapshot(ctx context.Context, r io.ReadSeeker) (*taskraftv1.RestoreSnapshotResponse, error) {
 	return c.RestoreSnapshotWith(ctx, r, RestoreOptions{})
 }
@@ -68,18 +71,17 @@ type RestoreOptions struct {
 	// KeepTokens restores the backup's tokens, too. They work only if the new cluster has the old
 	// cluster's key. Some of them may have been revoked after the backup was taken.
 	KeepTokens bool
-	// Paused pauses every queue and every schedule of the backup, so that no task starts before
-	// you have inspected the result.
-	Paused bool
+	// Resume starts the restored cluster immediately. Use it if nothing has run since the backup.
+	Resume bool
 }
 
 // RestoreSnapshotWith is like [Client.RestoreSnapshot], with options.
 func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions) (*taskraftv1.RestoreSnapshotResponse, error) {
 	const op = "restore snapshot"
-	if o.Paused { // older masters would ignore the option, and start the tasks
+	if !o.Resume { // older masters would ignore the pause, and start the tasks
 		ctx = withRequiredLevel(ctx, feature.LoggedRestore)
 	}
-	first := &taskraftv1.SnapshotChunk{KeepTokens: o.KeepTokens, Paused: o.Paused, RestoreId: make([]byte, 16)}
+	first := &taskraftv1.SnapshotChunk{KeepTokens: o.KeepTokens, Paused: !o.Resume, RestoreId: make([]byte, 16)}
 	rand.Read(first.RestoreId)
 	var out *taskraftv1.RestoreSnapshotResponse
 	err := c.leaderConn.Do(ctx, func(tryCtx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -89,6 +91,17 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o Res
 		return err
 	})
 	return out, wrapError(op, err, true)
+}
+
+// ResumeCluster ends the pauses of queues, schedules and retention that a restore has added. Pauses
+// from before the backup, and those set since the restore, stay. It requires feature level 8.
+func (c *Client) ResumeCluster(ctx context.Context) (*taskraftv1.ResumeClusterResponse, error) {
+	var resp *taskraftv1.ResumeClusterResponse
+	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		resp, err = taskraftv1.NewClusterServiceClient(conn).ResumeCluster(ctx, new(taskraftv1.ResumeClusterRequest))
+		return err
+	})
+	return resp, wrapError("resume the cluster", err, true)
 }
 
 // sendBackup streams the whole backup to one master. first is the stream's opening message, which

@@ -117,6 +117,7 @@ func (w *frozenWorkload) level2Commands() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: "leaves"}}})
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{Count: 1000}}})
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_ResumeRestored{ResumeRestored: new(fsmpb.ResumeRestored)}})
 	w.tenants()
 	w.holdsAndApps()
 	w.scopesAndSuccessors()

@@ -60,6 +60,7 @@ func TestRestoreDrill(t *testing.T) {
 
 	next := newCluster(t)
 	t.Log(mustRunCLI(t, next, "snapshot", "restore", file))
+	t.Log(mustRunCLI(t, next, "cluster", "resume"))
 	restored := newClient(t, next.Addrs())
 	for id := range acked {
 		if _, err := restored.Get(withTimeout(t, time.Minute), id); err != nil {

@@ -162,6 +162,11 @@ func TestDisasterDrill(t *testing.T) {
 		c := newCluster(t, append(slices.Clone(flags), "--await-restore")...)
 		t.Logf("%s", snapshot(append([]string{"restore", "--masters", strings.Join(c.Addrs(), ",")}, args...)...))
 		restored := newClient(t, c.Addrs())
+		resumed, err := restored.ResumeCluster(ctx)
+		must(t, err)
+		if wasPaused := resumed.GetQueues() > 0; wasPaused != slices.Contains(args, "--until") {
+			t.Errorf("the restore %v has paused %d queues", args, resumed.GetQueues())
+		}
 		found := make(map[uint64]bool)
 		for task, err := range restored.List(ctx, "", client.WithLinearizable()) {
 			must(t, err)

@@ -53,7 +53,7 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 		t.Errorf("alarms before the restore: %s", alarms)
 	}
 	go func() {
-		_, err := app.RestoreSnapshotWith(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{Paused: true})
+		_, err := app.RestoreSnapshotWith(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{})
 		restored <- err
 	}()
 	must(t, localcluster.Poll(ctx, time.Millisecond, "the backup enters the log", func() bool {

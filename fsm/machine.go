@@ -333,6 +333,8 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 		return m.setLock(k.SetLock)
 	case *fsmpb.Command_SetArchive:
 		return m.setArchive(k.SetArchive)
+	case *fsmpb.Command_ResumeRestored:
+		return m.resumeRestored()
 	case *fsmpb.Command_SetRetention:
 		return m.setRetention(k.SetRetention)
 	case *fsmpb.Command_SetToken:

@@ -96,9 +96,10 @@ type queueRecord struct {
 	deadEvictedAt        int64
 	tasksMovedInMinusOut int64 // tasks moved into the queue, minus tasks moved out of it
 
-	retentionPaused bool        // retention removes no records until the queue is resumed
-	resumeAt        int64       // when the pause ends, or 0 if it has no end
-	hold, keyHold   HandlerHold // these may have ended
+	isPausedByRestore bool        // the pause outlasts resumeAt, until the cluster is resumed
+	retentionPaused   bool        // retention removes no records until the queue is resumed
+	resumeAt          int64       // when the pause ends, or 0 if it has no end
+	hold, keyHold     HandlerHold // these may have ended
 }
 
 // queueState is the in-memory state of a queue: its record, its settings in a form that is fast to

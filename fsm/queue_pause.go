@@ -6,7 +6,9 @@ package fsm
 // pauseQueue pauses a queue until resumeAt, or until it is resumed if resumeAt is 0. This replaces
 // the end of an earlier pause.
 func (m *Machine) pauseQueue(q *queueState, resumeAt int64) {
-	m.editQueue(q).isPaused = true
+	rec := m.editQueue(q)
+	rec.isPaused = true
+	rec.isPausedByRestore = false
 	m.setResumeAt(q, max(resumeAt, 0))
 }
 
@@ -15,6 +17,7 @@ func (m *Machine) pauseQueue(q *queueState, resumeAt int64) {
 func (m *Machine) resumeQueue(q *queueState) {
 	rec := m.editQueue(q)
 	rec.isPaused = false
+	rec.isPausedByRestore = false
 	rec.retentionPaused = false
 	m.setResumeAt(q, 0)
 	m.endHolds(q)
@@ -24,7 +27,7 @@ func (m *Machine) resumeQueue(q *queueState) {
 // paused stays paused, because it would delete records that nobody has examined yet.
 func (m *Machine) endTimedPause(q *queueState) {
 	m.workBudget--
-	m.editQueue(q).isPaused = false
+	m.editQueue(q).isPaused = q.rec.isPausedByRestore
 	m.setResumeAt(q, 0)
 	m.updateIdle(q)
 	m.emit(Event{Kind: QueueChanged, Name: q.rec.name})

@@ -23,9 +23,10 @@ type Schedule struct {
 	Overlap     Overlap
 	Jitter      int64 // each fire time's task is delayed by a pseudo-random duration below this
 	// StartAt and EndAt limit the fire times to [StartAt, EndAt). 0 means no limit.
-	StartAt, EndAt int64
-	RunAtCreate    bool // the creation of the schedule has also submitted a task
-	Paused         bool
+	StartAt, EndAt  int64
+	RunAtCreate     bool // the creation of the schedule has also submitted a task
+	Paused          bool
+	PausedByRestore bool // the pause ends when the restored cluster is resumed
 	// Maker is the Token.Number of the access token that last defined the schedule. It is 0 if the
 	// client had no token.
 	Maker uint64
@@ -132,7 +133,9 @@ func (s *Schedule) HasDefinition(c *fsmpb.SetSchedule) bool {
 // ownership allow that.
 func (m *Machine) redefineSchedule(old, s *Schedule, c *fsmpb.SetSchedule) Outcome {
 	if m.atLevel(feature.LastingPause) {
-		s.Paused = old.Paused || (s.Paused && c.GetReplace())
+		asksForPause := s.Paused && c.GetReplace()
+		s.Paused = old.Paused || asksForPause
+		s.PausedByRestore = old.PausedByRestore && !asksForPause
 	}
 	var outcome Outcome
 	switch {
@@ -210,6 +213,7 @@ func (s *Schedule) copyDefinition(from *Schedule) {
 	s.MaxMisfires = from.MaxMisfires
 	s.Overlap = from.Overlap
 	s.Paused = from.Paused
+	s.PausedByRestore = from.PausedByRestore
 }
 
 // queue returns the name of the queue that the schedule submits to.
@@ -277,11 +281,12 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	switch {
 	case !ok:
 		return Result{Outcome: NoSchedule}
-	case old.Paused == c.GetPaused():
+	case old.Paused == c.GetPaused() && !old.PausedByRestore:
 		return Result{Outcome: Duplicate}
 	}
 	s := *old
 	s.Paused = c.GetPaused()
+	s.PausedByRestore = false
 	m.putScheduleAndResetFireTimes(old, &s)
 	return Result{Outcome: Accepted}
 }

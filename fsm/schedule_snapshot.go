@@ -57,7 +57,7 @@ func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
 func encodeSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 	r := &fsmpb.ScheduleRecord{
 		Name: s.Name, Cron: s.Cron, TimeZone: s.TimeZone, Task: s.Task,
-		Misfire: uint32(s.Misfire), MaxMisfires: s.MaxMisfires, Overlap: uint32(s.Overlap), Paused: s.Paused,
+		Misfire: uint32(s.Misfire), MaxMisfires: s.MaxMisfires, Overlap: uint32(s.Overlap), Paused: s.Paused, PausedByRestore: s.PausedByRestore,
 		Version: s.Version, Planned: s.Planned, NextFire: s.NextFire, PlanFrom: s.PlanFrom, CaughtUp: s.CaughtUp,
 		CreatedAt: s.CreatedAt, UpdatedAt: s.UpdatedAt,
 		LastFire: s.LastFire, LastTask: s.LastTask, LastRefusal: uint32(s.LastRefusal),
@@ -78,7 +78,7 @@ func encodeSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 func decodeSchedule(r *fsmpb.ScheduleRecord) *Schedule {
 	s := &Schedule{
 		Name: r.Name, Cron: r.Cron, TimeZone: r.TimeZone, Task: r.Task,
-		Misfire: Misfire(r.Misfire), MaxMisfires: r.MaxMisfires, Overlap: Overlap(r.Overlap), Paused: r.Paused,
+		Misfire: Misfire(r.Misfire), MaxMisfires: r.MaxMisfires, Overlap: Overlap(r.Overlap), Paused: r.Paused, PausedByRestore: r.PausedByRestore,
 		Version: r.Version, Planned: r.Planned, NextFire: r.NextFire, PlanFrom: r.PlanFrom, CaughtUp: r.CaughtUp,
 		CreatedAt: r.CreatedAt, UpdatedAt: r.UpdatedAt,
 		LastFire: r.LastFire, LastTask: r.LastTask, LastRefusal: Outcome(r.LastRefusal),

@@ -299,6 +299,7 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 	q.rec.submittedCount, q.rec.removedTaskCount = r.SubmittedTotal, r.TrimmedTotal
 	q.rec.tokenBucketFullAt, q.rec.nextTokenAt = r.RateAt, r.RateDry
 	q.rec.deleting, q.rec.retentionPaused = r.Deleting, r.RetentionPaused
+	q.rec.isPausedByRestore = r.PausedByRestore
 	q.rec.deadEvicted, q.rec.deadEvictedAt = r.DeadEvicted, r.DeadEvictedAt
 	q.rec.trimmedBy = [...]uint64{TrimCount: r.TrimmedCount, TrimBytes: r.TrimmedBytes, TrimDeleted: r.TrimmedDeleted}
 	if r.IdleSince != 0 {
@@ -314,7 +315,7 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 		return err
 	}
 	return consistentIf(r.RateAt >= 0 && r.RateDry >= 0 && r.IdleSince >= 0 &&
-		r.ResumeAt >= 0 && (r.ResumeAt == 0 || r.Paused) &&
+		r.ResumeAt >= 0 && (r.ResumeAt == 0 || r.Paused) && (!r.PausedByRestore || r.Paused) &&
 		r.TrimmedTotal >= r.TrimmedCount+r.TrimmedBytes+r.TrimmedDeleted)
 }
 

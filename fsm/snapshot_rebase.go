@@ -125,20 +125,6 @@ func rebasedFence(last uint64, now int64) uint64 {
 	return max(last+minFenceStep, since/1000)
 }
 
-// pauseAll pauses every queue and every schedule. It also pauses each queue's retention, which
-// removes finished tasks.
-func (m *Machine) pauseAll() {
-	for _, name := range m.queues.Keys() {
-		if !m.queueStates[name].rec.deleting {
-			m.setQueue(&fsmpb.SetQueue{Queue: name, Paused: new(true)})
-			m.pauseRetention(m.queueStates[name])
-		}
-	}
-	for _, name := range m.schedules.records.Keys() {
-		m.pauseSchedule(&fsmpb.PauseSchedule{Schedule: name, Paused: true})
-	}
-}
-
 // rebaseTokens installs the access tokens of the cluster that a backup is restored into. Unless
 // keepBackupTokens is set, it drops the backup's tokens, because some of them may have been revoked
 // after the backup. The backup's tasks still contain its token numbers, so those numbers are not

@@ -24,7 +24,7 @@ func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.isReportedByName,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
 		Rounds: encodeRoundRobins(q.roundRobinByPriority), Spent: encodeKeyTimes(q.tokenBucketFullAtByKey), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
-		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused, ResumeAt: q.resumeAt,
+		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused, ResumeAt: q.resumeAt, PausedByRestore: q.isPausedByRestore,
 		Hold: holdToProto(q.hold), KeyHold: holdToProto(q.keyHold),
 	}
 }

@@ -203,9 +203,10 @@ func (m *Machine) closeUnauthorizedSessions(tokens ...*Token) {
 // start firing again once the token is gone.
 func (m *Machine) pauseSchedulesOf(token *Token, all bool) {
 	for _, old := range m.schedules.records.Values() {
-		if old.Maker == token.Number && !old.Paused && (all || !m.mayFire(token, old)) {
+		if old.Maker == token.Number && (!old.Paused || old.PausedByRestore) && (all || !m.mayFire(token, old)) {
 			s := *old
 			s.Paused = true
+			s.PausedByRestore = false
 			m.putScheduleAndResetFireTimes(old, &s)
 		}
 	}

@@ -116,6 +116,7 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.ClusterService/Finalize":           {role: rights.Admin, authorize: requireAllQueues, audited: true},
 	"/taskraft.v1.ClusterService/SaveSnapshot":       {role: rights.Backup, authorize: requireAllQueues, audited: true},
 	"/taskraft.v1.ClusterService/RestoreSnapshot":    {role: rights.Admin, authorize: requireAllQueues, audited: true},
+	"/taskraft.v1.ClusterService/ResumeCluster":      {role: rights.Admin, authorize: requireAllQueues, audited: true},
 	"/taskraft.v1.ClusterService/SetRetention":       {role: rights.Admin, authorize: requireAllQueues, audited: true},
 	"/taskraft.v1.ClusterService/SetArchive":         {role: rights.Admin, authorize: requireAllQueues, audited: true},
 	"/taskraft.v1.ClusterService/SetLock":            {authorize: requireClusterKey, audited: true},

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"errors"
 	"io"
 
@@ -10,6 +11,9 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/store/backup"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -103,3 +107,20 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 }
 
 var _ io.Reader = (*snapshotReader)(nil)
+
+// ResumeCluster ends the pauses that a restore has added.
+func (s *Server) ResumeCluster(ctx context.Context, _ *taskraftv1.ResumeClusterRequest) (*taskraftv1.ResumeClusterResponse, error) {
+	if !s.hasFeatureLevel(ctx, feature.RestorePauses) {
+		return nil, featureLevelError(feature.RestorePauses, "resuming a restored cluster")
+	}
+	cmd := newCommand(ctx, nil, nil)
+	cmd.Kind = &fsmpb.Command_ResumeRestored{ResumeRestored: new(fsmpb.ResumeRestored)}
+	res, _, err := s.node.Propose(ctx, cmd)
+	if err != nil {
+		return nil, s.toStatus(err)
+	}
+	if res.Outcome != fsm.Accepted {
+		return nil, outcomeError(res.Outcome, nil)
+	}
+	return &taskraftv1.ResumeClusterResponse{Queues: res.IDs[0], Schedules: res.IDs[1]}, nil
+}

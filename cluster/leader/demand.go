@@ -86,7 +86,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,
 		*fsmpb.Command_DrainWorker, *fsmpb.Command_RemoveWorker, *fsmpb.Command_SetPush,
 		*fsmpb.Command_SetQueue, *fsmpb.Command_DeleteQueue, *fsmpb.Command_SetRetention, *fsmpb.Command_SetArchive,
-		*fsmpb.Command_PauseSchedule, *fsmpb.Command_DeleteSchedule,
+		*fsmpb.Command_PauseSchedule, *fsmpb.Command_DeleteSchedule, *fsmpb.Command_ResumeRestored,
 		*fsmpb.Command_SetToken, *fsmpb.Command_RemoveToken, *fsmpb.Command_SetLock,
 		*fsmpb.Command_SetIssuer, *fsmpb.Command_RemoveIssuer, *fsmpb.Command_Login, *fsmpb.Command_Logout,
 		*fsmpb.Command_SetMember, *fsmpb.Command_RemoveMember, *fsmpb.Command_Finalize:

@@ -48,7 +48,7 @@ func TestClientsThroughRestore(t *testing.T) {
 	r.awaitOutput(map[string]string{"producer.py": "ready", "producer.mjs": "ready", "events": "created"})
 
 	r.replaceMasters()
-	_, err := s.client.RestoreSnapshotWith(r.ctx, bytes.NewReader(backup.Bytes()), client.RestoreOptions{})
+	_, err := s.client.RestoreSnapshotWith(r.ctx, bytes.NewReader(backup.Bytes()), client.RestoreOptions{Resume: true})
 	must(t, err)
 
 	must(t, <-submitted)

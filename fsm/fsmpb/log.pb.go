@@ -141,6 +141,7 @@ type Command struct {
 	//	*Command_WriteBlob
 	//	*Command_ReleaseAttachments
 	//	*Command_SaveProgress
+	//	*Command_ResumeRestored
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -661,6 +662,15 @@ func (x *Command) GetSaveProgress() *SaveProgress {
 	return nil
 }
 
+func (x *Command) GetResumeRestored() *ResumeRestored {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ResumeRestored); ok {
+			return x.ResumeRestored
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -865,6 +875,10 @@ type Command_SaveProgress struct {
 	SaveProgress *SaveProgress `protobuf:"bytes,98,opt,name=save_progress,json=saveProgress,proto3,oneof"` // feature.LastProgress
 }
 
+type Command_ResumeRestored struct {
+	ResumeRestored *ResumeRestored `protobuf:"bytes,99,opt,name=resume_restored,json=resumeRestored,proto3,oneof"` // feature.RestorePauses
+}
+
 func (*Command_Submit) isCommand_Kind() {}
 
 func (*Command_Assign) isCommand_Kind() {}
@@ -964,6 +978,8 @@ func (*Command_WriteBlob) isCommand_Kind() {}
 func (*Command_ReleaseAttachments) isCommand_Kind() {}
 
 func (*Command_SaveProgress) isCommand_Kind() {}
+
+func (*Command_ResumeRestored) isCommand_Kind() {}
 
 // Call identifies one call of one SDK client, so that a repeated call gets the outcome of the first
 // try.
@@ -6015,6 +6031,44 @@ func (x *SetRetention) GetBlobBytes() uint64 {
 	return 0
 }
 
+// ResumeRestored ends the pauses of queues, schedules and retention that a restore has added. A pause
+// from before the backup, or one that an operator has set since, stays.
+type ResumeRestored struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeRestored) Reset() {
+	*x = ResumeRestored{}
+	mi := &file_log_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeRestored) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeRestored) ProtoMessage() {}
+
+func (x *ResumeRestored) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeRestored.ProtoReflect.Descriptor instead.
+func (*ResumeRestored) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{60}
+}
+
 // SetArchive sets how long the masters archive the records that retention removes.
 type SetArchive struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6025,7 +6079,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6091,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6104,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetArchive) GetRetain() int64 {
@@ -6070,7 +6124,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6082,7 +6136,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6095,7 +6149,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetLock) GetLocked() bool {
@@ -6130,7 +6184,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6142,7 +6196,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6155,7 +6209,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetToken) GetName() string {
@@ -6242,7 +6296,7 @@ type TokenSecret struct {
 
 func (x *TokenSecret) Reset() {
 	*x = TokenSecret{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6308,7 @@ func (x *TokenSecret) String() string {
 func (*TokenSecret) ProtoMessage() {}
 
 func (x *TokenSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6321,7 @@ func (x *TokenSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSecret.ProtoReflect.Descriptor instead.
 func (*TokenSecret) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TokenSecret) GetId() []byte {
@@ -6309,7 +6363,7 @@ type RemoveToken struct {
 
 func (x *RemoveToken) Reset() {
 	*x = RemoveToken{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6321,7 +6375,7 @@ func (x *RemoveToken) String() string {
 func (*RemoveToken) ProtoMessage() {}
 
 func (x *RemoveToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6334,7 +6388,7 @@ func (x *RemoveToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveToken.ProtoReflect.Descriptor instead.
 func (*RemoveToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RemoveToken) GetName() string {
@@ -6391,7 +6445,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6403,7 +6457,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6416,7 +6470,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Issuer) GetName() string {
@@ -6544,7 +6598,7 @@ type IssuerRule struct {
 
 func (x *IssuerRule) Reset() {
 	*x = IssuerRule{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6556,7 +6610,7 @@ func (x *IssuerRule) String() string {
 func (*IssuerRule) ProtoMessage() {}
 
 func (x *IssuerRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6569,7 +6623,7 @@ func (x *IssuerRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerRule.ProtoReflect.Descriptor instead.
 func (*IssuerRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *IssuerRule) GetClaim() string {
@@ -6606,7 +6660,7 @@ type RemoveIssuer struct {
 
 func (x *RemoveIssuer) Reset() {
 	*x = RemoveIssuer{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6618,7 +6672,7 @@ func (x *RemoveIssuer) String() string {
 func (*RemoveIssuer) ProtoMessage() {}
 
 func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6631,7 +6685,7 @@ func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveIssuer.ProtoReflect.Descriptor instead.
 func (*RemoveIssuer) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RemoveIssuer) GetName() string {
@@ -6682,7 +6736,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6694,7 +6748,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6707,7 +6761,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Login) GetIssuer() string {
@@ -6777,7 +6831,7 @@ type Logout struct {
 
 func (x *Logout) Reset() {
 	*x = Logout{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +6843,7 @@ func (x *Logout) String() string {
 func (*Logout) ProtoMessage() {}
 
 func (x *Logout) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +6856,7 @@ func (x *Logout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Logout.ProtoReflect.Descriptor instead.
 func (*Logout) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Logout) GetSecretId() []byte {
@@ -6845,7 +6899,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6857,7 +6911,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6870,7 +6924,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{70}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetSchedule) GetSchedule() string {
@@ -7003,7 +7057,7 @@ type PauseSchedule struct {
 
 func (x *PauseSchedule) Reset() {
 	*x = PauseSchedule{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7015,7 +7069,7 @@ func (x *PauseSchedule) String() string {
 func (*PauseSchedule) ProtoMessage() {}
 
 func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7028,7 +7082,7 @@ func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseSchedule.ProtoReflect.Descriptor instead.
 func (*PauseSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{71}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PauseSchedule) GetSchedule() string {
@@ -7054,7 +7108,7 @@ type DeleteSchedule struct {
 
 func (x *DeleteSchedule) Reset() {
 	*x = DeleteSchedule{}
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7066,7 +7120,7 @@ func (x *DeleteSchedule) String() string {
 func (*DeleteSchedule) ProtoMessage() {}
 
 func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7079,7 +7133,7 @@ func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{72}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DeleteSchedule) GetSchedule() string {
@@ -7104,7 +7158,7 @@ type TriggerSchedule struct {
 
 func (x *TriggerSchedule) Reset() {
 	*x = TriggerSchedule{}
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7116,7 +7170,7 @@ func (x *TriggerSchedule) String() string {
 func (*TriggerSchedule) ProtoMessage() {}
 
 func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7129,7 +7183,7 @@ func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSchedule.ProtoReflect.Descriptor instead.
 func (*TriggerSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{73}
+	return file_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TriggerSchedule) GetSchedule() string {
@@ -7164,7 +7218,7 @@ type Fire struct {
 
 func (x *Fire) Reset() {
 	*x = Fire{}
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7176,7 +7230,7 @@ func (x *Fire) String() string {
 func (*Fire) ProtoMessage() {}
 
 func (x *Fire) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7189,7 +7243,7 @@ func (x *Fire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fire.ProtoReflect.Descriptor instead.
 func (*Fire) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{74}
+	return file_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Fire) GetItems() []*FireItem {
@@ -7219,7 +7273,7 @@ type FireItem struct {
 
 func (x *FireItem) Reset() {
 	*x = FireItem{}
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7231,7 +7285,7 @@ func (x *FireItem) String() string {
 func (*FireItem) ProtoMessage() {}
 
 func (x *FireItem) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7244,7 +7298,7 @@ func (x *FireItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireItem.ProtoReflect.Descriptor instead.
 func (*FireItem) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{75}
+	return file_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FireItem) GetSchedule() string {
@@ -7392,7 +7446,7 @@ type OpenBlob struct {
 
 func (x *OpenBlob) Reset() {
 	*x = OpenBlob{}
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7404,7 +7458,7 @@ func (x *OpenBlob) String() string {
 func (*OpenBlob) ProtoMessage() {}
 
 func (x *OpenBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7417,7 +7471,7 @@ func (x *OpenBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenBlob.ProtoReflect.Descriptor instead.
 func (*OpenBlob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76}
+	return file_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *OpenBlob) GetSize() uint32 {
@@ -7497,7 +7551,7 @@ type WriteBlob struct {
 
 func (x *WriteBlob) Reset() {
 	*x = WriteBlob{}
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7509,7 +7563,7 @@ func (x *WriteBlob) String() string {
 func (*WriteBlob) ProtoMessage() {}
 
 func (x *WriteBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7522,7 +7576,7 @@ func (x *WriteBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteBlob.ProtoReflect.Descriptor instead.
 func (*WriteBlob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77}
+	return file_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WriteBlob) GetUpload() uint64 {
@@ -7564,7 +7618,7 @@ type ReleaseAttachments struct {
 
 func (x *ReleaseAttachments) Reset() {
 	*x = ReleaseAttachments{}
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7576,7 +7630,7 @@ func (x *ReleaseAttachments) String() string {
 func (*ReleaseAttachments) ProtoMessage() {}
 
 func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7589,7 +7643,7 @@ func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseAttachments.ProtoReflect.Descriptor instead.
 func (*ReleaseAttachments) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78}
+	return file_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReleaseAttachments) GetTasks() []uint64 {
@@ -7613,7 +7667,7 @@ type SaveProgress struct {
 
 func (x *SaveProgress) Reset() {
 	*x = SaveProgress{}
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7679,7 @@ func (x *SaveProgress) String() string {
 func (*SaveProgress) ProtoMessage() {}
 
 func (x *SaveProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7692,7 @@ func (x *SaveProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveProgress.ProtoReflect.Descriptor instead.
 func (*SaveProgress) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{79}
+	return file_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SaveProgress) GetItems() []*AttemptProgress {
@@ -7664,7 +7718,7 @@ type AttemptProgress struct {
 
 func (x *AttemptProgress) Reset() {
 	*x = AttemptProgress{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7676,7 +7730,7 @@ func (x *AttemptProgress) String() string {
 func (*AttemptProgress) ProtoMessage() {}
 
 func (x *AttemptProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7689,7 +7743,7 @@ func (x *AttemptProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptProgress.ProtoReflect.Descriptor instead.
 func (*AttemptProgress) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{80}
+	return file_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AttemptProgress) GetTask() uint64 {
@@ -7747,7 +7801,7 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"\tlog.proto\x12\ftaskraft.fsm\"=\n" +
 	"\bCommands\x121\n" +
-	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xeb\x17\n" +
+	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xb4\x18\n" +
 	"\aCommand\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12&\n" +
 	"\x04call\x18\x02 \x01(\v2\x12.taskraft.fsm.CallR\x04call\x12\x14\n" +
@@ -7811,7 +7865,8 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"write_blob\x18` \x01(\v2\x17.taskraft.fsm.WriteBlobH\x00R\twriteBlob\x12S\n" +
 	"\x13release_attachments\x18a \x01(\v2 .taskraft.fsm.ReleaseAttachmentsH\x00R\x12releaseAttachments\x12A\n" +
-	"\rsave_progress\x18b \x01(\v2\x1a.taskraft.fsm.SaveProgressH\x00R\fsaveProgressB\x06\n" +
+	"\rsave_progress\x18b \x01(\v2\x1a.taskraft.fsm.SaveProgressH\x00R\fsaveProgress\x12G\n" +
+	"\x0fresume_restored\x18c \x01(\v2\x1c.taskraft.fsm.ResumeRestoredH\x00R\x0eresumeRestoredB\x06\n" +
 	"\x04kind\"\x81\x01\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12\x10\n" +
@@ -8338,7 +8393,8 @@ const file_log_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\"\n" +
 	"\n" +
 	"blob_bytes\x18\x02 \x01(\x04H\x00R\tblobBytes\x88\x01\x01B\r\n" +
-	"\v_blob_bytes\"$\n" +
+	"\v_blob_bytes\"\x10\n" +
+	"\x0eResumeRestored\"$\n" +
 	"\n" +
 	"SetArchive\x12\x16\n" +
 	"\x06retain\x18\x01 \x01(\x03R\x06retain\"!\n" +
@@ -8480,7 +8536,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),           // 0: taskraft.fsm.Commands
 	(*Command)(nil),            // 1: taskraft.fsm.Command
@@ -8542,32 +8598,33 @@ var file_log_proto_goTypes = []any{
 	(*RemoveMember)(nil),       // 57: taskraft.fsm.RemoveMember
 	(*Finalize)(nil),           // 58: taskraft.fsm.Finalize
 	(*SetRetention)(nil),       // 59: taskraft.fsm.SetRetention
-	(*SetArchive)(nil),         // 60: taskraft.fsm.SetArchive
-	(*SetLock)(nil),            // 61: taskraft.fsm.SetLock
-	(*SetToken)(nil),           // 62: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),        // 63: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),        // 64: taskraft.fsm.RemoveToken
-	(*Issuer)(nil),             // 65: taskraft.fsm.Issuer
-	(*IssuerRule)(nil),         // 66: taskraft.fsm.IssuerRule
-	(*RemoveIssuer)(nil),       // 67: taskraft.fsm.RemoveIssuer
-	(*Login)(nil),              // 68: taskraft.fsm.Login
-	(*Logout)(nil),             // 69: taskraft.fsm.Logout
-	(*SetSchedule)(nil),        // 70: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),      // 71: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),     // 72: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil),    // 73: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),               // 74: taskraft.fsm.Fire
-	(*FireItem)(nil),           // 75: taskraft.fsm.FireItem
-	(*OpenBlob)(nil),           // 76: taskraft.fsm.OpenBlob
-	(*WriteBlob)(nil),          // 77: taskraft.fsm.WriteBlob
-	(*ReleaseAttachments)(nil), // 78: taskraft.fsm.ReleaseAttachments
-	(*SaveProgress)(nil),       // 79: taskraft.fsm.SaveProgress
-	(*AttemptProgress)(nil),    // 80: taskraft.fsm.AttemptProgress
-	nil,                        // 81: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                        // 82: taskraft.fsm.OpenSession.SchedulesEntry
-	nil,                        // 83: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                        // 84: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                        // 85: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	(*ResumeRestored)(nil),     // 60: taskraft.fsm.ResumeRestored
+	(*SetArchive)(nil),         // 61: taskraft.fsm.SetArchive
+	(*SetLock)(nil),            // 62: taskraft.fsm.SetLock
+	(*SetToken)(nil),           // 63: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),        // 64: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),        // 65: taskraft.fsm.RemoveToken
+	(*Issuer)(nil),             // 66: taskraft.fsm.Issuer
+	(*IssuerRule)(nil),         // 67: taskraft.fsm.IssuerRule
+	(*RemoveIssuer)(nil),       // 68: taskraft.fsm.RemoveIssuer
+	(*Login)(nil),              // 69: taskraft.fsm.Login
+	(*Logout)(nil),             // 70: taskraft.fsm.Logout
+	(*SetSchedule)(nil),        // 71: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),      // 72: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),     // 73: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil),    // 74: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),               // 75: taskraft.fsm.Fire
+	(*FireItem)(nil),           // 76: taskraft.fsm.FireItem
+	(*OpenBlob)(nil),           // 77: taskraft.fsm.OpenBlob
+	(*WriteBlob)(nil),          // 78: taskraft.fsm.WriteBlob
+	(*ReleaseAttachments)(nil), // 79: taskraft.fsm.ReleaseAttachments
+	(*SaveProgress)(nil),       // 80: taskraft.fsm.SaveProgress
+	(*AttemptProgress)(nil),    // 81: taskraft.fsm.AttemptProgress
+	nil,                        // 82: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                        // 83: taskraft.fsm.OpenSession.SchedulesEntry
+	nil,                        // 84: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                        // 85: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                        // 86: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -8594,97 +8651,98 @@ var file_log_proto_depIdxs = []int32{
 	9,   // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
 	10,  // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
 	11,  // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
-	70,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
-	71,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
-	72,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
-	73,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
-	74,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
+	71,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
+	72,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
+	73,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
+	74,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
+	75,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
 	53,  // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
 	54,  // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
 	55,  // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
 	57,  // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
 	50,  // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
-	61,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
-	62,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
-	64,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
+	62,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
+	63,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
+	65,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
 	27,  // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
 	29,  // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
 	33,  // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
 	59,  // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
 	38,  // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
 	35,  // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
-	60,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
-	65,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
-	67,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
-	68,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
-	69,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
-	76,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
-	77,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
-	78,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
-	79,  // 51: taskraft.fsm.Command.save_progress:type_name -> taskraft.fsm.SaveProgress
-	5,   // 52: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
-	6,   // 53: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
-	4,   // 54: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
-	29,  // 55: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
-	12,  // 56: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
-	12,  // 57: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
-	14,  // 58: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
-	5,   // 59: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	5,   // 60: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
-	13,  // 61: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
-	5,   // 62: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
-	5,   // 63: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	6,   // 64: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
-	5,   // 65: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
-	12,  // 66: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
-	17,  // 67: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
-	5,   // 68: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
-	18,  // 69: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
-	20,  // 70: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	26,  // 71: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
-	21,  // 72: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	25,  // 73: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	26,  // 74: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	26,  // 75: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	24,  // 76: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	22,  // 77: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
-	13,  // 78: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	5,   // 79: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	28,  // 80: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	26,  // 81: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	24,  // 82: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	23,  // 83: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
-	31,  // 84: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	36,  // 85: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	36,  // 86: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	40,  // 87: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	36,  // 88: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	12,  // 89: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	41,  // 90: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	81,  // 91: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	13,  // 92: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	82,  // 93: taskraft.fsm.OpenSession.schedules:type_name -> taskraft.fsm.OpenSession.SchedulesEntry
-	41,  // 94: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	83,  // 95: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	45,  // 96: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	44,  // 97: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	51,  // 98: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	52,  // 99: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	84,  // 100: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	52,  // 101: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	85,  // 102: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	63,  // 103: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	66,  // 104: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
-	63,  // 105: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
-	5,   // 106: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	75,  // 107: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	77,  // 108: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
-	80,  // 109: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
-	110, // [110:110] is the sub-list for method output_type
-	110, // [110:110] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	61,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
+	66,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
+	68,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
+	69,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
+	70,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
+	77,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
+	78,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
+	79,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
+	80,  // 51: taskraft.fsm.Command.save_progress:type_name -> taskraft.fsm.SaveProgress
+	60,  // 52: taskraft.fsm.Command.resume_restored:type_name -> taskraft.fsm.ResumeRestored
+	5,   // 53: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
+	6,   // 54: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
+	4,   // 55: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
+	29,  // 56: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
+	12,  // 57: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
+	12,  // 58: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
+	14,  // 59: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
+	5,   // 60: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	5,   // 61: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
+	13,  // 62: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
+	5,   // 63: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,   // 64: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	6,   // 65: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
+	5,   // 66: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
+	12,  // 67: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
+	17,  // 68: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
+	5,   // 69: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
+	18,  // 70: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
+	20,  // 71: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
+	26,  // 72: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	21,  // 73: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
+	25,  // 74: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	26,  // 75: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	26,  // 76: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	24,  // 77: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	22,  // 78: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
+	13,  // 79: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,   // 80: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	28,  // 81: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	26,  // 82: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	24,  // 83: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	23,  // 84: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
+	31,  // 85: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	36,  // 86: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	36,  // 87: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	40,  // 88: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	36,  // 89: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12,  // 90: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	41,  // 91: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	82,  // 92: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13,  // 93: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	83,  // 94: taskraft.fsm.OpenSession.schedules:type_name -> taskraft.fsm.OpenSession.SchedulesEntry
+	41,  // 95: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	84,  // 96: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	45,  // 97: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	44,  // 98: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	51,  // 99: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	52,  // 100: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	85,  // 101: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	52,  // 102: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	86,  // 103: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	64,  // 104: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	67,  // 105: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	64,  // 106: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 107: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	76,  // 108: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	78,  // 109: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
+	81,  // 110: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
+	111, // [111:111] is the sub-list for method output_type
+	111, // [111:111] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -8743,6 +8801,7 @@ func file_log_proto_init() {
 		(*Command_WriteBlob)(nil),
 		(*Command_ReleaseAttachments)(nil),
 		(*Command_SaveProgress)(nil),
+		(*Command_ResumeRestored)(nil),
 	}
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
@@ -8759,7 +8818,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   86,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

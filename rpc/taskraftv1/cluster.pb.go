@@ -2017,6 +2017,94 @@ func (x *RestoreSnapshotResponse) GetRetentionPaused() bool {
 	return false
 }
 
+type ResumeClusterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeClusterRequest) Reset() {
+	*x = ResumeClusterRequest{}
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeClusterRequest) ProtoMessage() {}
+
+func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
+func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{28}
+}
+
+type ResumeClusterResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queues        uint64                 `protobuf:"varint,1,opt,name=queues,proto3" json:"queues,omitempty"`       // How many queues were resumed.
+	Schedules     uint64                 `protobuf:"varint,2,opt,name=schedules,proto3" json:"schedules,omitempty"` // How many schedules were resumed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeClusterResponse) Reset() {
+	*x = ResumeClusterResponse{}
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeClusterResponse) ProtoMessage() {}
+
+func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
+func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ResumeClusterResponse) GetQueues() uint64 {
+	if x != nil {
+		return x.Queues
+	}
+	return 0
+}
+
+func (x *ResumeClusterResponse) GetSchedules() uint64 {
+	if x != nil {
+		return x.Schedules
+	}
+	return 0
+}
+
 type WatchLeaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2025,7 +2113,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2125,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2138,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 type GetStateHashRequest struct {
@@ -2062,7 +2150,7 @@ type GetStateHashRequest struct {
 
 func (x *GetStateHashRequest) Reset() {
 	*x = GetStateHashRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2162,7 @@ func (x *GetStateHashRequest) String() string {
 func (*GetStateHashRequest) ProtoMessage() {}
 
 func (x *GetStateHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2175,7 @@ func (x *GetStateHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateHashRequest.ProtoReflect.Descriptor instead.
 func (*GetStateHashRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetStateHashRequest) GetIndex() uint64 {
@@ -2108,7 +2196,7 @@ type GetStateHashResponse struct {
 
 func (x *GetStateHashResponse) Reset() {
 	*x = GetStateHashResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2208,7 @@ func (x *GetStateHashResponse) String() string {
 func (*GetStateHashResponse) ProtoMessage() {}
 
 func (x *GetStateHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2221,7 @@ func (x *GetStateHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateHashResponse.ProtoReflect.Descriptor instead.
 func (*GetStateHashResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetStateHashResponse) GetIndex() uint64 {
@@ -2165,7 +2253,7 @@ type GetStateDigestRequest struct {
 
 func (x *GetStateDigestRequest) Reset() {
 	*x = GetStateDigestRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[31]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2265,7 @@ func (x *GetStateDigestRequest) String() string {
 func (*GetStateDigestRequest) ProtoMessage() {}
 
 func (x *GetStateDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[31]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2278,7 @@ func (x *GetStateDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateDigestRequest.ProtoReflect.Descriptor instead.
 func (*GetStateDigestRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 type GetStateDigestResponse struct {
@@ -2204,7 +2292,7 @@ type GetStateDigestResponse struct {
 
 func (x *GetStateDigestResponse) Reset() {
 	*x = GetStateDigestResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[32]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2304,7 @@ func (x *GetStateDigestResponse) String() string {
 func (*GetStateDigestResponse) ProtoMessage() {}
 
 func (x *GetStateDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[32]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2317,7 @@ func (x *GetStateDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateDigestResponse.ProtoReflect.Descriptor instead.
 func (*GetStateDigestResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetStateDigestResponse) GetIndex() uint64 {
@@ -2268,7 +2356,7 @@ type BlobStatus struct {
 
 func (x *BlobStatus) Reset() {
 	*x = BlobStatus{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[33]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2368,7 @@ func (x *BlobStatus) String() string {
 func (*BlobStatus) ProtoMessage() {}
 
 func (x *BlobStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[33]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2381,7 @@ func (x *BlobStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobStatus.ProtoReflect.Descriptor instead.
 func (*BlobStatus) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BlobStatus) GetMaxPayload() uint32 {
@@ -2348,7 +2436,7 @@ type TunnelMessage struct {
 
 func (x *TunnelMessage) Reset() {
 	*x = TunnelMessage{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[34]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2448,7 @@ func (x *TunnelMessage) String() string {
 func (*TunnelMessage) ProtoMessage() {}
 
 func (x *TunnelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[34]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2461,7 @@ func (x *TunnelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelMessage.ProtoReflect.Descriptor instead.
 func (*TunnelMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TunnelMessage) GetTo() string {
@@ -2562,7 +2650,11 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\rpaused_queues\x18n \x03(\tR\fpausedQueues\x12)\n" +
 	"\x10paused_schedules\x18o \x03(\tR\x0fpausedSchedules\x121\n" +
 	"\x14expired_dead_letters\x18\x82\x01 \x01(\x04R\x12expiredDeadLetters\x12*\n" +
-	"\x10retention_paused\x18\x83\x01 \x01(\bR\x0fretentionPaused\"\x14\n" +
+	"\x10retention_paused\x18\x83\x01 \x01(\bR\x0fretentionPaused\"\x16\n" +
+	"\x14ResumeClusterRequest\"M\n" +
+	"\x15ResumeClusterResponse\x12\x16\n" +
+	"\x06queues\x18\x01 \x01(\x04R\x06queues\x12\x1c\n" +
+	"\tschedules\x18\x02 \x01(\x04R\tschedules\"\x14\n" +
 	"\x12WatchLeaderRequest\"+\n" +
 	"\x13GetStateHashRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"s\n" +
@@ -2588,7 +2680,7 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"heldQueues\"3\n" +
 	"\rTunnelMessage\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data2\x97\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data2\xef\n" +
 	"\n" +
 	"\x0eClusterService\x12J\n" +
 	"\tGetStatus\x12\x1d.taskraft.v1.GetStatusRequest\x1a\x1e.taskraft.v1.GetStatusResponse\x12P\n" +
@@ -2603,7 +2695,8 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"SetArchive\x12\x1e.taskraft.v1.SetArchiveRequest\x1a\x1f.taskraft.v1.SetArchiveResponse\x12D\n" +
 	"\aCompact\x12\x1b.taskraft.v1.CompactRequest\x1a\x1c.taskraft.v1.CompactResponse\x12N\n" +
 	"\fSaveSnapshot\x12 .taskraft.v1.SaveSnapshotRequest\x1a\x1a.taskraft.v1.SnapshotChunk0\x01\x12U\n" +
-	"\x0fRestoreSnapshot\x12\x1a.taskraft.v1.SnapshotChunk\x1a$.taskraft.v1.RestoreSnapshotResponse(\x01\x12I\n" +
+	"\x0fRestoreSnapshot\x12\x1a.taskraft.v1.SnapshotChunk\x1a$.taskraft.v1.RestoreSnapshotResponse(\x01\x12V\n" +
+	"\rResumeCluster\x12!.taskraft.v1.ResumeClusterRequest\x1a\".taskraft.v1.ResumeClusterResponse\x12I\n" +
 	"\vWatchLeader\x12\x1f.taskraft.v1.WatchLeaderRequest\x1a\x17.taskraft.v1.LeaderInfo0\x01\x12D\n" +
 	"\x06Tunnel\x12\x1a.taskraft.v1.TunnelMessage\x1a\x1a.taskraft.v1.TunnelMessage(\x010\x01\x12Y\n" +
 	"\x0eGetStateDigest\x12\".taskraft.v1.GetStateDigestRequest\x1a#.taskraft.v1.GetStateDigestResponse\x12S\n" +
@@ -2622,7 +2715,7 @@ func file_taskraft_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_cluster_proto_rawDescData
 }
 
-var file_taskraft_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_taskraft_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_taskraft_v1_cluster_proto_goTypes = []any{
 	(*Member)(nil),                     // 0: taskraft.v1.Member
 	(*GetStatusRequest)(nil),           // 1: taskraft.v1.GetStatusRequest
@@ -2652,48 +2745,50 @@ var file_taskraft_v1_cluster_proto_goTypes = []any{
 	(*SaveSnapshotRequest)(nil),        // 25: taskraft.v1.SaveSnapshotRequest
 	(*SnapshotChunk)(nil),              // 26: taskraft.v1.SnapshotChunk
 	(*RestoreSnapshotResponse)(nil),    // 27: taskraft.v1.RestoreSnapshotResponse
-	(*WatchLeaderRequest)(nil),         // 28: taskraft.v1.WatchLeaderRequest
-	(*GetStateHashRequest)(nil),        // 29: taskraft.v1.GetStateHashRequest
-	(*GetStateHashResponse)(nil),       // 30: taskraft.v1.GetStateHashResponse
-	(*GetStateDigestRequest)(nil),      // 31: taskraft.v1.GetStateDigestRequest
-	(*GetStateDigestResponse)(nil),     // 32: taskraft.v1.GetStateDigestResponse
-	(*BlobStatus)(nil),                 // 33: taskraft.v1.BlobStatus
-	(*TunnelMessage)(nil),              // 34: taskraft.v1.TunnelMessage
-	nil,                                // 35: taskraft.v1.GetStatusResponse.CountersEntry
-	(*durationpb.Duration)(nil),        // 36: google.protobuf.Duration
-	(*LeaderInfo)(nil),                 // 37: taskraft.v1.LeaderInfo
-	(*timestamppb.Timestamp)(nil),      // 38: google.protobuf.Timestamp
-	(*Position)(nil),                   // 39: taskraft.v1.Position
+	(*ResumeClusterRequest)(nil),       // 28: taskraft.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),      // 29: taskraft.v1.ResumeClusterResponse
+	(*WatchLeaderRequest)(nil),         // 30: taskraft.v1.WatchLeaderRequest
+	(*GetStateHashRequest)(nil),        // 31: taskraft.v1.GetStateHashRequest
+	(*GetStateHashResponse)(nil),       // 32: taskraft.v1.GetStateHashResponse
+	(*GetStateDigestRequest)(nil),      // 33: taskraft.v1.GetStateDigestRequest
+	(*GetStateDigestResponse)(nil),     // 34: taskraft.v1.GetStateDigestResponse
+	(*BlobStatus)(nil),                 // 35: taskraft.v1.BlobStatus
+	(*TunnelMessage)(nil),              // 36: taskraft.v1.TunnelMessage
+	nil,                                // 37: taskraft.v1.GetStatusResponse.CountersEntry
+	(*durationpb.Duration)(nil),        // 38: google.protobuf.Duration
+	(*LeaderInfo)(nil),                 // 39: taskraft.v1.LeaderInfo
+	(*timestamppb.Timestamp)(nil),      // 40: google.protobuf.Timestamp
+	(*Position)(nil),                   // 41: taskraft.v1.Position
 }
 var file_taskraft_v1_cluster_proto_depIdxs = []int32{
-	36, // 0: taskraft.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	37, // 1: taskraft.v1.GetStatusResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	36, // 2: taskraft.v1.GetStatusResponse.fsync_p50:type_name -> google.protobuf.Duration
-	36, // 3: taskraft.v1.GetStatusResponse.fsync_p99:type_name -> google.protobuf.Duration
-	38, // 4: taskraft.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
-	35, // 5: taskraft.v1.GetStatusResponse.counters:type_name -> taskraft.v1.GetStatusResponse.CountersEntry
-	39, // 6: taskraft.v1.GetStatusResponse.position:type_name -> taskraft.v1.Position
-	36, // 7: taskraft.v1.GetStatusResponse.cluster_time_offset:type_name -> google.protobuf.Duration
+	38, // 0: taskraft.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	39, // 1: taskraft.v1.GetStatusResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	38, // 2: taskraft.v1.GetStatusResponse.fsync_p50:type_name -> google.protobuf.Duration
+	38, // 3: taskraft.v1.GetStatusResponse.fsync_p99:type_name -> google.protobuf.Duration
+	40, // 4: taskraft.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	37, // 5: taskraft.v1.GetStatusResponse.counters:type_name -> taskraft.v1.GetStatusResponse.CountersEntry
+	41, // 6: taskraft.v1.GetStatusResponse.position:type_name -> taskraft.v1.Position
+	38, // 7: taskraft.v1.GetStatusResponse.cluster_time_offset:type_name -> google.protobuf.Duration
 	5,  // 8: taskraft.v1.GetStatusResponse.plain_callers:type_name -> taskraft.v1.PlainCaller
 	6,  // 9: taskraft.v1.GetStatusResponse.handshake_failures:type_name -> taskraft.v1.HandshakeFailure
 	4,  // 10: taskraft.v1.GetStatusResponse.archive:type_name -> taskraft.v1.ArchiveStatus
 	3,  // 11: taskraft.v1.GetStatusResponse.history_copy:type_name -> taskraft.v1.HistoryCopy
-	33, // 12: taskraft.v1.GetStatusResponse.blobs:type_name -> taskraft.v1.BlobStatus
-	36, // 13: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
-	38, // 14: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
-	38, // 15: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
-	38, // 16: taskraft.v1.ArchiveStatus.tasks_removed_until:type_name -> google.protobuf.Timestamp
-	38, // 17: taskraft.v1.ArchiveStatus.values_removed_until:type_name -> google.protobuf.Timestamp
-	38, // 18: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
-	38, // 19: taskraft.v1.HandshakeFailure.last:type_name -> google.protobuf.Timestamp
+	35, // 12: taskraft.v1.GetStatusResponse.blobs:type_name -> taskraft.v1.BlobStatus
+	38, // 13: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
+	40, // 14: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
+	40, // 15: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
+	40, // 16: taskraft.v1.ArchiveStatus.tasks_removed_until:type_name -> google.protobuf.Timestamp
+	40, // 17: taskraft.v1.ArchiveStatus.values_removed_until:type_name -> google.protobuf.Timestamp
+	40, // 18: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
+	40, // 19: taskraft.v1.HandshakeFailure.last:type_name -> google.protobuf.Timestamp
 	0,  // 20: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
-	39, // 21: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
-	37, // 22: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	41, // 21: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
+	39, // 22: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
 	0,  // 23: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
-	37, // 24: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	36, // 25: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
-	39, // 26: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
-	39, // 27: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
+	39, // 24: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	38, // 25: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
+	41, // 26: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
+	41, // 27: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
 	1,  // 28: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
 	7,  // 29: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
 	9,  // 30: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
@@ -2706,28 +2801,30 @@ var file_taskraft_v1_cluster_proto_depIdxs = []int32{
 	23, // 37: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
 	25, // 38: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
 	26, // 39: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
-	28, // 40: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
-	34, // 41: taskraft.v1.ClusterService.Tunnel:input_type -> taskraft.v1.TunnelMessage
-	31, // 42: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
-	29, // 43: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
-	2,  // 44: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
-	8,  // 45: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
-	10, // 46: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
-	12, // 47: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
-	14, // 48: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
-	16, // 49: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
-	18, // 50: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
-	20, // 51: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
-	22, // 52: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
-	24, // 53: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
-	26, // 54: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
-	27, // 55: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
-	37, // 56: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
-	34, // 57: taskraft.v1.ClusterService.Tunnel:output_type -> taskraft.v1.TunnelMessage
-	32, // 58: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
-	30, // 59: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
-	44, // [44:60] is the sub-list for method output_type
-	28, // [28:44] is the sub-list for method input_type
+	28, // 40: taskraft.v1.ClusterService.ResumeCluster:input_type -> taskraft.v1.ResumeClusterRequest
+	30, // 41: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
+	36, // 42: taskraft.v1.ClusterService.Tunnel:input_type -> taskraft.v1.TunnelMessage
+	33, // 43: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
+	31, // 44: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
+	2,  // 45: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
+	8,  // 46: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
+	10, // 47: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
+	12, // 48: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
+	14, // 49: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
+	16, // 50: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
+	18, // 51: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
+	20, // 52: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
+	22, // 53: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
+	24, // 54: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
+	26, // 55: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
+	27, // 56: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
+	29, // 57: taskraft.v1.ClusterService.ResumeCluster:output_type -> taskraft.v1.ResumeClusterResponse
+	39, // 58: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
+	36, // 59: taskraft.v1.ClusterService.Tunnel:output_type -> taskraft.v1.TunnelMessage
+	34, // 60: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
+	32, // 61: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
+	45, // [45:62] is the sub-list for method output_type
+	28, // [28:45] is the sub-list for method input_type
 	28, // [28:28] is the sub-list for extension type_name
 	28, // [28:28] is the sub-list for extension extendee
 	0,  // [0:28] is the sub-list for field type_name
@@ -2747,7 +2844,7 @@ func file_taskraft_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_cluster_proto_rawDesc), len(file_taskraft_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

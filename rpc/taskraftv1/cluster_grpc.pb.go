@@ -33,6 +33,7 @@ const (
 	ClusterService_Compact_FullMethodName            = "/taskraft.v1.ClusterService/Compact"
 	ClusterService_SaveSnapshot_FullMethodName       = "/taskraft.v1.ClusterService/SaveSnapshot"
 	ClusterService_RestoreSnapshot_FullMethodName    = "/taskraft.v1.ClusterService/RestoreSnapshot"
+	ClusterService_ResumeCluster_FullMethodName      = "/taskraft.v1.ClusterService/ResumeCluster"
 	ClusterService_WatchLeader_FullMethodName        = "/taskraft.v1.ClusterService/WatchLeader"
 	ClusterService_Tunnel_FullMethodName             = "/taskraft.v1.ClusterService/Tunnel"
 	ClusterService_GetStateDigest_FullMethodName     = "/taskraft.v1.ClusterService/GetStateDigest"
@@ -44,8 +45,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // ClusterService inspects and manages the cluster. The leader serves TransferLeadership,
-// AddMember, RemoveMember, Finalize, SetLock, SetRetention and SetArchive. For the status calls, every
-// master responds from its own state.
+// AddMember, RemoveMember, Finalize, SetLock, SetRetention, SetArchive and ResumeCluster. For the status
+// calls, every master responds from its own state.
 type ClusterServiceClient interface {
 	// GetStatus returns the status of the master that receives the call.
 	GetStatus(ctx context.Context, in *GetStatusRequest, opts ...grpc.CallOption) (*GetStatusResponse, error)
@@ -82,6 +83,9 @@ type ClusterServiceClient interface {
 	// RestoreSnapshot restores a backup into this cluster, in which nothing must ever have been
 	// submitted or configured. The leader serves it.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, RestoreSnapshotResponse], error)
+	// ResumeCluster ends the pauses of queues, schedules and retention that a restore has added. Pauses from before
+	// the backup, and those set since the restore, stay. Needs feature level 8.
+	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
 	// WatchLeader sends the current leader, and then every change of leader or of the masters.
 	WatchLeader(ctx context.Context, in *WatchLeaderRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LeaderInfo], error)
 	// Tunnel carries a connection to a port of any master, for a client that can reach only one address. The client sends
@@ -237,6 +241,16 @@ func (c *clusterServiceClient) RestoreSnapshot(ctx context.Context, opts ...grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotClient = grpc.ClientStreamingClient[SnapshotChunk, RestoreSnapshotResponse]
 
+func (c *clusterServiceClient) ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeClusterResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ResumeCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) WatchLeader(ctx context.Context, in *WatchLeaderRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LeaderInfo], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[2], ClusterService_WatchLeader_FullMethodName, cOpts...)
@@ -294,8 +308,8 @@ func (c *clusterServiceClient) GetStateHash(ctx context.Context, in *GetStateHas
 // for forward compatibility.
 //
 // ClusterService inspects and manages the cluster. The leader serves TransferLeadership,
-// AddMember, RemoveMember, Finalize, SetLock, SetRetention and SetArchive. For the status calls, every
-// master responds from its own state.
+// AddMember, RemoveMember, Finalize, SetLock, SetRetention, SetArchive and ResumeCluster. For the status
+// calls, every master responds from its own state.
 type ClusterServiceServer interface {
 	// GetStatus returns the status of the master that receives the call.
 	GetStatus(context.Context, *GetStatusRequest) (*GetStatusResponse, error)
@@ -332,6 +346,9 @@ type ClusterServiceServer interface {
 	// RestoreSnapshot restores a backup into this cluster, in which nothing must ever have been
 	// submitted or configured. The leader serves it.
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, RestoreSnapshotResponse]) error
+	// ResumeCluster ends the pauses of queues, schedules and retention that a restore has added. Pauses from before
+	// the backup, and those set since the restore, stay. Needs feature level 8.
+	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
 	// WatchLeader sends the current leader, and then every change of leader or of the masters.
 	WatchLeader(*WatchLeaderRequest, grpc.ServerStreamingServer[LeaderInfo]) error
 	// Tunnel carries a connection to a port of any master, for a client that can reach only one address. The client sends
@@ -390,6 +407,9 @@ func (UnimplementedClusterServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc
 }
 func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, RestoreSnapshotResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreSnapshot not implemented")
+}
+func (UnimplementedClusterServiceServer) ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeCluster not implemented")
 }
 func (UnimplementedClusterServiceServer) WatchLeader(*WatchLeaderRequest, grpc.ServerStreamingServer[LeaderInfo]) error {
 	return status.Error(codes.Unimplemented, "method WatchLeader not implemented")
@@ -622,6 +642,24 @@ func _ClusterService_RestoreSnapshot_Handler(srv interface{}, stream grpc.Server
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotServer = grpc.ClientStreamingServer[SnapshotChunk, RestoreSnapshotResponse]
 
+func _ClusterService_ResumeCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ResumeCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ResumeCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ResumeCluster(ctx, req.(*ResumeClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_WatchLeader_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchLeaderRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -722,6 +760,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Compact",
 			Handler:    _ClusterService_Compact_Handler,
+		},
+		{
+			MethodName: "ResumeCluster",
+			Handler:    _ClusterService_ResumeCluster_Handler,
 		},
 		{
 			MethodName: "GetStateDigest",

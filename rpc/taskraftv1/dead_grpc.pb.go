@@ -37,7 +37,7 @@ type DeadServiceClient interface {
 	// ListDeadGroups returns a page of DEAD tasks grouped by queue, kind and error.
 	ListDeadGroups(ctx context.Context, in *ListDeadGroupsRequest, opts ...grpc.CallOption) (*ListDeadGroupsResponse, error)
 	// RetryDead starts a new generation of every matching task that is DEAD when the call is
-	// applied.
+	// applied. That includes tasks that a full dead-letter queue has moved to the archive.
 	RetryDead(ctx context.Context, in *RetryDeadRequest, opts ...grpc.CallOption) (*RetryDeadResponse, error)
 }
 
@@ -90,7 +90,7 @@ type DeadServiceServer interface {
 	// ListDeadGroups returns a page of DEAD tasks grouped by queue, kind and error.
 	ListDeadGroups(context.Context, *ListDeadGroupsRequest) (*ListDeadGroupsResponse, error)
 	// RetryDead starts a new generation of every matching task that is DEAD when the call is
-	// applied.
+	// applied. That includes tasks that a full dead-letter queue has moved to the archive.
 	RetryDead(context.Context, *RetryDeadRequest) (*RetryDeadResponse, error)
 	mustEmbedUnimplementedDeadServiceServer()
 }

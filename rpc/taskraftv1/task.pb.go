@@ -861,7 +861,7 @@ type TaskSpec struct {
 	// See docs/guides/idempotency.md.
 	RequestId string `protobuf:"bytes,12,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// How long the task record is kept after the task has finished, from 1 second to a year. The queue
-	// also limits the number and size of records.
+	// also limits the number and size of records. A dead letter stays for at least its queue's period for dead letters.
 	// Default: the queue's setting, or 24 hours (14 days in the dead-letter queue).
 	Retain *durationpb.Duration `protobuf:"bytes,13,opt,name=retain,proto3" json:"retain,omitempty"`
 	// Routing: up to 16 labels that a worker must have to run the task.
@@ -5492,7 +5492,7 @@ func (x *RetryTasksRequest) GetCall() *Call {
 type RetryTasksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sweep         uint64                 `protobuf:"varint,1,opt,name=sweep,proto3" json:"sweep,omitempty"` // The id for GetSweep; 0 with validate_only.
-	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of matching tasks.
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of matching tasks. Those beyond the sweep's matched were archived, and are already retried.
 	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"` // As in RetryTaskResponse, also with validate_only.
 	unknownFields protoimpl.UnknownFields

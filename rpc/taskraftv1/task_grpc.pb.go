@@ -82,7 +82,8 @@ type TaskServiceClient interface {
 	RetryTask(ctx context.Context, in *RetryTaskRequest, opts ...grpc.CallOption) (*RetryTaskResponse, error)
 	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
 	// the order of their ids. It skips a task that has expired, or whose unique key a later task has had.
-	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
+	// It proceeds in the background, and GetSweep reports its progress. The call itself retries the matches that a limit on
+	// counts or bytes has archived within their retention period. Needs feature level 4.
 	RetryTasks(ctx context.Context, in *RetryTasksRequest, opts ...grpc.CallOption) (*RetryTasksResponse, error)
 	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
 	// task. Needs feature level 4.
@@ -90,7 +91,8 @@ type TaskServiceClient interface {
 	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied.
 	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
 	UpdateTasks(ctx context.Context, in *UpdateTasksRequest, opts ...grpc.CallOption) (*UpdateTasksResponse, error)
-	// DeleteTask deletes the record of a finished task, also from the archive, and releases its request id.
+	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
+	// stays until it expires.
 	DeleteTask(ctx context.Context, in *DeleteTaskRequest, opts ...grpc.CallOption) (*DeleteTaskResponse, error)
 	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,
@@ -423,7 +425,8 @@ type TaskServiceServer interface {
 	RetryTask(context.Context, *RetryTaskRequest) (*RetryTaskResponse, error)
 	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
 	// the order of their ids. It skips a task that has expired, or whose unique key a later task has had.
-	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
+	// It proceeds in the background, and GetSweep reports its progress. The call itself retries the matches that a limit on
+	// counts or bytes has archived within their retention period. Needs feature level 4.
 	RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error)
 	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
 	// task. Needs feature level 4.
@@ -431,7 +434,8 @@ type TaskServiceServer interface {
 	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied.
 	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
 	UpdateTasks(context.Context, *UpdateTasksRequest) (*UpdateTasksResponse, error)
-	// DeleteTask deletes the record of a finished task, also from the archive, and releases its request id.
+	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
+	// stays until it expires.
 	DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error)
 	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,

@@ -303,6 +303,7 @@ func callCluster(m *testMaster) {
 	}
 	m.wantProblem(m.call("POST", "/v1/cluster:retention", `{"retain_count": -1}`), 400, "MALFORMED_REQUEST", "retain_count")
 	m.wantStatus(200, "POST", "/v1/cluster:archive", `{"retain": "14d"}`)
+	m.wantStatus(200, "POST", "/v1/cluster:resume", `{}`)
 	m.wantProblem(m.call("POST", "/v1/cluster:archive", `{}`), 400, "INVALID_FIELD", "retain")
 	m.wantProblem(m.call("POST", "/v1/cluster:lock", `{"locked": true}`), 409, "LOCK_REFUSED", "has no cluster key")
 	m.wantProblem(m.call("POST", "/v1/cluster:transfer", `{"to": "n9"}`), 404, "MEMBER_NOT_FOUND", "n9")

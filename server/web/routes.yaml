@@ -276,6 +276,9 @@ http:
     - selector: taskraft.v1.ClusterService.SetArchive
       post: /v1/cluster:archive
       body: "*"
+    - selector: taskraft.v1.ClusterService.ResumeCluster
+      post: /v1/cluster:resume
+      body: "*"
     - selector: taskraft.v1.ClusterService.Compact
       post: /v1/cluster:compact
       body: "*"

@@ -361,6 +361,8 @@ func (m *Machine) applyCommand(c *fsmpb.Command) Result {
 			m.clusterRecordLimit = int(k.SetRetention.GetCount())
 		}
 		return Result{Outcome: "ACCEPTED", Count: uint64(m.maxClusterRecords())}
+	case *fsmpb.Command_ResumeRestored: // the model is never restored
+		return Result{Outcome: "ACCEPTED", IDs: []uint64{0, 0}}
 	case *fsmpb.Command_SetArchive:
 		m.archiving = k.SetArchive.GetRetain() > 0
 		if !m.archiving {

@@ -28,6 +28,7 @@ var addedFields = map[string]uint16{
 	"Command.write_blob":                feature.Blobs,
 	"Command.release_attachments":       feature.Blobs,
 	"Command.save_progress":             feature.LastProgress,
+	"Command.resume_restored":           feature.RestorePauses,
 	"Call.digest":                       feature.CallDigests,
 	"Submit.until":                      feature.ForgetRequests,
 	"Submit.maker":                      feature.CopyOwners,

@@ -112,6 +112,8 @@ func hasUnknownBodyField(c *fsmpb.Command) bool {
 		return HasUnknownFields(k.SetLock)
 	case *fsmpb.Command_SetArchive:
 		return HasUnknownFields(k.SetArchive)
+	case *fsmpb.Command_ResumeRestored:
+		return HasUnknownFields(k.ResumeRestored)
 	case *fsmpb.Command_SetRetention:
 		return HasUnknownFields(k.SetRetention)
 	case *fsmpb.Command_ForgetRequests:

@@ -64,8 +64,9 @@ class Options(TypedDict, total=False):
 
     retain: Duration
     """How long the task record is kept after the task has finished, from 1 second to a year. The
-    queue also limits the number and size of records. Default: the queue's setting, or 24
-    hours (14 days in the dead-letter queue)."""
+    queue also limits the number and size of records. A dead letter stays for at least its
+    queue's period for dead letters. Default: the queue's setting, or 24 hours (14 days in the
+    dead-letter queue)."""
 
     require: Mapping[str, str]
     """Routing: up to 16 labels that a worker must have to run the task. Default: none."""

@@ -21,7 +21,9 @@ before(async () => {
   master = await Master.open({ program: TASKRAFT, port: MASTER });
   const backup = join(PACKAGE, "tests", "testdata", "parked-7b749431.backup");
   execFileSync(TASKRAFT, ["snapshot", "restore", backup, "--masters", `127.0.0.1:${MASTER}`], { stdio: "pipe" });
-  await connect({ masters: [master.http] }).admin.finalize(8);
+  const { admin } = connect({ masters: [master.http] });
+  await admin.finalize(8);
+  await admin.resumeCluster();
   worker = new Worker(Object.values(definitions), { maxKept: 0, log: () => undefined });
 });
 after(async () => {

@@ -118,6 +118,10 @@ class ClusterCalls(Calls):
         """Sets how long the archive keeps finished tasks. 0 turns it off, and deletes it."""
         await self._change("POST", "/v1/cluster:archive", {"retain": duration(retain, "retain")}, timeout)
 
+    async def resume_cluster(self, *, timeout: Duration | None = None) -> None:
+        """Ends the pauses of queues, schedules and retention that a restore has added. Needs feature level 8."""
+        await self._change("POST", "/v1/cluster:resume", {}, timeout)
+
     async def _change(
         self, method: str, path: str, body: Any, timeout: Duration | None
     ) -> dict[str, Any]:
@@ -139,3 +143,4 @@ class ClusterCalls(Calls):
     set_retention_sync = blocking(set_retention)
     set_blob_bytes_sync = blocking(set_blob_bytes)
     set_archive_sync = blocking(set_archive)
+    resume_cluster_sync = blocking(resume_cluster)

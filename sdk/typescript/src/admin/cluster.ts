@@ -92,6 +92,11 @@ export class Admin {
     await this.#change("POST", "/v1/cluster:archive", { retain: retain === "off" ? "0s" : duration(retain) }, request);
   }
 
+  /** Ends the pauses of queues, schedules and retention that a restore has added. Needs feature level 8. */
+  async resumeCluster(options: RequestOptions = {}): Promise<void> {
+    await this.#change("POST", "/v1/cluster:resume", {}, checked("admin.resumeCluster()", options));
+  }
+
   /** Makes all masters require TLS, or allows plaintext again. */
   async setLock(locked: boolean, options: RequestOptions & { dryRun?: boolean } = {}): Promise<void> {
     const request = checked("admin.setLock()", options, { dryRun: boolean });

@@ -60,7 +60,8 @@ export interface Options {
   requestId?: string;
   /**
    * How long the task record is kept after the task has finished, from 1 second to a year. The queue also limits
-   * the number and size of records. Default: the queue's setting, or 24 hours (14 days in the dead-letter queue).
+   * the number and size of records. A dead letter stays for at least its queue's period for dead letters. Default:
+   * the queue's setting, or 24 hours (14 days in the dead-letter queue).
    */
   retain?: Duration;
   /** Routing: up to 16 labels that a worker must have to run the task. Default: none. */

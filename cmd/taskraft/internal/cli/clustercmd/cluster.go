@@ -25,7 +25,8 @@ import (
 func Command(a *app.App) *cobra.Command {
 	return a.Group("cluster", "Inspect the cluster and manage its masters",
 		startcmd.Command(a), clusterStatusCommand(a), clusterMembersCommand(a), clusterAddCommand(a), clusterRemoveCommand(a),
-		clusterHealthCommand(a), clusterTransferCommand(a), clusterFinalizeCommand(a), clusterRetentionCommand(a), clusterCompactCommand(a), clusterLockCommand(a), clusterUnlockCommand(a), clusterDigestCommand(a), clusterRecoverCommand(a))
+		clusterHealthCommand(a), clusterTransferCommand(a), clusterFinalizeCommand(a), clusterRetentionCommand(a), clusterCompactCommand(a), clusterLockCommand(a), clusterUnlockCommand(a), clusterDigestCommand(a), clusterRecoverCommand(a),
+		clusterResumeCommand(a))
 }
 
 func clusterStatusCommand(a *app.App) *cobra.Command {

@@ -113,7 +113,7 @@ func settingFields(q *taskraftv1.Queue) []string {
 			out = append(out, name, value)
 		}
 	}
-	add(q.GetRetentionPaused(), "retention", "paused by a restore, until the queue is resumed")
+	add(q.GetRetentionPaused(), "retention", "paused by a restore, until the queue or the cluster is resumed")
 	add(s.GetTimeout() != nil, "default timeout", s.GetTimeout().AsDuration().String())
 	add(s.GetStopGrace() != nil, "stop grace", s.GetStopGrace().AsDuration().String())
 	add(s != nil && s.Priority != nil, "default priority", strconv.Itoa(int(s.GetPriority())))

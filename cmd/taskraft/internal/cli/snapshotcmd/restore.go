@@ -20,6 +20,7 @@ import (
 func snapshotRestoreCommand(a *app.App) *cobra.Command {
 	var o client.RestoreOptions
 	var from storeFlags
+	var paused, isPausedSet bool
 	return a.Command(app.Spec{
 		Use: "restore FILE|- [flags]", Short: "Restore a backup into a new cluster",
 		Long: `Restore a backup into a new cluster, in which nothing has ever been submitted or
@@ -31,13 +32,16 @@ meanwhile, the command continues with the next leader.
 The cluster keeps its own id. Tasks that were running when the backup was taken are
 requeued, and task ids and fencing tokens continue far above the old cluster's.
 
+A restore from a file or with --until repeats the work that has finished since. The cluster
+therefore starts paused: cancel that work, and run taskraft cluster resume.
+
 With - the backup is read from standard input, and restored only if it is complete.
 
 With --store instead of a file, the latest state in a backup store is restored. Add --until
 for point-in-time recovery.`,
-		Example: "  taskraft snapshot restore monday.backup --paused\n  ssh vault cat monday.backup | taskraft snapshot restore -\n  taskraft snapshot restore --store /mnt/backups --until 10m",
+		Example: "  taskraft snapshot restore monday.backup\n  ssh vault cat monday.backup | taskraft snapshot restore -\n  taskraft snapshot restore --store /mnt/backups --until 10m",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
-			{Flag: "paused", Value: settings.Switch(&o.Paused), Doc: "pause every queue and schedule of the backup, so that no task starts and no record expires before you resume them"},
+			{Flag: "paused", Value: settings.OptionalSwitch(&paused, &isPausedSet), Doc: "start no task and expire no record until taskraft cluster resume; the default, except for the latest state of a store"},
 			{Flag: "keep-tokens", Value: settings.Switch(&o.KeepTokens), Doc: "also restore the backup's tokens, including any that were revoked later; both clusters must have the same key"},
 		}, replayRows(&from)),
 		Args: checkFileOrStore,
@@ -54,6 +58,10 @@ for point-in-time recovery.`,
 				return err
 			}
 			defer f.Close()
+			o.Resume = !paused
+			if !isPausedSet {
+				o.Resume = from.location != "" && from.until.IsZero()
+			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.RestoreSnapshotWith(ctx, f, o)
 				if err != nil {
@@ -63,7 +71,7 @@ for point-in-time recovery.`,
 				if from.location != "" && a.Printer().IsHumanReadable() {
 					a.Info("the archive, stored output and events are restored only if the masters have this store as their --backup-store: see taskraft cluster health")
 				}
-				return a.Printer().PrintObject(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, o.Paused) })
+				return a.Printer().PrintObject(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, !o.Resume) })
 			})
 		},
 	})
@@ -74,7 +82,7 @@ func warnOfExpired(a *app.App, resp *taskraftv1.RestoreSnapshotResponse) {
 	switch {
 	case resp.GetExpiredDeadLetters() == 0:
 	case resp.GetRetentionPaused():
-		a.Warn("the backup has %s, which retention deletes when you resume their queues: retry them, or raise --retain-dead first", expired)
+		a.Warn("the backup has %s, which retention deletes when you resume them: retry them, or raise --retain-dead first", expired)
 	default:
 		a.Warn("the backup has %s, which retention deletes now: to rescue them, restore it into a new cluster with --paused", expired)
 	}
@@ -87,7 +95,7 @@ func describeRestore(w io.Writer, resp *taskraftv1.RestoreSnapshotResponse, at t
 		text += "the state is that of " + at.Local().Format(time.RFC3339) + "\n"
 	}
 	if paused {
-		text += "all queues and schedules are paused: resume them with taskraft queue resume NAME and taskraft schedule resume NAME\n"
+		text += "the cluster is paused, because work that has finished since would run again: cancel that work, and run taskraft cluster resume\n"
 	}
 	if names := resp.GetPausedQueues(); len(names) > 0 {
 		text += "queues that were paused in the backup: " + strings.Join(names, ", ") + "\n"
