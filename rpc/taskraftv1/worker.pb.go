@@ -2660,7 +2660,11 @@ type Assignment struct {
 	StopGrace        *durationpb.Duration `protobuf:"bytes,78,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
 	TimeoutIsDefault bool                 `protobuf:"varint,79,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"` // Neither the task nor its queue has set the timeout. Always false below feature level 8.
 	// The task has lost several workers, so this worker gets no other task during the attempt. Do not wait for more to batch it with.
-	RunsAlone     bool `protobuf:"varint,80,opt,name=runs_alone,json=runsAlone,proto3" json:"runs_alone,omitempty"`
+	RunsAlone bool `protobuf:"varint,80,opt,name=runs_alone,json=runsAlone,proto3" json:"runs_alone,omitempty"`
+	// The task runs to compensate, and the attempt before its cancellation was cut off by a crash or a shutdown. The saga's
+	// steps that the handler calls before it gets anything later than the cancellation may have had their effects. Run them
+	// again, so that they are recorded and compensated.
+	CutOff        bool `protobuf:"varint,81,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2936,6 +2940,13 @@ func (x *Assignment) GetTimeoutIsDefault() bool {
 func (x *Assignment) GetRunsAlone() bool {
 	if x != nil {
 		return x.RunsAlone
+	}
+	return false
+}
+
+func (x *Assignment) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
 	}
 	return false
 }
@@ -5448,7 +5459,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\x9e\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xb7\n" +
 	"\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
@@ -5494,7 +5505,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"stop_grace\x18N \x01(\v2\x19.google.protobuf.DurationR\tstopGrace\x12,\n" +
 	"\x12timeout_is_default\x18O \x01(\bR\x10timeoutIsDefault\x12\x1d\n" +
 	"\n" +
-	"runs_alone\x18P \x01(\bR\trunsAlone\x1a9\n" +
+	"runs_alone\x18P \x01(\bR\trunsAlone\x12\x17\n" +
+	"\acut_off\x18Q \x01(\bR\x06cutOff\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +

@@ -184,6 +184,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.TimeoutIsDefault = f.Number() != 0
 		case 80:
 			m.RunsAlone = f.Number() != 0
+		case 81:
+			m.CutOff = f.Number() != 0
 		default:
 			return false
 		}
@@ -233,6 +235,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.duration(78, m.StopGrace)
 	w.Bool(79, m.TimeoutIsDefault)
 	w.Bool(80, m.RunsAlone)
+	w.Bool(81, m.CutOff)
 	return true
 }
 
@@ -265,7 +268,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 306
+	return n + 309
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -254,6 +254,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"runs_alone":`)
 		w.flag(m.RunsAlone)
 	}
+	if m.CutOff {
+		w.key(`"cut_off":`)
+		w.flag(m.CutOff)
+	}
 	w.close('}')
 }
 
