@@ -24,7 +24,7 @@ func TestConfinedWorker(t *testing.T) {
 	if _, err := programs.New(programs.Config{Allow: []string{"sh"}, Confine: true}); err != nil {
 		t.Skipf("not on this machine: %v", err)
 	}
-	c := newCluster(t)
+	c := newCluster(t, "--same-user=false")
 	cl := newClient(t, c.Addrs())
 	ctx := withTimeout(t, 2*time.Minute)
 	dir := t.TempDir()

@@ -197,3 +197,7 @@ func changeCmd(c *fsmpb.Change, ids ...uint64) *fsmpb.Command {
 func archiveCmd(retain int64) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: retain}}}
 }
+
+func resumeRestoredCmd() *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_ResumeRestored{ResumeRestored: new(fsmpb.ResumeRestored)}}
+}

@@ -91,6 +91,7 @@ func everyCommand() map[string]*fsmpb.Command {
 		"set_lock":      lockCmd(true),
 		"set_retention": retentionCmd(5000),
 		"set_archive":   archiveCmd(Hour),
+		"resume_restored": resumeRestoredCmd(),
 		"open_batch":    openBatchCmd(batch),
 		"stage_batch":   stageCmd(&fsmpb.StageBatch{Batch: 3, Offset: 1000, Digest: 77, Tasks: full}),
 		"commit_batch":  commitCmd(3, 10_000, 78),

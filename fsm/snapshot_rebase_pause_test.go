@@ -56,7 +56,7 @@ func TestResumingARestoredClusterKeepsOtherPauses(t *testing.T) {
 	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	wantPaused("after the restore", names, names)
 
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_ResumeRestored{ResumeRestored: new(fsmpb.ResumeRestored)}})
+	w.do(resumeRestoredCmd())
 	lasting := []string{"paused", "paused later"}
 	wantPaused("after the resumption", []string{"paused", "for a day", "paused later"}, lasting)
 	if w.m.queueStates["paused"].rec.retentionPaused {

@@ -305,6 +305,8 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 		return logoutCmd(o.positional[0])
 	case "retention":
 		return retentionCmd(s.parseNumber(o.positional[0]))
+	case "resume-restored":
+		return resumeRestoredCmd()
 	case "archive":
 		return archiveCmd(int64(o.num("days")) * oneDay)
 	case "lock":

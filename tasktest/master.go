@@ -14,6 +14,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/internal/security/localuser"
 	"github.com/taskraft/taskraft/internal/testing/testport"
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/server"
@@ -128,6 +129,8 @@ func (m *Master) startServer() (*server.Server, error) {
 	nodeCfg.Logger = m.cfg.Logger
 	apiCfg := rpc.DefaultConfig()
 	apiCfg.Logger = m.cfg.Logger
+	owner, _ := localuser.Self() // nil on a system that cannot tell users apart
+	nodeCfg.Owner, apiCfg.Owner = owner, owner
 	if m.cfg.MaxPayload > 0 {
 		apiCfg.MaxPayload = m.cfg.MaxPayload
 	}

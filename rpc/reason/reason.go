@@ -71,7 +71,7 @@ const (
 	// NoClusterKey: UNAUTHENTICATED. The cluster is locked, and the caller presented neither a token
 	// nor the cluster key. Provide one of them.
 	NoClusterKey = "NO_CLUSTER_KEY"
-	// OtherUser: UNAUTHENTICATED. The master runs with --same-user, and the caller is a different
+	// OtherUser: UNAUTHENTICATED. The master has no cluster key, and the caller is a different
 	// user. Run the client as the master's user.
 	OtherUser = "OTHER_USER"
 	// TokenRefused: UNAUTHENTICATED. The token is unknown, revoked, rotated, expired or corrupted;

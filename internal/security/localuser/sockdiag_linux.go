@@ -27,7 +27,7 @@ const (
 	uidOffset    = 64
 	inodeOffset  = 68
 
-	tcpEstablished = 1
+	tcpListen = 10
 )
 
 // responseTimeout limits the wait for the kernel, which normally responds before the request's
@@ -73,7 +73,7 @@ func encodeRequest(from, to netip.AddrPort) []byte {
 	if from.Addr().Is4() {
 		r[0] = unix.AF_INET
 	}
-	order.PutUint32(r[4:], 1<<tcpEstablished)
+	order.PutUint32(r[4:], ^uint32(1<<tcpListen)) // the states of interest
 	id := r[sockIDOffset:]
 	binary.BigEndian.PutUint16(id, from.Port())
 	binary.BigEndian.PutUint16(id[2:], to.Port())
@@ -84,7 +84,8 @@ func encodeRequest(from, to netip.AddrPort) []byte {
 }
 
 // parseResponse extracts the socket's owner from the kernel's response. It verifies the state and
-// addresses, because the kernel falls back to a listening socket if no connection matches.
+// addresses, because the kernel falls back to a listening socket if no connection matches. A socket
+// that its process has closed has no inode, and is reported as root's.
 func parseResponse(response []byte, from, to netip.AddrPort) (uid uint32, found bool, err error) {
 	messages, err := syscall.ParseNetlinkMessage(response)
 	if err != nil || len(messages) == 0 {
@@ -107,7 +108,7 @@ func parseResponse(response []byte, from, to netip.AddrPort) (uid uint32, found 
 	if len(b) < responseBytes {
 		return 0, false, unix.EBADMSG
 	}
-	if b[stateOffset] != tcpEstablished || order.Uint32(b[inodeOffset:]) == 0 {
+	if b[stateOffset] == tcpListen || order.Uint32(b[inodeOffset:]) == 0 {
 		return 0, false, nil
 	}
 	id := b[4:]

@@ -27,8 +27,7 @@ def level(request):
         if not Path(binary).exists():
             pytest.skip("this clone lacks the release")
     with testing.Master(binary, flags=["--raft-timing", "lan", "--await-restore"]) as master:
-        subprocess.run([binary, "snapshot", "restore", BACKUP, "--masters", master._grpc], check=True)
-        master.client.resume_cluster_sync()
+        subprocess.run([binary, "snapshot", "restore", BACKUP, "--paused=false", "--masters", master._grpc], check=True)
         assert master.client.masters.get("/v1/cluster/status")["feature_level"] >= request.param
         before = use(master.client)
         worker = taskraft.Worker(queues={"parked": 1}, max_kept=0)

@@ -17,11 +17,15 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
+// maxStateAge is the greatest age of a state whose metrics are exported. A healthy follower confirms
+// its state every 15 s, so it may miss one confirmation.
+const maxStateAge = 40 * time.Second
+
 // Node is the part of a master that the metrics are read from. *cluster.Node implements it.
 type Node interface {
 	Status() cluster.Status
 	Position() leader.Position
-	CaughtUp() bool
+	StateAge() time.Duration
 	Members(context.Context) []cluster.Member
 	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
 	QueueLatencies(func(*leader.QueueLatencies))
@@ -59,9 +63,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	collectOutput(s, &st.Output)
 	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and if no master has a store (node).", st.BackupAge.Seconds())
 	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and if no master has a store (node).", st.FullBackupAge.Seconds())
-	// Export nothing from the replicated state until this master has caught up. An old state would
-	// make counters decrease, and would trigger alerts about tasks that finished long ago.
-	if c.node.CaughtUp() {
+	// Export nothing from the replicated state while this master is behind or cut off. An old state
+	// would make counters decrease, and would trigger alerts about tasks that finished long ago.
+	if c.node.StateAge() < maxStateAge {
 		c.collectState(s)
 	}
 	c.collectQueueLatencies(s)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -67,6 +68,6 @@ func (fakeNode) QueueLatencies(visit func(*leader.QueueLatencies)) {
 func (fakeNode) Position() leader.Position                { return leader.Position{} }
 func (fakeNode) Members(context.Context) []cluster.Member { return make([]cluster.Member, 1) }
 func (fakeNode) CommitLatencies() leader.Histogram        { return leader.Histogram{} }
-func (fakeNode) CaughtUp() bool                           { return true }
+func (fakeNode) StateAge() time.Duration                  { return 0 }
 func (fakeNode) EstimateNow() int64                       { return 0 }
 func (fakeNode) EventStats() cluster.EventStats           { return cluster.EventStats{} }

@@ -120,13 +120,13 @@ func TestMasterRejectsUnusableCertificates(t *testing.T) {
 	}
 }
 
-// With --same-user, each port serves the master's owner, and tells any other user who the owner is.
+// Without a cluster key, each port serves the master's owner, and tells any other user who the owner is.
 func TestSameUserRejectsOtherUsers(t *testing.T) {
 	owner, err := localuser.Self()
 	if err != nil {
 		t.Skip(err)
 	}
-	m := startSoloMaster(t, "--same-user")
+	m := startSoloMaster(t)
 	runIn(t, []string{"TASKRAFT_MASTERS=" + m.grpc}, "", "queue", "list").wantCode(t, exit.OK)
 
 	dial := func(ctx context.Context, _, addr string) (c net.Conn, err error) {

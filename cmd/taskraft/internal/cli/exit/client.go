@@ -76,7 +76,7 @@ var ReasonExits = map[string]struct {
 	reason.TLSOnly:           {NotTrusted, LoginHint},
 	reason.NoClusterKey:      {NotTrusted, LoginHint},
 	reason.TokenExpired:      {NotTrusted, "get a new JWT, and check that its token file is being renewed"},
-	reason.OtherUser:         {NotTrusted, "give the masters a cluster key, or run them without --same-user"},
+	reason.OtherUser:         {NotTrusted, "run this as the masters' user, give them a cluster key, or start them with --same-user=false"},
 	reason.CrossOrigin:       {Error, "remove the Origin header"},
 	reason.LockRefused:       {Conflict, "taskraft cluster health"},
 	reason.NotLeader:         {NoLeader, "taskraft cluster status"},

@@ -23,8 +23,8 @@ func (m *masterConfig) accessRows() settings.Table {
 		Doc: "private key for --tls-cert", Example: "/etc/taskraft/tls.key",
 	})
 	m.sameUserRow = app.Setting("master.same_user", settings.Row{
-		Flag: "same-user", Value: settings.Switch(&m.sameUser),
-		Doc: "accept connections only from the master's own user and root (Linux, without a cluster key)",
+		Flag: "same-user", Value: settings.OptionalSwitch(&m.sameUser, &m.isSameUserSet),
+		Doc: "accept connections only from the master's own user and root (Linux); the default without a cluster key or --insecure",
 	})
 	return settings.Table{
 		m.certRow, m.certKeyRow, m.sameUserRow,
@@ -38,10 +38,14 @@ func (m *masterConfig) accessRows() settings.Table {
 // setUpAccess looks up the process's user for --same-user, and opens the audit log. The caller must
 // call closeAudit when the master stops.
 func (m *masterConfig) setUpAccess(log *slog.Logger) (closeAudit func(), err error) {
-	if m.sameUser {
-		if m.owner, err = localuser.Self(); err != nil {
-			return nil, exit.With(exit.Bind, "use a cluster key, or run the master without --same-user", "--same-user: %w", err)
-		}
+	if m.sameUser || (!m.isSameUserSet && !m.hasClusterKey && !m.insecure) {
+		m.owner, err = localuser.Self()
+	}
+	if err != nil && m.sameUser {
+		return nil, exit.With(exit.Bind, "use a cluster key, or run the master without --same-user", "--same-user: %w", err)
+	}
+	if err != nil {
+		log.Warn("every user of this machine has full access: use a cluster key", "err", err)
 	}
 	if m.auditFile == "" {
 		return func() {}, nil

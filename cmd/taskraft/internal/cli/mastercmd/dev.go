@@ -19,6 +19,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/security/localuser"
+	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -31,6 +33,8 @@ type devFlags struct {
 	keepDir  string
 	logLevel string
 
+	sameUser bool
+
 	fwpAddr, fwpPasswordFile string
 }
 
@@ -41,7 +45,10 @@ func DevCommand(a *app.App) *cobra.Command {
 		Use: "dev [flags]", Short: "Run a local development cluster in this terminal",
 		Long: `Run masters and workers as separate processes on this machine until you press Ctrl-C. The
 workers run any command that a task names, as your user. To see a failover, kill one of the
-processes: the others continue, and the killed process is restarted.`,
+processes: the others continue, and the killed process is restarted.
+
+Only your user and root can use the cluster. Where the system cannot tell who connects, as on
+macOS and Windows, the cluster gets a key instead, and the command prints how to use it.`,
 		Example: "  taskraft dev --masters 3 --workers 2",
 		Rows: slices.Concat(settings.Table{
 			{Flag: "masters", Arg: "1|3|5", Default: "3", Value: settings.Text(&f.masters, settings.OneOf("1", "3", "5")), Doc: "number of masters"},
@@ -50,6 +57,7 @@ processes: the others continue, and the killed process is restarted.`,
 			{Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeightsValue{P: &f.queues}, Doc: "queues that the workers serve", Example: "mail=3"},
 			{Flag: "log-level", Arg: "debug|info|warn|error", Default: "error", Value: settings.Text(&f.logLevel, settings.OneOf("debug", "info", "warn", "error")), Doc: "minimum level of the processes' logs to show"},
 			{Flag: "keep", Arg: "DIR", Value: settings.Path(&f.keepDir), Doc: "keep the data in this directory, and reuse it on the next run", Example: "taskraft-dev"},
+			{Flag: "same-user", Default: "true", Value: settings.Switch(&f.sameUser), Doc: "keep other users of this machine out; with false they can run commands as you"},
 			{Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&f.fwpAddr, settings.CheckListenAddr), Doc: "listen address for Faktory clients, on the first master (default disabled)", Example: "127.0.0.1:7419"},
 			{Flag: "fwp-password-file", Arg: "FILE", Value: settings.Path(&f.fwpPasswordFile), Doc: "file of passwords for Faktory clients, as for taskraft master", Example: "faktory.passwords"},
 		}, a.Config.KeyRows()),
@@ -77,7 +85,9 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := f.checkFWP(a.Config.KeyFile != ""); err != nil {
+	_, ownerErr := localuser.Self()
+	needsOwnKey := f.sameUser && ownerErr != nil && a.Config.KeyFile == ""
+	if err := f.checkFWP(a.Config.KeyFile != "" || needsOwnKey); err != nil {
 		return err
 	}
 	dir := f.keepDir
@@ -93,10 +103,28 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 	if err != nil {
 		return err
 	}
+	if needsOwnKey {
+		if a.Config.KeyFile, err = ensureDevKey(dir); err != nil {
+			return exit.With(exit.Data, "choose another --keep directory", "write a cluster key: %w", err)
+		}
+	}
 	d := newDevCluster(a, dir, state, f)
+	d.hasOwnKey = needsOwnKey
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
 	return d.run(ctx)
+}
+
+// ensureDevKey returns the path of the cluster key in dir, and creates the key if there is none.
+func ensureDevKey(dir string) (string, error) {
+	path, err := filepath.Abs(filepath.Join(dir, "cluster.key"))
+	if err != nil {
+		return "", err
+	}
+	if _, err := trust.WriteKey(path); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return path, nil
 }
 
 // checkFWP rejects Faktory settings that would keep the first master from starting. The other
@@ -193,6 +221,9 @@ func newDevCluster(a *app.App, dir string, state devState, f *devFlags) *devClus
 		m.args = []string{
 			"master", "--name", m.name, "--data-dir", filepath.Join(dir, m.name), "--peers", strings.Join(peers, ","),
 			"--grpc-addr", m.grpc, "--raft-addr", m.raft, "--http-addr", m.http, "--log-level", f.logLevel,
+		}
+		if a.Config.KeyFile == "" { // a master must not start if it cannot tell users apart
+			m.args = append(m.args, "--same-user="+strconv.FormatBool(f.sameUser))
 		}
 	}
 	d.fwpAddr = f.fwpAddr

@@ -32,15 +32,16 @@ type devProcess struct {
 
 // devCluster is the local cluster that `taskraft dev` runs.
 type devCluster struct {
-	app      *app.App
-	dir      string
-	keepData bool
-	slots    int
-	queues   string
-	fwpAddr  string
-	masters  []*devProcess
-	workers  []*devProcess
-	addrs    []string
+	app       *app.App
+	dir       string
+	keepData  bool
+	hasOwnKey bool // the cluster has a key only because the system cannot tell users apart
+	slots     int
+	queues    string
+	fwpAddr   string
+	masters   []*devProcess
+	workers   []*devProcess
+	addrs     []string
 }
 
 func (d *devCluster) run(ctx context.Context) error {
@@ -79,6 +80,11 @@ func (d *devCluster) run(ctx context.Context) error {
 	leader, err := awaitFirstLeader(startup, c)
 	if err != nil {
 		return err
+	}
+	if d.hasOwnKey { // the data may be from a run without a key, and so still allow plaintext
+		if err := c.SetLock(startup, true, false); err != nil {
+			return err
+		}
 	}
 	s.EnableRestarts()
 	if err := start(d.workers); err != nil {
@@ -158,6 +164,13 @@ func (d *devCluster) printSummary(leader client.Leader) {
 	_ = list.Close()
 	if d.fwpAddr != "" {
 		fmt.Fprintf(out, "\n%s accepts Faktory clients at %s\n", d.masters[0].name, d.fwpAddr)
+	}
+	if d.hasOwnKey {
+		fmt.Fprintf(out, `
+This system cannot tell which user connects, so the cluster has a key. Give clients this variable:
+  TASKRAFT_CLUSTER_KEY_FILE=%s
+If nobody else uses this machine, taskraft dev --same-user=false needs no key.
+`, d.app.Config.KeyFile)
 	}
 	flag, afterKill := "", "the others continue"
 	if len(d.masters) == 1 {

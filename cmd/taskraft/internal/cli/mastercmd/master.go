@@ -52,8 +52,8 @@ type masterConfig struct {
 
 	backups BackupConfig
 
-	sameUser bool
-	owner    *localuser.Owner // nil without sameUser
+	sameUser, isSameUserSet bool
+	owner                   *localuser.Owner // nil if the master serves all users
 
 	masterRows
 }
@@ -198,7 +198,7 @@ func (m *masterConfig) tuningRows() settings.Table {
 		}),
 		app.Setting("master.insecure", settings.Row{
 			Flag: "insecure", Value: settings.Switch(&m.insecure),
-			Doc: "allow plaintext on addresses that other machines can reach",
+			Doc: "allow plaintext on addresses that other machines can reach; without a cluster key, everybody then has full access",
 		}),
 		app.Setting("master.allow_two_nodes", settings.Row{
 			Flag: "allow-two-nodes", Value: settings.Switch(&m.allowTwoNodes),
