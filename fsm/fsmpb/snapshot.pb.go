@@ -3710,12 +3710,13 @@ type QueueRecord struct {
 	Spent []*KeyTimeRecord `protobuf:"bytes,91,rep,name=spent,proto3" json:"spent,omitempty"`
 	// Level 3: how many dead letters a limit has removed before they expired.
 	DeadEvicted     uint64             `protobuf:"varint,100,opt,name=dead_evicted,json=deadEvicted,proto3" json:"dead_evicted,omitempty"`
-	DeadEvictedAt   int64              `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"`     // level 3: the time of the last such removal
-	Moved           int64              `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                          // level 4: tasks moved into the queue, minus tasks moved out of it
-	RetentionPaused bool               `protobuf:"varint,103,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // level 4: set by a restore, until the queue is resumed
-	ResumeAt        int64              `protobuf:"varint,104,opt,name=resume_at,json=resumeAt,proto3" json:"resume_at,omitempty"`                      // level 7: when the pause ends
-	Hold            *HandlerHoldRecord `protobuf:"bytes,105,opt,name=hold,proto3" json:"hold,omitempty"`                                               // level 7
-	KeyHold         *HandlerHoldRecord `protobuf:"bytes,106,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`                          // level 7
+	DeadEvictedAt   int64              `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"`       // level 3: the time of the last such removal
+	Moved           int64              `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                            // level 4: tasks moved into the queue, minus tasks moved out of it
+	RetentionPaused bool               `protobuf:"varint,103,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"`   // level 4: set by a restore, until the queue is resumed
+	ResumeAt        int64              `protobuf:"varint,104,opt,name=resume_at,json=resumeAt,proto3" json:"resume_at,omitempty"`                        // level 7: when the pause ends
+	Hold            *HandlerHoldRecord `protobuf:"bytes,105,opt,name=hold,proto3" json:"hold,omitempty"`                                                 // level 7
+	KeyHold         *HandlerHoldRecord `protobuf:"bytes,106,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`                            // level 7
+	PausedByRestore bool               `protobuf:"varint,107,opt,name=paused_by_restore,json=pausedByRestore,proto3" json:"paused_by_restore,omitempty"` // level 8: the pause lasts at least until ResumeRestored
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3902,6 +3903,13 @@ func (x *QueueRecord) GetKeyHold() *HandlerHoldRecord {
 		return x.KeyHold
 	}
 	return nil
+}
+
+func (x *QueueRecord) GetPausedByRestore() bool {
+	if x != nil {
+		return x.PausedByRestore
+	}
+	return false
 }
 
 // HandlerHoldRecord is a series of holds, which may have ended. See fsm.HandlerHold.
@@ -5038,12 +5046,13 @@ type ScheduleRecord struct {
 	EndAt        int64  `protobuf:"varint,32,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`
 	RunAtCreate  bool   `protobuf:"varint,33,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
 	// The following fields require level 8.
-	DeclaredName  string   `protobuf:"bytes,34,opt,name=declared_name,json=declaredName,proto3" json:"declared_name,omitempty"`       // the name in the code, if another schedule had that name
-	InNewestCode  bool     `protobuf:"varint,35,opt,name=in_newest_code,json=inNewestCode,proto3" json:"in_newest_code,omitempty"`    // the latest session or declaration has had the schedule
-	RegularRuns   []uint64 `protobuf:"varint,36,rep,packed,name=regular_runs,json=regularRuns,proto3" json:"regular_runs,omitempty"`  // the tasks that the overlap policy latest may supersede
-	NextLocalTime int64    `protobuf:"varint,37,opt,name=next_local_time,json=nextLocalTime,proto3" json:"next_local_time,omitempty"` // the wall-clock time of the run at next_fire
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeclaredName    string   `protobuf:"bytes,34,opt,name=declared_name,json=declaredName,proto3" json:"declared_name,omitempty"`             // the name in the code, if another schedule had that name
+	InNewestCode    bool     `protobuf:"varint,35,opt,name=in_newest_code,json=inNewestCode,proto3" json:"in_newest_code,omitempty"`          // the latest session or declaration has had the schedule
+	RegularRuns     []uint64 `protobuf:"varint,36,rep,packed,name=regular_runs,json=regularRuns,proto3" json:"regular_runs,omitempty"`        // the tasks that the overlap policy latest may supersede
+	NextLocalTime   int64    `protobuf:"varint,37,opt,name=next_local_time,json=nextLocalTime,proto3" json:"next_local_time,omitempty"`       // the wall-clock time of the run at next_fire
+	PausedByRestore bool     `protobuf:"varint,38,opt,name=paused_by_restore,json=pausedByRestore,proto3" json:"paused_by_restore,omitempty"` // ResumeRestored ends the pause
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ScheduleRecord) Reset() {
@@ -5333,6 +5342,13 @@ func (x *ScheduleRecord) GetNextLocalTime() int64 {
 		return x.NextLocalTime
 	}
 	return 0
+}
+
+func (x *ScheduleRecord) GetPausedByRestore() bool {
+	if x != nil {
+		return x.PausedByRestore
+	}
+	return false
 }
 
 // RunRecord is an entry in a schedule's history: either a finished task, or consecutive fire times
@@ -7104,7 +7120,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fTargetRecord\x12\x1c\n" +
 	"\tbroadcast\x18\x01 \x01(\x04R\tbroadcast\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x14\n" +
-	"\x05until\x18\x03 \x01(\x03R\x05until\"\xb9\x06\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\"\xe5\x06\n" +
 	"\vQueueRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x127\n" +
@@ -7128,7 +7144,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x10retention_paused\x18g \x01(\bR\x0fretentionPaused\x12\x1b\n" +
 	"\tresume_at\x18h \x01(\x03R\bresumeAt\x123\n" +
 	"\x04hold\x18i \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\x04hold\x12:\n" +
-	"\bkey_hold\x18j \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\akeyHold\"e\n" +
+	"\bkey_hold\x18j \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\akeyHold\x12*\n" +
+	"\x11paused_by_restore\x18k \x01(\bR\x0fpausedByRestore\"e\n" +
 	"\x11HandlerHoldRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x14\n" +
@@ -7241,7 +7258,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\badded_at\x18\x04 \x01(\x03R\aaddedAt\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x04R\x05token\"?\n" +
 	"\fMemberRecord\x12/\n" +
-	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\xa1\t\n" +
+	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\xcd\t\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -7283,7 +7300,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rdeclared_name\x18\" \x01(\tR\fdeclaredName\x12$\n" +
 	"\x0ein_newest_code\x18# \x01(\bR\finNewestCode\x12!\n" +
 	"\fregular_runs\x18$ \x03(\x04R\vregularRuns\x12&\n" +
-	"\x0fnext_local_time\x18% \x01(\x03R\rnextLocalTime\"\xa8\x01\n" +
+	"\x0fnext_local_time\x18% \x01(\x03R\rnextLocalTime\x12*\n" +
+	"\x11paused_by_restore\x18& \x01(\bR\x0fpausedByRestore\"\xa8\x01\n" +
 	"\tRunRecord\x12\x1b\n" +
 	"\tfire_time\x18\x01 \x01(\x03R\bfireTime\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
