@@ -228,7 +228,7 @@ var layers = []layer{
 	{dir: "internal/calls/tracing", external: openTelemetry, reason: "clients and workers import it: a program that does not trace links no SDK"},
 	{dir: "verify/equivalence", local: []string{"fsm", "fsm/fsmpb", "verify/sim"}, external: []string{}, reason: "it sees the state machine as its callers do"},
 	{
-		dir: "verify/model", local: []string{"fsm/fsmpb", "internal/clock/zones"}, external: []string{"google.golang.org/protobuf"},
+		dir: "verify/model", local: []string{"fsm/fsmpb"}, external: []string{"google.golang.org/protobuf"},
 		reason: "a model that shares code with what it judges shares its bugs",
 	},
 	{

@@ -6,8 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/taskraft/taskraft/internal/clock/zones"
+	_ "time/tzdata" // zones exist on machines that have none
 )
 
 // Rule is the rule of a schedule, as docs/guides/schedules.md describes it. It is evaluated minute by
@@ -34,9 +33,10 @@ var (
 )
 
 // ParseRule parses a cron rule. It accepts the same syntax as the product, except for the suffix
-// "W" (the nearest weekday).
+// "W" (the nearest weekday). It reads the host's or Go's time zone data, which may be older than the
+// product's, so checked schedules must use zones whose rules have not changed recently.
 func ParseRule(cron, zone string) (*Rule, error) {
-	loc, err := zones.Load(zone)
+	loc, err := time.LoadLocation(zone)
 	if err != nil {
 		return nil, fmt.Errorf("rule %q: %w", cron, err)
 	}
