@@ -7,6 +7,7 @@
 //   - clock jumps
 //   - replaced members
 //   - a backup bucket that throttles requests and breaks downloads during a restore
+//   - retry storms with long errors, under a memory limit
 //
 // Afterwards all faults are healed, every task must finish, and all masters must have equal states.
 // With -history, disks also stay full, all masters are replaced, and each master's archive, stored

@@ -50,7 +50,7 @@ type faultKind struct {
 	unwritable bool // see checker.Fault
 }
 
-var allKinds = slices.Concat(processKinds, networkKinds, silenceKinds, diskKinds, memberKinds, bucketKinds, historyKinds)
+var allKinds = slices.Concat(processKinds, networkKinds, silenceKinds, diskKinds, memberKinds, bucketKinds, stormKinds, historyKinds)
 
 // newNemesis returns a nemesis and its injectors. The parameter only lists the kinds of faults to
 // inject. An empty list selects all kinds, except that the long kinds require long, and the history
