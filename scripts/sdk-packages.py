@@ -27,12 +27,12 @@ from packaging.version import InvalidVersion, Version
 
 ROOT = Path(__file__).resolve().parents[1]
 
-# The binary is static, so one wheel suits glibc and musl. Go 1.26 needs macOS 12.
+# The binary is static, so one wheel suits glibc and musl. Go 1.27 needs macOS 13.
 WHEEL_TAGS = {
     "linux/amd64": ["manylinux_2_17_x86_64", "musllinux_1_1_x86_64"],
     "linux/arm64": ["manylinux_2_17_aarch64", "musllinux_1_1_aarch64"],
-    "darwin/amd64": ["macosx_12_0_x86_64"],
-    "darwin/arm64": ["macosx_12_0_arm64"],
+    "darwin/amd64": ["macosx_13_0_x86_64"],
+    "darwin/arm64": ["macosx_13_0_arm64"],
     "windows/amd64": ["win_amd64"],
     "windows/arm64": ["win_arm64"],
 }
