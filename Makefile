@@ -358,7 +358,8 @@ bench: build ## load a cluster of three processes that it starts itself (BENCHAR
 	$(TIMED) bench $(BIN) bench --start 3 $(or $(BENCHARGS),--producers 64 --batch 1 --slots 64 --payload 256 --duration 10s)
 
 .PHONY: bench-failover
-bench-failover: build failover-build ## how long each SDK waits when a master is lost (BENCHARGS='-rounds 50', or '-load 1h')
+bench-failover: build failover-build ## how long each SDK waits when a master is lost (BENCHARGS='-rounds 50', '-proxy nginx', or '-load 1h')
+	$(if $(findstring -proxy,$(BENCHARGS)),$(TOOLS) ingress)
 	$(TIMED) bench-failover $(WITH_NODE) bin/failover -taskraft $(BIN) $(BENCHARGS)
 
 .PHONY: bench-peers

@@ -20,7 +20,19 @@ const (
 	// thinkTime is a caller's pause between two submits, and therefore the resolution of the
 	// measured gaps.
 	thinkTime = 5 * time.Millisecond
+	// minStall is the shortest gap that counts as a stall.
+	minStall = 250 * time.Millisecond
 )
+
+// gapSummary describes the gaps between a caller's acknowledged submits in one round.
+type gapSummary struct {
+	longestGap time.Duration
+	stalls     int
+}
+
+func (s gapSummary) String() string {
+	return fmt.Sprintf("%v (%d)", s.longestGap.Round(time.Millisecond), s.stalls)
+}
 
 // route lists the masters to which callers submit.
 type route struct {
@@ -44,7 +56,7 @@ type caller struct {
 	mu          sync.Mutex
 	lastAck     time.Time // when the last submit was acknowledged
 	lastRoute   *route    // the route of that submit
-	longestGap  time.Duration
+	gaps        gapSummary
 	failedCalls int
 }
 
@@ -60,7 +72,11 @@ func (c *caller) run(ctx context.Context, current *atomic.Pointer[route]) {
 		}
 		c.mu.Lock()
 		if now := time.Now(); err == nil {
-			c.longestGap = max(c.longestGap, now.Sub(c.lastAck))
+			gap := now.Sub(c.lastAck)
+			c.gaps.longestGap = max(c.gaps.longestGap, gap)
+			if gap > minStall {
+				c.gaps.stalls++
+			}
 			c.lastAck = now
 			c.lastRoute = r
 		} else {
@@ -154,16 +170,16 @@ func (g *callerGroup) waitForAll(ctx context.Context, condition func(*caller) bo
 func (g *callerGroup) resetGaps() {
 	for _, c := range g.callers {
 		c.mu.Lock()
-		c.longestGap = 0
+		c.gaps = gapSummary{}
 		c.mu.Unlock()
 	}
 }
 
-// gaps returns each caller's longest gap since resetGaps.
-func (g *callerGroup) gaps() (gaps []time.Duration) {
+// gaps returns each caller's gaps since resetGaps.
+func (g *callerGroup) gaps() (gaps []gapSummary) {
 	for _, c := range g.callers {
 		c.mu.Lock()
-		gaps = append(gaps, c.longestGap.Round(time.Millisecond))
+		gaps = append(gaps, c.gaps)
 		c.mu.Unlock()
 	}
 	return gaps

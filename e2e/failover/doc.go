@@ -9,7 +9,11 @@
 //
 //	make bench-failover BENCHARGS='-rounds 50'
 //	make bench-failover BENCHARGS='-faults restart -tokens -rounds 6'
+//	make bench-failover BENCHARGS='-faults freeze,cut -proxy nginx'
 //	make bench-failover BENCHARGS='-load 1h'
+//
+// With -proxy, the SDKs can reach only a reverse proxy that has the manual's configuration. The
+// table then also has the most stalls of a caller in one round.
 //
 // With -load it injects no fault. It runs a batched load with snapshots, and fails if there was an
 // election.
@@ -19,5 +23,6 @@
 //	callers.go   the callers, and their gaps
 //	protocols.go HTTP and Faktory callers
 //	sdks.go      Go, Python and TypeScript callers
+//	proxy.go     the reverse proxy
 //	steady.go    the load without faults
 package main

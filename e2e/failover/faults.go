@@ -16,6 +16,11 @@ const (
 	// sooner counts as slow rather than lost, and masters and SDKs would then wait longer in the
 	// next round.
 	minFaultDuration = 2500 * time.Millisecond
+	// minProxiedFaultDuration also covers a proxy's health checks, and the stalls after the first.
+	minProxiedFaultDuration = 8 * time.Second
+	// proxyRecoveryTime lets a proxy use a repaired master again, so that each round has one fault.
+	// nginx leaves a failed master out for 10 s.
+	proxyRecoveryTime = 11 * time.Second
 	// warmupTime lets the callers connect, and the followers start monitoring the leader, before a
 	// fault.
 	warmupTime = 500 * time.Millisecond
@@ -77,8 +82,8 @@ func isolate(s *testbed, m *localcluster.Master) error {
 	return errors.Join(s.bridge.Block([]string{m.Name}, rest), s.bridge.Block(rest, []string{m.Name}))
 }
 
-// runRound injects the fault once, and returns the longest gap of each caller.
-func (f fault) runRound(ctx context.Context, s *testbed, callers *callerGroup, number int) ([]time.Duration, error) {
+// runRound injects the fault once, and returns the gaps of each caller.
+func (f fault) runRound(ctx context.Context, s *testbed, callers *callerGroup, number int) ([]gapSummary, error) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	leader, err := s.Leader(ctx)
@@ -98,7 +103,11 @@ func (f fault) runRound(ctx context.Context, s *testbed, callers *callerGroup, n
 	if err := f.inject(s, victim); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(sleep.For(ctx, minFaultDuration-time.Since(startTime)), callers.waitForAcks(ctx)); err != nil {
+	duration := minFaultDuration
+	if s.proxy != nil {
+		duration = minProxiedFaultDuration
+	}
+	if err := errors.Join(sleep.For(ctx, duration-time.Since(startTime)), callers.waitForAcks(ctx)); err != nil {
 		return nil, err
 	}
 	gaps := callers.gaps()
@@ -107,6 +116,11 @@ func (f fault) runRound(ctx context.Context, s *testbed, callers *callerGroup, n
 	}
 	if f.routeToRestarted {
 		if err := callers.setRoute(ctx, route{sdks, victim}); err != nil {
+			return nil, err
+		}
+	}
+	if s.proxy != nil {
+		if err := sleep.For(ctx, proxyRecoveryTime); err != nil {
 			return nil, err
 		}
 	}

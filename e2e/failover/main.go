@@ -17,12 +17,14 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/internal/security/trust"
+	"github.com/taskraft/taskraft/lab/ingress"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/lab/netspace"
 )
 
 type options struct {
 	binary, data, sdk string
+	proxy             string // one of ingress.Kinds, or empty
 	faults            []fault
 	rounds            int
 	tokens            bool
@@ -38,11 +40,18 @@ func main() {
 	flag.StringVar(&o.sdk, "sdk", "sdk", "directory of the SDKs; the TypeScript SDK must be built")
 	flag.IntVar(&o.rounds, "rounds", 10, "rounds of each fault")
 	flag.BoolVar(&o.tokens, "tokens", false, "use TLS, and a token for the callers")
+	flag.StringVar(&o.proxy, "proxy", "", "put the SDKs behind nginx, haproxy or traefik")
 	flag.DurationVar(&o.load, "load", 0, "inject no faults: run a batched load for this long, and count elections")
 	chosen := flag.String("faults", "kill,freeze,cut,freeze-follower", "any of kill, freeze, cut, freeze-follower and restart")
 	extra := flag.String("master-flags", "", "further flags for every master")
 	flag.Parse()
 	o.masterFlags = strings.Fields(*extra)
+	if o.proxy != "" {
+		if !slices.Contains(ingress.Kinds, o.proxy) {
+			exit(2, fmt.Errorf("-proxy %s: want one of %v", o.proxy, ingress.Kinds))
+		}
+		o.masterFlags = append(o.masterFlags, "--http-host", ingress.Host)
+	}
 	for name := range strings.SplitSeq(*chosen, ",") {
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
 		if i < 0 || o.rounds < 1 {
@@ -82,6 +91,7 @@ type testbed struct {
 	keyFile      string            // empty without TLS
 	token        string
 	credentials  *trust.Credentials // TLS credentials derived from token
+	proxy        *reverseProxy      // nil if the SDKs reach the masters directly
 }
 
 func run(ctx context.Context, o options) (err error) {
@@ -108,6 +118,12 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	if o.load > 0 {
 		return runSteadyLoad(ctx, s, o.load)
+	}
+	if o.proxy != "" {
+		if s.proxy, err = startProxy(ctx, s, o.proxy); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, s.proxy.close()) }()
 	}
 	return measureFaults(ctx, s, o)
 }
@@ -200,23 +216,32 @@ func measureFaults(ctx context.Context, s *testbed, o options) (err error) {
 	table.WriteString("\n|---|" + strings.Repeat("---:|", len(callers.callers)) + "\n")
 	for _, f := range o.faults {
 		gaps := make([][]time.Duration, len(callers.callers))
+		mostStalls := make([]int, len(callers.callers))
 		for i := range o.rounds {
 			round, err := f.runRound(ctx, s, callers, i)
 			if err != nil {
 				return fmt.Errorf("%s, round %d: %w", f.name, i+1, err)
 			}
 			fmt.Fprintf(os.Stderr, "failover: %s %d of %d: %v\n", f.name, i+1, o.rounds, round)
-			for c, gap := range round {
-				gaps[c] = append(gaps[c], gap)
+			for c, seen := range round {
+				gaps[c] = append(gaps[c], seen.longestGap)
+				mostStalls[c] = max(mostStalls[c], seen.stalls)
 			}
 		}
 		table.WriteString("| " + f.title + " |")
-		for _, g := range gaps {
+		for c, g := range gaps {
 			slices.Sort(g)
-			table.WriteString(fmt.Sprintf(" %d / %d |", g[len(g)/2].Milliseconds(), g[len(g)-1].Milliseconds()))
+			table.WriteString(fmt.Sprintf(" %d / %d", g[len(g)/2].Milliseconds(), g[len(g)-1].Milliseconds()))
+			if s.proxy != nil {
+				table.WriteString(fmt.Sprintf(" (%d)", mostStalls[c]))
+			}
+			table.WriteString(" |")
 		}
 		table.WriteString("\n")
 	}
 	fmt.Printf("Median / longest gap between two acknowledged submits, in ms, over %d rounds:\n\n%s", o.rounds, table.String())
+	if s.proxy != nil {
+		fmt.Printf("\nIn parentheses: the most gaps above %v in one round.\n", minStall)
+	}
 	return nil
 }

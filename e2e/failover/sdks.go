@@ -28,7 +28,11 @@ func (g *goSubmitter) submit(ctx context.Context, r *route) (err error) {
 		if err := g.close(); err != nil {
 			return err
 		}
-		if g.client, err = client.New(client.Config{Masters: g.bed.Addrs(), Token: g.bed.token}); err != nil {
+		masters := g.bed.Addrs()
+		if g.bed.proxy != nil {
+			masters = []string{g.bed.proxy.URL}
+		}
+		if g.client, err = client.New(client.Config{Masters: masters, Token: g.bed.token}); err != nil {
 			return err
 		}
 		g.route = r
@@ -60,6 +64,7 @@ type scriptSubmitter struct {
 	lines       *bufio.Reader
 	route       *route
 	routeNumber int
+	proxy       *reverseProxy // if not nil, its URL replaces the masters' addresses
 }
 
 func newPythonSDK(s *testbed, sdkDir string) (*scriptSubmitter, error) {
@@ -85,13 +90,18 @@ func startScript(s *testbed, dir, program string, args ...string) (*scriptSubmit
 		return nil, errors.Join(err, in.Close())
 	}
 	defer stdout.Close()
-	p, err := localcluster.Start(localcluster.Spec{
+	spec := localcluster.Spec{
 		Name: program, Path: path, Args: args, Dir: dir, Env: []string{"TASKRAFT_TOKEN=" + s.token}, In: stdin, Out: stdout,
-	})
+	}
+	if s.proxy != nil {
+		spec.Net = s.proxy.outside.Net
+		spec.Env = append(spec.Env, s.proxy.clientEnv...)
+	}
+	p, err := localcluster.Start(spec)
 	if err != nil {
 		return nil, errors.Join(err, in.Close(), out.Close())
 	}
-	return &scriptSubmitter{process: p, in: in, out: out, lines: bufio.NewReader(out)}, nil
+	return &scriptSubmitter{process: p, in: in, out: out, lines: bufio.NewReader(out), proxy: s.proxy}, nil
 }
 
 func (s *scriptSubmitter) submit(ctx context.Context, r *route) error {
@@ -101,8 +111,12 @@ func (s *scriptSubmitter) submit(ctx context.Context, r *route) error {
 	}
 	var line strings.Builder
 	line.WriteString(fmt.Sprint(s.routeNumber))
-	for _, m := range r.sdks {
-		line.WriteString(" " + m.HTTP)
+	if s.proxy != nil {
+		line.WriteString(" " + s.proxy.URL)
+	} else {
+		for _, m := range r.sdks {
+			line.WriteString(" " + m.HTTP)
+		}
 	}
 	_, sendErr := fmt.Fprintln(s.in, line.String())
 	response, err := s.lines.ReadString('\n') // if the process has exited, its last output explains more than sendErr

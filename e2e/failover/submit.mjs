@@ -3,13 +3,14 @@ import { createInterface } from "node:readline";
 
 import { call, connect } from "taskraft";
 
+const { TASKRAFT_TOKEN: token, TASKRAFT_CA_FILE: caFile, TASKRAFT_TRUST_PROXY: trustProxy } = process.env;
 let route;
 let client;
 for await (const line of createInterface({ input: process.stdin })) {
   if (line !== route) {
     route = line;
     client?.close();
-    client = connect({ masters: line.split(" ").slice(1), token: process.env.TASKRAFT_TOKEN });
+    client = connect({ masters: line.split(" ").slice(1), token, caFile, trustProxy });
   }
   console.log(await client.submit(call("nothing")).then(() => "ok", String));
 }

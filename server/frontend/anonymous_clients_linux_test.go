@@ -45,7 +45,7 @@ func (m *lockedMaster) connectClients(t *testing.T) map[string]submitter {
 	direct := func(addr string) func() net.Conn { return func() net.Conn { return dial(t, addr) } }
 	tunnelled := func(to string) func() net.Conn {
 		return func() net.Conn {
-			conn, err := tunnel.OverWebSocket(t.Context(), "https://"+m.Addrs.HTTP, anonymousTLSConfig(), to)
+			conn, err := tunnel.OverWebSocket(t.Context(), "https://"+m.Addrs.HTTP, anonymousTLSConfig(), to, 0)
 			if err != nil {
 				t.Fatalf("open a tunnel: %v", err)
 			}

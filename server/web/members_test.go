@@ -30,3 +30,15 @@ func TestMembersHeaderRequiresAuthentication(t *testing.T) {
 		}
 	}
 }
+
+func TestLivezNamesTheLeaderOnlyAfterAuthentication(t *testing.T) {
+	k := startKeyedCluster(t, 1)
+	m := k.masters[0]
+	for token, want := range map[string]string{k.createToken("producer", "submit:mail"): "https://" + m.addr, "": ""} {
+		resp := k.openRequest(k.anonClient, m, token, "GET", "/livez", "")
+		resp.Body.Close()
+		if got := resp.Header.Get("Taskraft-Leader"); got != want {
+			t.Errorf("got the leader %q, want %q", got, want)
+		}
+	}
+}

@@ -89,7 +89,7 @@ func TestManyAnonymousTunnelsCanShareAnAddress(t *testing.T) {
 	t.Parallel()
 	k := startKeyedCluster(t, 1)
 	for i := range 300 {
-		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+k.masters[0].addr, &tls.Config{InsecureSkipVerify: true}, "")
+		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+k.masters[0].addr, &tls.Config{InsecureSkipVerify: true}, "", 0)
 		if err != nil {
 			t.Fatalf("tunnel %d: %v", i, err)
 		}
@@ -103,7 +103,7 @@ func TestOnlyAuthenticatedTunnelsCountTowardsTheLimit(t *testing.T) {
 	k := startKeyedCluster(t, 1)
 	addr := k.masters[0].addr
 	open := func() (net.Conn, error) {
-		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+addr, &tls.Config{InsecureSkipVerify: true}, addr)
+		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+addr, &tls.Config{InsecureSkipVerify: true}, addr, 0)
 		if err == nil {
 			t.Cleanup(func() { conn.Close() })
 		}

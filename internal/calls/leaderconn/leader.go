@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/calls/tunnel"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -134,9 +135,15 @@ func (t *Tracker) markHung(m *master) {
 	defer t.mu.Unlock()
 	t.log.Warn("a master does not answer", "addr", m.addr)
 	m.cancelCalls()
+	// Behind a proxy, the first suspect is the master that relays the tunnel.
+	suspectsRelay := tunnel.IsURL(m.relayAddr()) && time.Now().After(m.avoidUntil)
 	m.avoidUntil = time.Now().Add(hungAvoidPeriod)
 	if m.relayAddr() != "" { // the hung master may be the tunnel's relay
 		m.reroute(t.defaultRelay(m.addr))
+	}
+	if suspectsRelay {
+		t.probeOtherTunnels(m)
+		return
 	}
 	if t.current.master != m {
 		return

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/taskraft/taskraft/internal/calls/tunnel"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -64,6 +65,9 @@ func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m.finishFirstWatch()
+	if tunnel.IsURL(m.relayAddr()) && conn != m.conn.Load() {
+		return // the Tracker itself has replaced the tunnel, and calls can use the new one
+	}
 	m.cluster = ""
 	if relay := m.relayAddr(); relay != "" && conn == m.conn.Load() && status.Code(err) == codes.Unavailable {
 		if defaultRelay := t.defaultRelay(m.addr); defaultRelay != relay {

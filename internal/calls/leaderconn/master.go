@@ -31,7 +31,8 @@ const (
 	// followerProbeDelay is how long a follower with pending calls may be silent before it is
 	// probed. A follower is probed sooner than the leader, and with half the timeout, because any
 	// other master can serve its calls. Calls to the leader have nowhere else to go until the
-	// masters name a new leader.
+	// masters name a new leader. A leader behind a tunnel is probed like a follower, because the
+	// tunnel's relay may be the silent one.
 	followerProbeDelay = 300 * time.Millisecond
 	// hungAvoidPeriod is how long a hung follower is left out of the rotation.
 	hungAvoidPeriod = 30 * time.Second
@@ -68,6 +69,8 @@ type master struct {
 	// relay is the address of the master that relays the tunnel to this one, or "" for a direct
 	// connection.
 	relay atomic.Pointer[string]
+	// route changes with each tunnel, so that a proxy chooses another relay than for the broken one.
+	route atomic.Uint32
 	// reachedDirectly means that the master has responded as a member of the cluster, without a
 	// tunnel, at least once. It is guarded by Tracker.mu.
 	reachedDirectly bool
@@ -124,6 +127,7 @@ func newCancelScope(parent context.Context) (s cancelScope) {
 func newMaster(tracker *Tracker, addr string) (*master, error) {
 	m := &master{tracker: tracker, addr: addr, rewatch: make(chan struct{}, 1), reachability: reachability{firstTryDone: make(chan struct{})}}
 	m.relay.Store(new(tracker.defaultRelay(addr)))
+	m.route.Store(tracker.lastRoute.Add(1))
 	conn, err := m.dial()
 	if err != nil {
 		return nil, err
@@ -174,7 +178,9 @@ func (m *master) dial() (*grpc.ClientConn, error) {
 	if relay == "" {
 		return grpc.NewClient(dialTarget(m.addr), opts...)
 	}
-	dial := func(ctx context.Context, _ string) (net.Conn, error) { return m.tracker.openTunnel(ctx, relay, m.addr) }
+	dial := func(ctx context.Context, _ string) (net.Conn, error) {
+		return m.tracker.openTunnel(ctx, relay, m.addr, m.route.Add(1))
+	}
 	return grpc.NewClient("passthrough:///tunnel", append(opts, grpc.WithContextDialer(dial))...)
 }
 
@@ -365,12 +371,13 @@ func (t *Tracker) watchdog() {
 			masters, leader := t.rotation, t.current.master
 			t.mu.Unlock()
 			for _, m := range masters {
-				delay, isFollower := probeDelay, leader != nil && leader != m
-				if isFollower {
+				delay := probeDelay
+				hasAlternative := (leader != nil && leader != m) || m.relayAddr() != ""
+				if hasAlternative {
 					delay = followerProbeDelay
 				}
 				if m.pendingCalls.Load() > 0 && m.idleTime() > delay && m.probing.CompareAndSwap(false, true) {
-					t.wg.Go(func() { m.probe(isFollower) })
+					t.wg.Go(func() { m.probe(hasAlternative) })
 				}
 			}
 		}
@@ -380,14 +387,14 @@ func (t *Tracker) watchdog() {
 // probe sends m a health check, and marks m as hung if the check times out. The next probe then has
 // twice the timeout, because thousands of clients that leave an overloaded master and return only
 // add to its load.
-func (m *master) probe(isFollower bool) {
+func (m *master) probe(hasAlternative bool) {
 	defer m.probing.Store(false)
 	start := time.Now()
 	if start.Sub(m.lastProbeTimeout) > probeTimeoutResetPeriod {
 		m.probeTimeout = minProbeTimeout
 	}
 	timeout := m.probeTimeout
-	if isFollower {
+	if hasAlternative {
 		timeout /= 2
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, timeout)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"slices"
 
@@ -53,13 +54,14 @@ func (t *Tracker) defaultRelay(addr string) string {
 	return ""
 }
 
-// openTunnel connects to the address to through the master at relayAddr.
-func (t *Tracker) openTunnel(ctx context.Context, relayAddr, to string) (net.Conn, error) {
+// openTunnel connects to the address to through the master at relayAddr. If that is a proxy's
+// URL, route selects the master behind it.
+func (t *Tracker) openTunnel(ctx context.Context, relayAddr, to string, route uint32) (net.Conn, error) {
 	if to == relayAddr {
 		to = ""
 	}
 	if tunnel.IsURL(relayAddr) {
-		return tunnel.OverWebSocket(ctx, relayAddr, t.outerTLS, to)
+		return tunnel.OverWebSocket(ctx, relayAddr, t.outerTLS, to, route)
 	}
 	t.mu.Lock()
 	relay := t.masters[relayAddr]
@@ -102,6 +104,16 @@ func (m *master) reroute(relayAddr string) {
 	m.bulk.close()
 }
 
+// probeOtherTunnels probes the masters that may have the same silent relay as hung. Their watch
+// streams would otherwise not report a new leader. The caller must hold mu.
+func (t *Tracker) probeOtherTunnels(hung *master) {
+	for _, m := range t.rotation {
+		if m != hung && tunnel.IsURL(m.relayAddr()) && m.probing.CompareAndSwap(false, true) {
+			t.wg.Go(func() { m.probe(true) })
+		}
+	}
+}
+
 // DialMember connects to another port of a master, such as its HTTP address. Like a Tracker with
 // the same configuration, it connects directly or through a tunnel.
 func DialMember(ctx context.Context, cfg Config, addr string) (net.Conn, error) {
@@ -119,7 +131,7 @@ func DialMember(ctx context.Context, cfg Config, addr string) (net.Conn, error) 
 		return nil, err
 	}
 	for _, relayAddr := range cfg.Masters {
-		conn, err := tracker.openTunnel(ctx, relayAddr, addr)
+		conn, err := tracker.openTunnel(ctx, relayAddr, addr, rand.Uint32())
 		if err == nil {
 			return conn, nil
 		}

@@ -57,6 +57,9 @@ type Tracker struct {
 
 	outerTLS *tls.Config // for the connection to a URL, which carries a tunnel
 	nextURL  atomic.Uint32
+	// lastRoute is the first route of the newest master. The masters' tunnels begin with different
+	// routes, so that one silent relay behind a proxy does not cut off all of them.
+	lastRoute atomic.Uint32
 
 	mu            sync.Mutex
 	masters       map[string]*master
@@ -94,6 +97,7 @@ func New(cfg Config) (*Tracker, error) {
 	}
 	tracker := &Tracker{cfg: cfg, log: cfg.Logger, startTime: time.Now(), masters: map[string]*master{}, adHocMasters: map[string]*master{}, rotationIndex: rand.IntN(maxMasters)}
 	tracker.outerTLS = outer
+	tracker.lastRoute.Store(rand.Uint32() / 2) // far from an overflow, which would repeat a route
 	tracker.ctx, tracker.stop = context.WithCancel(context.Background())
 	tracker.current = &leadership{superseded: make(chan struct{})}
 	tracker.mu.Lock()

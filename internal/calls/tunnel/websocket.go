@@ -31,6 +31,10 @@ const maxMessageBytes = 1 << 20
 // advance the proxy's position, so consecutive tries can reach the same master.
 const maxHandshakeTries = 8
 
+// routes has the values of the header Taskraft-Route, by which a proxy can choose the relaying
+// master. nginx and HAProxy hash them to different masters, among three or five.
+var routes = [...]string{"0", "7", "h"}
+
 // IsURL reports whether a master's address has the scheme of a URL that OverWebSocket takes.
 func IsURL(addr string) bool {
 	scheme, _, _ := strings.Cut(strings.ToLower(addr), "://")
@@ -49,14 +53,15 @@ func CheckURL(addr string) error {
 
 // OverWebSocket opens a tunnel to the master address to, relayed by the master that serves the URL
 // base. If to is empty, the tunnel leads to the relaying master's own gRPC port. outer is the TLS
-// configuration for the URL.
-func OverWebSocket(ctx context.Context, base string, outer *tls.Config, to string) (net.Conn, error) {
+// configuration for the URL. route is any number. If the proxy honours routes, consecutive numbers
+// lead through different masters.
+func OverWebSocket(ctx context.Context, base string, outer *tls.Config, to string, route uint32) (net.Conn, error) {
 	return open(ctx, to, func(streamCtx context.Context) (Stream, error) {
 		client := &http.Client{
 			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: outer, DisableKeepAlives: true},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
-		conn, err := handshake(streamCtx, client, strings.TrimRight(base, "/")+Path)
+		conn, err := handshake(streamCtx, client, strings.TrimRight(base, "/")+Path, route)
 		if err != nil {
 			return nil, err
 		}
@@ -68,9 +73,11 @@ func OverWebSocket(ctx context.Context, base string, outer *tls.Config, to strin
 
 // handshake opens the WebSocket. It retries after a 5xx status, because a round-robin proxy without
 // health checks also picks masters that are down.
-func handshake(ctx context.Context, client *http.Client, url string) (*websocket.Conn, error) {
+func handshake(ctx context.Context, client *http.Client, url string, route uint32) (*websocket.Conn, error) {
 	for try := 1; ; try++ {
-		conn, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: client})
+		header := http.Header{"Taskraft-Route": {routes[route%uint32(len(routes))]}}
+		route++
+		conn, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: client, HTTPHeader: header})
 		if err == nil {
 			return conn, nil
 		}

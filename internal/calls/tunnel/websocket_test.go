@@ -19,14 +19,19 @@ func TestHandshakeRetriesWhenMastersAreDown(t *testing.T) {
 		{http.StatusForbidden, 100, 1, false},
 	} {
 		var tries atomic.Int32
+		var lastRoute atomic.Value
 		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			route := r.Header.Get("Taskraft-Route")
+			if before := lastRoute.Swap(route); before == route {
+				t.Errorf("two tries in a row have the route %q", route)
+			}
 			if int(tries.Add(1)) <= tt.failures {
 				w.WriteHeader(tt.status)
 			} else if conn, err := websocket.Accept(w, r, nil); err == nil {
 				_ = conn.CloseNow()
 			}
 		}))
-		conn, err := handshake(t.Context(), proxy.Client(), proxy.URL)
+		conn, err := handshake(t.Context(), proxy.Client(), proxy.URL, 0)
 		if err == nil {
 			_ = conn.CloseNow()
 		}

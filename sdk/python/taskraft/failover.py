@@ -43,6 +43,7 @@ class Search:
         self.deadline = deadline
         self.at = pool.liveness.preferred
         self.maybe = False  # a master may have carried the call out
+        self.cuts = 0  # how often the call was ended because its master was found silent
         self._forwarded = False  # as maybe, but a proxy that refuses a request is taken at its word
         self._others_pass = False  # since the first failure, a master has answered another request
         self.expired: Refused | None = None  # the last answer, if that was TOKEN_EXPIRED
@@ -58,6 +59,7 @@ class Search:
         if self.interrupt is not None and self.interrupt.event.is_set():
             raise Interrupted
         if connection.cut:  # the master was found silent
+            self.cuts += 1
             error = TimeoutError()
         if connection.sent:
             self.maybe = self._forwarded = True
@@ -89,6 +91,8 @@ class Search:
         if refusal.reason not in _NOT_CARRIED_OUT:
             self.maybe = self._forwarded = True
         self._why[self.at] = refusal
+        if not self.expired:
+            self.pool.liveness.turn_route(self.at)
         await self._next(_retry_after(answer) if overloaded else 0)
 
     async def intercepted(self, answer: Answer, upgrades: bool, probe: Callable[[], Awaitable[None]]) -> None:
@@ -106,6 +110,7 @@ class Search:
             self._forwarded = True
         self.maybe = self.maybe or self._forwarded or reached
         self._why[self.at] = error
+        self.pool.liveness.turn_route(self.at)  # the route may lead to a master that is down
         await self._next(_retry_after(answer) if status in BUSY else 0)
         if not self._forwarded and not self._others_pass:
             await probe()

@@ -5,6 +5,13 @@ that sends nothing, one of them starts a probe of its /livez. If that gets no an
 master answers, all calls that wait there are ended, and are retried at the other master. Probing
 is cheaper than sending slow calls twice, which would double the load on an overloaded cluster.
 
+A master that does not answer its probe is left sooner once another master names a new leader.
+
+An address that is no member's may be a proxy's, with several masters behind it. Each request to it has a
+route, by which the proxy can choose the master. If a probe gets no answer while one with another route
+does, the calls that wait there are retried with that route. All routes are probed, because a proxy may
+have changed its choice since a call began, or may ignore routes and take its masters in turn.
+
 No probe runs while all is well: the waiting calls watch the time.
 
 A member that was learned from the cluster gets calls only after it has answered a probe. So no call
@@ -13,6 +20,9 @@ waits for an address that is unreachable from here, as behind a proxy.
 
 from __future__ import annotations
 
+import functools
+import math
+import random
 import threading
 import time
 from collections.abc import Callable, Collection
@@ -27,10 +37,14 @@ MAX_PROBE_TIME = 10.0
 REMEMBER = 30.0  # seconds for which a master counts as silent, or as slow
 EXPLORE_TIME = 2.0  # for the answer to the first probe of a learned member
 EXPLORE_AGAIN = 0.5  # seconds before a learned member that has not answered is probed again
+LOOK = 0.05  # seconds between two checks for a new leader or a new route
+SUSPECT_TIME = 5.0  # seconds after a change of route, in which the proxy may still use its silent master
+ROUTES = "07h"  # nginx and HAProxy hash these to different masters, among three or five
 
 # Probes a master by its index, within a timeout, and calls back while it waits (see
-# Connection.exchange). True: it knows a leader. False: it knows none. None: no answer.
-Probe = Callable[[int, float, Callable[[], float] | None], bool | None]
+# Connection.exchange). The last argument is the route.
+# True: it knows a leader. False: it knows none. None: no answer.
+Probe = Callable[[int, float, Callable[[], float] | None, str], bool | None]
 
 
 @dataclass
@@ -40,19 +54,28 @@ class _Master:
     reachable: bool | None = None  # as a probe has found; None: it has to be probed
     exploring: bool = False
     explore_after: float = 0.0
-    waiting: set[Connection] = field(default_factory=set)
+    waiting: dict[Connection, bool] = field(default_factory=dict)  # whether each call asks the master to wait
     heard: float = 0.0  # its last answer, or the end of the last probe
     probing: bool = False
     avoid_until: float = 0.0
     unreachable_until: float = 0.0  # a follower's word that it leads is ignored until then
     slow_time: float = PROBE_TIME  # for a probe, until slow_until
     slow_until: float = 0.0
+    probed: float = 0.0  # the end of the last probe
+    leader: str = ""  # as its last answer has named it
+    route: str = field(default_factory=lambda: random.choice(ROUTES))
+    rerouted: float = -math.inf  # when a silent master was last found behind this address
 
     def known(self) -> bool:
         return self.configured or self.member
 
     def usable(self) -> bool:
         return self.configured or (self.member and self.reachable is True)
+
+    def routes(self) -> str:
+        """Returns all routes, beginning with the present one."""
+        first = ROUTES.index(self.route)
+        return ROUTES[first:] + ROUTES[:first]
 
     def probe_time(self) -> float:
         return self.slow_time if time.monotonic() < self.slow_until else PROBE_TIME
@@ -112,6 +135,19 @@ class Liveness:
         if follow and master.member:
             self.explore()
 
+    def note_leader(self, at: int, leader: str) -> None:
+        """Notes the header Taskraft-Leader of an answer, or "" if it has none."""
+        self._masters[at].leader = leader
+
+    def route(self, at: int) -> str:
+        """Returns the header Taskraft-Route for a request."""
+        return self._masters[at].route
+
+    def turn_route(self, at: int) -> None:
+        """Has a proxy choose another master, because the present one cannot serve calls."""
+        master = self._masters[at]
+        master.route = master.routes()[1]
+
     def unreachable(self, at: int) -> None:
         """Notes that a connection to a master has failed."""
         self._masters[at].unreachable_until = time.monotonic() + REMEMBER
@@ -140,34 +176,52 @@ class Liveness:
 
     def _reach(self, at: int, timeout: float) -> bool | None:
         """Probes a master, and notes whether it is reachable."""
-        has_leader = self._probe(at, timeout, None)
+        has_leader = self._probe(at, timeout, None, self.route(at))
         self._masters[at].reachable = has_leader is not None
         if has_leader is None:
             self._masters[at].unreachable_until = time.monotonic() + REMEMBER
         return has_leader
 
-    def begin(self, at: int, connection: Connection, waits: bool) -> Callable[[], float]:
-        """Notes that a call waits at a master, and returns its callback for Connection.waiting."""
+    def begin(self, at: int, connection: Connection, waits: bool, cuts: int = 0) -> Callable[[], float]:
+        """Notes that a call waits at a master, and returns its callback for Connection.waiting.
+
+        cuts is how often the call has been ended for a silence.
+        """
         master, began = self._masters[at], time.monotonic()
         limit = QUIET_WAITING if waits else QUIET
         with self._lock:
-            master.waiting.add(connection)
+            master.waiting[connection] = waits
 
         def waiting() -> float:
+            if not master.member and not waits:
+                return self._watch_behind_proxy(at, connection, began, cuts)
             left = max(began, master.heard, connection.moved) + limit - time.monotonic()
             if left > 0:
                 return left
-            if len(self._ranked(at)) > 1 or not master.known():
+            if len(self._ranked(at)) > 1 or not master.member:
                 self._start_probe(at)
             return limit
 
         return waiting
 
+    def _watch_behind_proxy(self, at: int, connection: Connection, began: float, cuts: int) -> float:
+        """Watches one call, because the answers to other calls may come from other masters. Returns when to look again."""
+        master, now = self._masters[at], time.monotonic()
+        # The limit doubles, so that a call which is merely slow finishes in the end.
+        left: float = max(began + QUIET * 2**cuts, connection.moved + QUIET_WAITING) - now
+        if left > 0:
+            return left
+        if began < master.rerouted + SUSPECT_TIME:
+            connection.abort()
+        elif now > master.probed + QUIET:
+            self._start_probe(at, len(ROUTES))
+        return LOOK
+
     def end(self, at: int, connection: Connection, answered: bool) -> None:
         """Notes that a call no longer waits."""
         master = self._masters[at]
         with self._lock:
-            master.waiting.discard(connection)
+            master.waiting.pop(connection, None)
         if answered:
             master.heard = time.monotonic()
 
@@ -178,10 +232,10 @@ class Liveness:
         if claimed:
             self._check(at)
 
-    def _start_probe(self, at: int) -> None:
+    def _start_probe(self, at: int, count: int = 1) -> None:
         claimed = self._claim_probe(at)
         if claimed:
-            _in_background(self._check, at)
+            _in_background(functools.partial(self._check, count=count), at)
 
     def _claim_probe(self, at: int) -> bool:
         with self._lock:
@@ -189,37 +243,93 @@ class Liveness:
             self._masters[at].probing = True
         return free
 
-    def _check(self, at: int) -> None:
-        """Probes a master, and leaves it if another one is in better shape."""
+    def _check(self, at: int, count: int = 1) -> None:
+        """Probes an address with count routes, until one of them is found to be in trouble."""
+        master = self._masters[at]
+        try:
+            for route in master.routes()[:count]:
+                if not self._check_once(at, route):
+                    break
+        finally:
+            master.heard = master.probed = time.monotonic()
+            master.probing = False
+
+    def _check_once(self, at: int, route: str) -> bool:
+        """Probes a master, and leaves it if another one is in better shape. True: it is well."""
         master, began = self._masters[at], time.monotonic()
         allowed = master.probe_time()
         asked, left = False, False
-        other: int | None = None
+        escape: Callable[[], None] | None = None
 
         def waiting() -> float:
-            nonlocal asked, left, other
-            early = began + allowed - time.monotonic()
-            if early > 0:
-                return early
-            if not asked:
-                asked, other = True, self._other(at, need_leader=False)
-                return 0.001  # a last look: this process may have been the one that stood still
-            if other is not None and not left:
+            nonlocal asked, left, escape
+            waited = time.monotonic() - began
+            if left or waited < LOOK:
+                return allowed if left else LOOK - waited
+            if escape is not None:
                 left = True
-                self._leave(at, other)
-            return allowed
+                escape()
+                return allowed
+            if waited < allowed:
+                escape = self._escape_to_new_leader(at)
+            elif not asked:
+                asked, escape = True, self._escape_from_silence(at, route)
+            if escape is not None:
+                return 0.001  # a last look before the escape: this process may have been the one that stood still
+            return max(LOOK, waited / 10)  # an overloaded cluster gets fewer probes
 
-        try:
-            has_leader = self._probe(at, 2 * allowed, waiting)
-            if has_leader is not None and time.monotonic() - began > allowed:
-                master.slow_time = min(2 * allowed, MAX_PROBE_TIME)
-                master.slow_until = time.monotonic() + REMEMBER
-            if not has_leader and not left:
-                other = self._other(at, need_leader=has_leader is not None)
-                if other is not None:
-                    self._leave(at, other)
-        finally:
-            master.heard, master.probing = time.monotonic(), False
+        has_leader = self._probe(at, 2 * allowed, waiting, route)
+        if has_leader is not None and time.monotonic() - began > allowed:
+            master.slow_time = min(2 * allowed, MAX_PROBE_TIME)
+            master.slow_until = time.monotonic() + REMEMBER
+        if not has_leader and not left:
+            if has_leader is None:
+                escape = escape or self._escape_from_silence(at, route)
+            else:
+                escape = self._escape_to_master(at, need_leader=True)
+            if escape is not None:
+                escape()
+        return bool(has_leader) and not left
+
+    def _escape_to_new_leader(self, at: int) -> Callable[[], None] | None:
+        """Returns a function that leaves a master, if the next one knows a leader that this master has not named."""
+        old_leader = self._masters[at].leader
+        self.explore()
+        if not old_leader:
+            return None
+        i = self.after(at)[0]
+        other = self._masters[i]
+        if i == at or not self._reach(i, other.probe_time()) or other.leader in ("", old_leader):
+            return None
+        return functools.partial(self._leave, at, i)
+
+    def _escape_from_silence(self, at: int, route: str) -> Callable[[], None] | None:
+        """Returns a function that takes the calls at a silent address to another master or route, if one answers."""
+        if len(self.after(at)) == 1:  # the members are out of reach behind a proxy, and each would cost a probe's time
+            return self._escape_to_route(at, route) or self._escape_to_master(at, need_leader=False)
+        return self._escape_to_master(at, need_leader=False) or self._escape_to_route(at, route)
+
+    def _escape_to_master(self, at: int, need_leader: bool) -> Callable[[], None] | None:
+        other = self._other(at, need_leader)
+        return None if other is None else functools.partial(self._leave, at, other)
+
+    def _escape_to_route(self, at: int, silent_route: str) -> Callable[[], None] | None:
+        master = self._masters[at]
+        if master.member or not master.configured:
+            return None
+        for route in master.routes().replace(silent_route, ""):
+            if self._probe(at, master.probe_time(), None, route) is not None:
+                return functools.partial(self._reroute, at, route)
+        return None
+
+    def _reroute(self, at: int, route: str) -> None:
+        """Ends the calls that wait at a proxy, so that they are retried with another route."""
+        master = self._masters[at]
+        master.route, master.rerouted = route, time.monotonic()
+        with self._lock:
+            for connection, waits in master.waiting.items():
+                if waits:  # the others end themselves, in _watch_behind_proxy
+                    connection.abort()
 
     def _other(self, at: int, need_leader: bool) -> int | None:
         """Returns another master that answers, preferably one that knows a leader."""

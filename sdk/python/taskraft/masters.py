@@ -167,11 +167,12 @@ class Masters:
                 target = path(f"{wait:.3f}s")
             is_retry = True
             at = search.at
+            headers["Taskraft-Route"] = pool.liveness.route(at)
             connection = pool.take(at)
             if interrupt is not None and not interrupt.watch(connection):
                 pool.give(connection)
                 raise Interrupted
-            connection.waiting = pool.liveness.begin(at, connection, waits=wait > 0)
+            connection.waiting = pool.liveness.begin(at, connection, waits=wait > 0, cuts=search.cuts)
             connection.end = search.deadline
             answer: Answer | Exception | None = None
             try:

@@ -54,7 +54,9 @@ class Pool:
     def answered(self, at: int, answer: Answer) -> None:
         """Sends later calls to the leader that an answer names, or else to its master."""
         self._in_outage = False
-        self.liveness.prefer(at, self._places.get(answer.headers.get("Taskraft-Leader", ""), at))
+        leader = answer.headers.get("Taskraft-Leader", "")
+        self.liveness.note_leader(at, leader)
+        self.liveness.prefer(at, self._places.get(leader, at))
 
     def begin_outage(self) -> bool:
         """Notes that no master answers. False: that is known since the last answer."""
@@ -158,10 +160,11 @@ class Pool:
         for connection in gone:
             connection.close()
 
-    def _probe(self, at: int, timeout: float, waiting: Callable[[], float] | None) -> bool | None:
+    def _probe(self, at: int, timeout: float, waiting: Callable[[], float] | None, route: str) -> bool | None:
         """Asks a master whether it is alive: see liveness.Probe."""
         token = self._proof.token()
         headers = {"Authorization": f"Bearer {token}"} if token else {}
+        headers["Taskraft-Route"] = route
         while True:
             connection = self.take(at)
             try:
@@ -176,4 +179,5 @@ class Pool:
             if answer.status == 401 and not connection.sent:  # a learned address has not shown its cluster
                 return None
             self._learn(at, answer)
+            self.liveness.note_leader(at, answer.headers.get("Taskraft-Leader", ""))
             return None if answer.status >= 500 else "Taskraft-Leaderless" not in answer.headers

@@ -32,6 +32,8 @@ class Mock:
         self.leaderless = False
         self.passes_probes = True  # False: like a proxy without a route
         self.headers: dict[str, str] = {}  # of every response
+        self.drops: Callable[[Any], bool] = lambda headers: False  # like a proxy that chooses a frozen master
+        self.dropped: list[str] = []  # the paths
         self._came = threading.Condition()
         self._answer = answer
         mock = self
@@ -40,6 +42,11 @@ class Mock:
             protocol_version = "HTTP/1.1"
 
             def handle_any(self) -> None:
+                if mock.drops(self.headers):
+                    mock.dropped.append(self.path)
+                    self.rfile.read()  # until the client hangs up
+                    self.close_connection = True
+                    return
                 if self.path == "/livez":
                     mock.probes += 1
                     mock.awake.wait()

@@ -1,12 +1,14 @@
 """Calls at a master that has gone silent."""
 
 import concurrent.futures
+import itertools
 import socket
 import threading
 import time
 
 import pytest
 from mocks import Mock
+from workers import until
 
 import taskraft
 from taskraft import liveness
@@ -91,12 +93,56 @@ def test_calls_leave_a_master_that_knows_no_leader():
         assert len(two.requests) == 1
 
 
+def test_calls_leave_a_silent_leader_as_soon_as_it_is_replaced(monkeypatch):
+    monkeypatch.setattr(liveness, "PROBE_TIME", NEVER)
+    with Mock(lambda m: DONE) as one, Mock(lambda m: DONE) as two:
+        one.headers["Taskraft-Leader"] = two.headers["Taskraft-Leader"] = f"http://{one.address}"
+        call = masters(one.address, two.address)
+        call.get("/")
+        one.awake.clear()
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            answer = pool.submit(call.get, "/", answer_time=NEVER)
+            until(lambda: two.probes >= 2, "the follower is asked for its leader")
+            assert not two.requests
+            two.headers["Taskraft-Leader"] = f"http://{two.address}"
+            assert answer.result(60) == DONE[1]
+
+
+@pytest.mark.parametrize("wait", [0.0, 20.0])
+def test_calls_take_another_route_around_a_silent_master_behind_a_proxy(wait):
+    with Mock(lambda m: DONE) as proxy:
+        call = masters(proxy.address)
+        call.get("/")
+        silent = proxy.requests[0][2]["Taskraft-Route"]
+        proxy.drops = lambda headers: headers["Taskraft-Route"] == silent
+        for _ in range(3):
+            assert call.change("POST", "/v1/tasks", {}, wait=wait, answer_time=NEVER) == DONE[1]
+        assert proxy.dropped.count("/v1/tasks") == 1
+
+
+def test_calls_pass_a_proxy_that_takes_a_silent_master_in_turn():
+    turns = itertools.cycle([True, False, False])
+    with Mock(lambda m: DONE) as proxy:
+        proxy.drops = lambda headers: next(turns)
+        call = masters(proxy.address)
+        for _ in range(3):
+            assert call.change("POST", "/v1/tasks", {}, answer_time=NEVER) == DONE[1]
+
+
+@pytest.mark.parametrize("body", [{"reason": "NO_LEADER"}, {}], ids=["of the master", "of the proxy"])
+def test_calls_take_another_route_after_a_503(body):
+    answers = iter([(503, body), DONE])
+    with Mock(lambda m: next(answers)) as proxy:
+        masters(proxy.address).get("/")
+        assert len({headers["Taskraft-Route"] for _, _, headers, _ in proxy.requests}) == 2
+
+
 def test_a_late_answer_doubles_the_time_for_a_probe(monkeypatch):
     now = 1000.0
     monkeypatch.setattr(liveness, "time", type("Clock", (), {"monotonic": lambda: now}))
     timeouts = []
 
-    def probe(at, timeout, waiting):
+    def probe(at, timeout, waiting, route):
         nonlocal now
         timeouts.append(timeout / 2)
         now += 0.75 * timeout

@@ -72,6 +72,56 @@ test("calls leave a master that knows no leader", async (t) => {
   assert.equal(two.requests.length, 1);
 });
 
+test("calls leave a silent leader as soon as it is replaced", async (t) => {
+  const probes: number[] = [];
+  let thaw!: (health: "silent") => void;
+  const liveness: Liveness = new Liveness(2, (at) => {
+    probes.push(at);
+    liveness.noteLeader(1, probes.length < 3 ? "one" : "two");
+    return at === 0 ? new Promise((resolve) => (thaw = resolve)) : Promise.resolve("well");
+  });
+  t.mock.method(performance, "now", () => 0); // the probe's own time never runs out
+  liveness.noteLeader(0, "one");
+  const checked = liveness.check(0);
+  while (liveness.preferred === 0) {
+    await pause(10);
+  }
+  assert.deepEqual(probes, [0, 1, 1]);
+  thaw("silent");
+  await checked;
+});
+
+for (const wait of [0, 20]) {
+  test(`calls that may wait for ${wait} s take another route around a silent master behind a proxy`, async (t) => {
+    const proxy = await open(t);
+    const call = masters(proxy);
+    await call.get("/");
+    proxy.drops = (headers) => headers["taskraft-route"] === proxy.requests[0]!.headers["taskraft-route"];
+    for (let i = 0; i < 3; i++) {
+      await call.change("POST", "/v1/tasks", {}, { wait, answerTime });
+    }
+    assert.equal(proxy.dropped.filter((path) => path === "/v1/tasks").length, 1);
+  });
+}
+
+test("calls pass a proxy that takes a silent master in turn", async (t) => {
+  const proxy = await open(t);
+  let turn = 0;
+  proxy.drops = () => turn++ % 3 === 0;
+  const call = masters(proxy);
+  for (let i = 0; i < 3; i++) {
+    assert.deepEqual(await call.change("POST", "/v1/tasks", {}, { answerTime }), { id: "7" });
+  }
+});
+
+for (const [sender, body] of Object.entries({ master: { reason: "NO_LEADER" }, proxy: {} })) {
+  test(`calls take another route after a 503 of the ${sender}`, async (t) => {
+    const proxy = await open(t, (m) => (m.requests.length === 1 ? [503, body] : DONE));
+    await masters(proxy).get("/");
+    assert.equal(new Set(proxy.requests.map(({ headers }) => headers["taskraft-route"])).size, 2);
+  });
+}
+
 test("a late answer doubles the time for a probe", async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => 1000 * now);

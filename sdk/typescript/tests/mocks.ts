@@ -33,11 +33,18 @@ export class Mock {
   passesProbes = true;
   /** Of every response. */
   headers: Record<string, string> = {};
+  /** Like a proxy that chooses a frozen master. `dropped` has the paths. */
+  drops = (_headers: http.IncomingHttpHeaders): boolean => false;
+  readonly dropped: string[] = [];
   readonly #server: http.Server;
 
   private constructor(answer: (mock: Mock, request: Request) => Said | Promise<Said>, tls?: https.ServerOptions) {
     const handle: http.RequestListener = async (incoming, response) => {
       Object.entries(this.headers).forEach(([name, value]) => response.setHeader(name, value));
+      if (this.drops(incoming.headers)) {
+        this.dropped.push(incoming.url!);
+        return;
+      }
       if (incoming.url === "/livez") {
         this.probes++;
         await this.awake;

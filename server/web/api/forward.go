@@ -197,7 +197,7 @@ func (h *Handler) redirect(w http.ResponseWriter, req *apiRequest, l leader.Lead
 	u := *req.URL
 	q := u.Query()
 	q.Del(redirectParam)
-	u.Scheme = req.scheme()
+	u.Scheme = scheme(req.Request)
 	u.Host = l.HTTP
 	u.RawQuery = q.Encode()
 	w.Header().Set("Location", u.String())
@@ -210,7 +210,7 @@ func (h *Handler) redirect(w http.ResponseWriter, req *apiRequest, l leader.Lead
 // to serve the request locally, redirect it or forward it, and does not retry.
 func (h *Handler) serveStreamedBody(w http.ResponseWriter, req *apiRequest) {
 	leader, _ := h.cfg.Leader()
-	h.setLeaderHeader(w, req, leader)
+	SetLeaderHeader(w, req.Request, leader)
 	req.Body = http.MaxBytesReader(w, &deadlineReader{req.Body, http.NewResponseController(w)}, maxStreamBytes)
 	var err error
 	switch {

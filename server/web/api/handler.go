@@ -178,7 +178,7 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 	extended := false
 	for !req.isTooOldToRetry() {
 		leader, changed := h.cfg.Leader()
-		h.setLeaderHeader(w, req, leader)
+		SetLeaderHeader(w, req.Request, leader)
 		err := h.tryLocally(w, req)
 		if err == nil {
 			return

@@ -31,17 +31,18 @@ const (
 	forwardedHeader = "Taskraft-Forwarded"
 )
 
-// setLeaderHeader sets leaderHeader, if the leader's address is known.
-func (h *Handler) setLeaderHeader(w http.ResponseWriter, req *apiRequest, l leader.Leader) {
+// SetLeaderHeader sets the header Taskraft-Leader in the response to r, if the leader's address is
+// known.
+func SetLeaderHeader(w http.ResponseWriter, r *http.Request, l leader.Leader) {
 	if l.HTTP != "" {
-		w.Header().Set(leaderHeader, req.scheme()+"://"+l.HTTP)
+		w.Header().Set(leaderHeader, scheme(r)+"://"+l.HTTP)
 	}
 }
 
 // scheme returns the URL scheme with which the client has reached this master, and can therefore
 // reach the others.
-func (req *apiRequest) scheme() string {
-	if req.TLS != nil {
+func scheme(r *http.Request) string {
+	if r.TLS != nil {
 		return "https"
 	}
 	return "http"

@@ -70,6 +70,9 @@ export class Search {
     this.#forwarded ||= !NOT_CARRIED_OUT.has(refusal.reason);
     this.maybe ||= this.#forwarded;
     this.#why.set(this.at, refusal);
+    if (!this.masters.expired) {
+      this.masters.liveness.turnRoute(this.at);
+    }
     await this.#next(overloaded ? retryAfter(answer) : 0);
   }
 
@@ -89,6 +92,7 @@ export class Search {
     this.#forwarded ||= isBackendFailure(status) || (masters.hasReachedMaster && status < 300);
     this.maybe ||= this.#forwarded || masters.hasReachedMaster;
     this.#why.set(this.at, error);
+    masters.liveness.turnRoute(this.at); // the route may lead to a master that is down
     await this.#next(BUSY.has(status) ? retryAfter(answer) : 0);
     if (!this.#forwarded && !this.#othersPass) {
       await probe();

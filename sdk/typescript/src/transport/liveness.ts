@@ -6,6 +6,13 @@
  * wait there are ended, and are retried at the other master. Probing is cheaper than sending slow calls
  * twice, which would double the load on an overloaded cluster.
  *
+ * A master that does not answer its probe is left sooner once another master names a new leader.
+ *
+ * An address that is no member's may be a proxy's, with several masters behind it. Each request to it has a route, by
+ * which the proxy can choose the master. If a probe gets no answer while one with another route does, the calls that
+ * wait there are retried with that route. All routes are probed, because a proxy may have changed its choice since a
+ * call began, or may ignore routes and take its masters in turn.
+ *
  * A member that was learned from the cluster gets calls only after it has answered a probe. So no call waits
  * for an address that is unreachable from here, as behind a proxy.
  */
@@ -21,12 +28,18 @@ const MAX_PROBE_TIME = 10;
 const REMEMBER = 30; // seconds for which a master counts as silent, or as slow
 const EXPLORE_TIME = 2; // for the answer to the first probe of a learned member
 const EXPLORE_AGAIN = 0.5; // seconds before a learned member that has not answered is probed again
+const LOOK = 0.05; // seconds between two checks for a new leader or a new route
+const SUSPECT_TIME = 5; // seconds after a change of route, in which the proxy may still use its silent master
+const ROUTES = ["0", "7", "h"]; // nginx and HAProxy hash these to different masters, among three or five
 
 /** What a probe finds out. */
 export type Health = "well" | "leaderless" | "silent";
 
 /** Probes a master by its index, within so many seconds. */
-export type Probe = (at: number, seconds: number) => Promise<Health>;
+export type Probe = (at: number, seconds: number, route: string) => Promise<Health>;
+
+/** Takes the calls that wait at an address to another master or route. */
+type Escape = () => void;
 
 /** A call that waits at a master. */
 export interface Waiting {
@@ -39,7 +52,7 @@ export interface Waiting {
 }
 
 class Master {
-  readonly waiting = new Set<Trigger>();
+  readonly waiting = new Map<Trigger, boolean>(); // whether each call asks the master to wait
   heard = -Infinity; // its last answer, or the end of the last probe
   probing = false;
   avoidUntil = -Infinity;
@@ -49,6 +62,10 @@ class Master {
   member = false; // the cluster lists this address
   reachable: boolean | undefined; // as a probe has found; undefined: it has to be probed
   exploreAfter = -Infinity;
+  probed = -Infinity; // the end of the last probe
+  leader = ""; // as its last answer has named it
+  route = ROUTES[Math.floor(Math.random() * ROUTES.length)]!;
+  rerouted = -Infinity; // when a silent master was last found behind this address
 
   constructor(readonly configured: boolean) {}
 
@@ -58,6 +75,12 @@ class Master {
 
   get usable(): boolean {
     return this.configured || (this.member && this.reachable === true);
+  }
+
+  /** All routes, beginning with the present one. */
+  get routes(): string[] {
+    const first = ROUTES.indexOf(this.route);
+    return [...ROUTES.slice(first), ...ROUTES.slice(0, first)];
   }
 
   get probeTime(): number {
@@ -114,6 +137,22 @@ export class Liveness {
     return ring.filter((i) => this.#masters[i]!.known).sort((a, b) => rank(a) - rank(b));
   }
 
+  /** Notes the header Taskraft-Leader of an answer, or "" if it has none. */
+  noteLeader(at: number, leader: string): void {
+    this.#masters[at]!.leader = leader;
+  }
+
+  /** Returns the header Taskraft-Route for a request. */
+  route(at: number): string {
+    return this.#masters[at]!.route;
+  }
+
+  /** Has a proxy choose another master, because the present one cannot serve calls. */
+  turnRoute(at: number): void {
+    const master = this.#masters[at]!;
+    master.route = master.routes[1]!;
+  }
+
   /** Notes that a connection to a master has failed. */
   lost(at: number): void {
     this.#masters[at]!.lostUntil = now() + REMEMBER;
@@ -162,7 +201,7 @@ export class Liveness {
 
   /** Probes a master, and notes whether it is reachable. */
   async #reach(at: number, seconds: number): Promise<Health> {
-    const health = await this.#probe(at, seconds);
+    const health = await this.#probe(at, seconds, this.route(at));
     if (health === "silent") {
       this.lost(at);
     }
@@ -170,23 +209,29 @@ export class Liveness {
     return health;
   }
 
-  /** Notes that a call waits at a master. */
-  begin(at: number, waits: boolean): Waiting {
+  /** Notes that a call waits at a master. `cuts` is how often the call has been ended for a silence. */
+  begin(at: number, waits: boolean, cuts = 0): Waiting {
     const master = this.#masters[at]!;
     const limit = waits ? QUIET_WAITING : QUIET;
     const call = new Trigger();
+    const began = now();
+    let moved = -Infinity;
     const look = (): void => {
+      if (!master.member && !waits) {
+        timer = setTimeout(look, 1000 * this.#watchBehindProxy(at, call, began, moved, cuts));
+        return;
+      }
       const early = master.heard + limit - now();
       timer = setTimeout(look, 1000 * (early > 0 ? early : limit));
-      if (early <= 0 && this.#ranked(at).some((i) => i !== at)) {
+      if (early <= 0 && (!master.member || this.#ranked(at).some((i) => i !== at))) {
         void this.check(at);
       }
     };
     let timer = setTimeout(look, 1000 * limit);
-    master.waiting.add(call);
+    master.waiting.set(call, waits);
     return {
       left: call,
-      heard: () => (master.heard = now()),
+      heard: () => (master.heard = moved = now()),
       end: (answered) => {
         clearTimeout(timer);
         master.waiting.delete(call);
@@ -197,16 +242,45 @@ export class Liveness {
     };
   }
 
-  /** Probes a master, and leaves it if another one is in better shape. */
-  async check(at: number): Promise<void> {
+  /** Watches one call, because the answers to other calls may come from other masters. Returns when to look again. */
+  #watchBehindProxy(at: number, call: Trigger, began: number, moved: number, cuts: number): number {
+    const master = this.#masters[at]!;
+    // The limit doubles, so that a call which is merely slow finishes in the end.
+    const left = Math.max(began + QUIET * 2 ** cuts, moved + QUIET_WAITING) - now();
+    if (left > 0) {
+      return left;
+    }
+    if (began < master.rerouted + SUSPECT_TIME) {
+      call.abort();
+    } else if (now() > master.probed + QUIET) {
+      void this.check(at, ROUTES.length);
+    }
+    return LOOK;
+  }
+
+  /** Probes an address with `count` routes, until one of them is found to be in trouble. */
+  async check(at: number, count = 1): Promise<void> {
     const master = this.#masters[at]!;
     if (master.probing) {
       return;
     }
-    const [began, allowed, over] = [now(), master.probeTime, new AbortController()];
     master.probing = true;
+    for (const route of master.routes.slice(0, count)) {
+      const isWell = await this.#checkOnce(at, route);
+      if (!isWell) {
+        break;
+      }
+    }
+    master.heard = master.probed = now();
+    master.probing = false;
+  }
+
+  /** Probes a master, and leaves it if another one is in better shape. true: it is well. */
+  async #checkOnce(at: number, route: string): Promise<boolean> {
+    const master = this.#masters[at]!;
+    const [began, allowed, over] = [now(), master.probeTime, new AbortController()];
     let health = undefined as Health | undefined;
-    const probed = this.#probe(at, 2 * allowed).then((found) => {
+    const probed = this.#probe(at, 2 * allowed, route).then((found) => {
       health = found;
       over.abort();
       if (found !== "silent" && now() - began > allowed) {
@@ -214,17 +288,85 @@ export class Liveness {
         master.slowUntil = now() + REMEMBER;
       }
     });
-    await pause(allowed, over.signal);
-    const other = health === "well" ? undefined : await this.#other(at);
+    let escape: Escape | undefined;
+    await pause(LOOK, over.signal);
+    while (!over.signal.aborted && !escape && now() - began < allowed) {
+      escape = await this.#escapeToNewLeader(at);
+      const interval = Math.max(LOOK, (now() - began) / 10); // an overloaded cluster gets fewer probes
+      await pause(escape ? 0 : interval, over.signal);
+    }
+    if (health !== "well" && health !== "leaderless") {
+      escape ??= await this.#escapeFromSilence(at, route);
+    }
     // The answer may have been read only now: this process may have been the one that stood still.
-    if (other && (health as Health) !== "well" && (other.health === "well" || health !== "leaderless")) {
-      master.avoidUntil = now() + REMEMBER;
-      this.preferred = other.at;
-      master.waiting.forEach((call) => call.abort());
+    if (health === "leaderless") {
+      escape = await this.#escapeToMaster(at, true);
+    }
+    const isWell = health === "well";
+    if (!isWell) {
+      escape?.();
     }
     await probed;
-    master.heard = now();
-    master.probing = false;
+    return isWell;
+  }
+
+  /** Finds an escape if the next master knows a leader that this master has not named. */
+  async #escapeToNewLeader(at: number): Promise<Escape | undefined> {
+    const oldLeader = this.#masters[at]!.leader;
+    this.explore();
+    if (!oldLeader) {
+      return undefined;
+    }
+    const i = this.after(at)[0]!;
+    const other = this.#masters[i]!;
+    const isWell = i !== at && (await this.#reach(i, other.probeTime)) === "well";
+    return isWell && other.leader !== "" && other.leader !== oldLeader ? () => this.#leave(at, i) : undefined;
+  }
+
+  async #escapeFromSilence(at: number, route: string): Promise<Escape | undefined> {
+    if (this.after(at).length === 1) {
+      // The members are out of reach behind a proxy, and each would cost a probe's time.
+      return (await this.#escapeToRoute(at, route)) ?? this.#escapeToMaster(at, false);
+    }
+    return (await this.#escapeToMaster(at, false)) ?? this.#escapeToRoute(at, route);
+  }
+
+  async #escapeToMaster(at: number, needsLeader: boolean): Promise<Escape | undefined> {
+    const other = await this.#other(at);
+    return other && (other.health === "well" || !needsLeader) ? () => this.#leave(at, other.at) : undefined;
+  }
+
+  async #escapeToRoute(at: number, silentRoute: string): Promise<Escape | undefined> {
+    const master = this.#masters[at]!;
+    if (master.member || !master.configured) {
+      return undefined;
+    }
+    for (const route of master.routes.filter((one) => one !== silentRoute)) {
+      if ((await this.#probe(at, master.probeTime, route)) !== "silent") {
+        return () => this.#reroute(at, route);
+      }
+    }
+    return undefined;
+  }
+
+  /** Ends the calls that wait at a master, and sends them and later ones to another. */
+  #leave(at: number, other: number): void {
+    const master = this.#masters[at]!;
+    master.avoidUntil = now() + REMEMBER;
+    this.preferred = other;
+    master.waiting.forEach((_, call) => call.abort());
+  }
+
+  /** Ends the calls that wait at a proxy, so that they are retried with another route. */
+  #reroute(at: number, route: string): void {
+    const master = this.#masters[at]!;
+    master.route = route;
+    master.rerouted = now();
+    for (const [call, waits] of master.waiting) {
+      if (waits) {
+        call.abort(); // the others end themselves, in #watchBehindProxy
+      }
+    }
   }
 
   /** Returns another master that answers, preferably one that knows a leader. */

@@ -38,7 +38,7 @@ export class Local {
   ) {
     this.#configured = addresses.length;
     this.wires = addresses.map((address) => new Wire(address, proof));
-    this.liveness = new Liveness(addresses.length, (at, seconds) => this.#probe(at, seconds));
+    this.liveness = new Liveness(addresses.length, (at, seconds, route) => this.#probe(at, seconds, route));
   }
 
   /** Whether a master has ever answered this client, also before the process was copied. Its addresses are then right. */
@@ -52,7 +52,8 @@ export class Local {
     this.#firstFailure = Infinity;
     this.#outageLogged = false;
     this.expired = undefined;
-    const leader = String(headers["taskraft-leader"] ?? "").replace(/^\w+:\/\//, "");
+    const leader = leaderIn(headers);
+    this.liveness.noteLeader(at, leader);
     this.liveness.prefer(at, this.wires.findIndex((wire) => wire.authority === leader));
   }
 
@@ -126,10 +127,11 @@ export class Local {
     return this.expired && !maybe ? this.expired : new NoMaster(`no master has answered in time (${why})`, maybe);
   }
 
-  async #probe(at: number, seconds: number): Promise<Health> {
+  async #probe(at: number, seconds: number, route: string): Promise<Health> {
     const wire = this.wires[at]!;
     const token = this.proof.token();
     const headers: Record<string, string> = token ? { Authorization: `Bearer ${token}` } : {};
+    headers["Taskraft-Route"] = route;
     for (;;) {
       try {
         const what = { method: "GET", path: "/livez", headers, body: undefined, seconds, signal: undefined };
@@ -141,6 +143,7 @@ export class Local {
           return "silent"; // a learned address has not shown its cluster
         }
         this.#learn(at, answer);
+        this.liveness.noteLeader(at, leaderIn(answer.headers));
         return answer.headers["taskraft-leaderless"] ? "leaderless" : "well";
       } catch (e) {
         wire.close();
@@ -150,4 +153,9 @@ export class Local {
       }
     }
   }
+}
+
+/** Returns the host and port of the leader that a response names, or "". */
+function leaderIn(headers: Answer["headers"]): string {
+  return String(headers["taskraft-leader"] ?? "").replace(/^\w+:\/\//, "");
 }

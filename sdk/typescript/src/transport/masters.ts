@@ -236,6 +236,7 @@ export class Masters {
   /** @internal Turns to another master, because a stream of this one has broken. */
   leave(at: number): void {
     const { liveness } = this.#here;
+    liveness.turnRoute(at);
     if (liveness.preferred === at) {
       liveness.preferred = liveness.after(at)[0]!;
     }
@@ -290,6 +291,7 @@ export class Masters {
     // A stated timeout takes the place of the client's patience.
     const patience = options.patience ?? (limit.seconds < Infinity ? Infinity : this.patience);
     const search = new Search(here, patience, signal, limit.end, outcome, options.warns ?? patience >= PATIENT);
+    let cuts = 0;
     for (let isRetry = false; ; isRetry = true) {
       signal?.throwIfAborted();
       const sent = now();
@@ -308,7 +310,8 @@ export class Masters {
         headers.Authorization = `Bearer ${token}`;
       }
       Object.assign(headers, number?.headers(search.maybe));
-      const waiting = here.liveness.begin(search.at, wait > 0);
+      headers["Taskraft-Route"] = here.liveness.route(search.at);
+      const waiting = here.liveness.begin(search.at, wait > 0, cuts);
       const seconds = Math.min(wait + answerTime, limit.end - now());
       const moved = (): number => {
         waiting.heard();
@@ -327,6 +330,7 @@ export class Masters {
         if (!(e instanceof Lost)) {
           throw e;
         }
+        cuts += Number(waiting.left.aborted);
         await search.lost(e);
         continue;
       }
