@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from types import UnionType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from . import blobs, timeouts
 from .background import may_block
@@ -15,12 +15,7 @@ from .numbers import unique_hex
 from .recipient import Json, Recipient
 from .twins import block, iterate
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    V = typing_extensions.TypeVar("V", default=Any)
-else:
-    V = TypeVar("V")
+V = TypeVar("V", default=Any)
 
 PLAIN: Any = Any  # as want: plain JSON values
 

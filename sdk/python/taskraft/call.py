@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, Unpack
 
 from . import keyring, values
 from .convert import to_scalar
@@ -13,9 +13,6 @@ from .masters import encode
 from .options import Options, normalized, to_spec
 from .workflow.children import call_step, call_step_sync
 from .workflow.unstarted import must_be_awaited
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 R = TypeVar("R", covariant=True)
 

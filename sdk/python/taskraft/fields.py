@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta
 from typing import Any, Generic, NoReturn, TypeVar, overload
 
 T = TypeVar("T")
@@ -70,9 +70,7 @@ def unchanged(value: Any) -> Any:
 
 def read_time(text: str) -> datetime:
     """Reads a time of the API, which is in UTC and may have nanoseconds."""
-    whole, _, fraction = text.removesuffix("Z").partition(".")
-    micros = int(fraction[:6].ljust(6, "0"))
-    return datetime.fromisoformat(whole).replace(microsecond=micros, tzinfo=timezone.utc)
+    return datetime.fromisoformat(text)
 
 
 def read_duration(text: str) -> timedelta:

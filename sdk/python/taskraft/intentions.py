@@ -35,10 +35,8 @@ def intention_in(error: BaseException | None) -> Intention | None:
 
 
 def members(error: BaseException) -> tuple[BaseException, ...]:
-    """Returns the members of an exception group, also of the backport for Python 3.10."""
-    if any(c.__name__ == "BaseExceptionGroup" for c in type(error).__mro__):
-        return tuple(getattr(error, "exceptions", ()))
-    return ()
+    """Returns the members of an exception group, and nothing for any other error."""
+    return error.exceptions if isinstance(error, BaseExceptionGroup) else ()
 
 
 def _strength(intention: Intention) -> tuple[int, int, float]:

@@ -28,7 +28,9 @@ def create_outbox(connection: Connection) -> None:
 @overload
 def submit_to_outbox(session: Session | scoped_session[Any] | Connection, call: Call[Any]) -> None: ...
 @overload
-def submit_to_outbox(session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]) -> Awaitable[None]: ...
+def submit_to_outbox(  # type: ignore[overload-cannot-match, unused-ignore]  # without SQLAlchemy, all sessions are Any
+    session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]
+) -> Awaitable[None]: ...
 def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[None] | None:
     """Inserts a task into the outbox, so that it exists if and only if the session's transaction commits.
 
@@ -75,10 +77,11 @@ class _UncommittedCalls:
 
     def _after_transaction_end(self, session: Session, transaction: SessionTransaction) -> None:
         calls = self._calls.pop(transaction, [])
+        parent = transaction.parent
         if transaction is not self._committed:
             return
-        if transaction.parent is not None:
-            self._calls.setdefault(transaction.parent, []).extend(calls)
+        if parent is not None:
+            self._calls.setdefault(parent, []).extend(calls)
             return
         for call in calls:
             client().submit_sync(call)

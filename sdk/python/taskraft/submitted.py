@@ -6,7 +6,7 @@ import datetime
 import functools
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack, cast
 
 from . import blobs, keyring, payloads, results, timeouts, values
 from .asking import Askable
@@ -26,8 +26,6 @@ from .twins import blocking, blocking_iterator
 from .workflow.context import waiting_for_task
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .masters import Masters
 
 R = TypeVar("R")

@@ -8,7 +8,7 @@ import inspect
 import typing
 from collections.abc import Callable, Coroutine
 from types import UnionType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 
 from . import frameworks, keyring, values
 from .asking import V
@@ -24,8 +24,6 @@ from .workflow.context import of_attempt
 from .workflow.unstarted import must_be_awaited
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .sealed import Keys
 
 P = ParamSpec("P")

@@ -53,7 +53,7 @@ def final_in(error: BaseException) -> BaseException | None:
     """Returns the error if retrying cannot help a workflow, or such a member of an exception group, or a permanent cause."""
     if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
         return error
-    return next(filter(None, map(final_in, getattr(error, "exceptions", ()))), None) or permanent_in(error)
+    return next(filter(None, map(final_in, members(error))), None) or permanent_in(error)
 
 
 def permanent_in(error: BaseException) -> Permanent | None:

@@ -129,7 +129,7 @@ class Trust:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
         with await dial(context, pin_text(self._pin) + ZONE) as tls:
-            for certificate in _chain(tls)[1:]:
+            for certificate in tls.get_unverified_chain()[1:]:
                 if pin_of_ca(certificate) == self._pin:
                     return certificate
         raise NotTrusted(f"{to} is no master of the cluster that the token is for: if it is a proxy that may see the token, set TASKRAFT_TRUST_PROXY={to.host}")
@@ -142,21 +142,6 @@ def _context(cert_file: str) -> ssl.SSLContext:
     if cert_file:
         context.load_cert_chain(cert_file)
     return context
-
-
-def _chain(tls: ssl.SSLSocket) -> list[bytes]:
-    """Returns the certificates that the server has sent, as DER.
-
-    Python has a public method for it from 3.13 on. In 3.10 to 3.12, which change no more, the
-    same one is on the object below.
-    """
-    public = getattr(tls, "get_unverified_chain", None)
-    if public is not None:
-        return list(public())
-    below = getattr(getattr(tls, "_sslobj", None), "get_unverified_chain", None)
-    if below is None:
-        raise NotTrusted("this Python shows no chain: set TASKRAFT_CA_FILE (taskraft key ca)")
-    return [ssl.PEM_cert_to_DER_cert(c.public_bytes()) for c in below()]
 
 
 def _is_cluster_ca(certificate: bytes) -> bool:

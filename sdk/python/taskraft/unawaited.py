@@ -6,7 +6,6 @@ caller may pass it to asyncio.run, gather, wait_for or create_task.
 
 from __future__ import annotations
 
-import asyncio
 import contextvars
 import dis
 import functools
@@ -25,7 +24,7 @@ F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 _POP_TOP = dis.opmap["POP_TOP"]
 _GET_AWAITABLE = dis.opmap["GET_AWAITABLE"]
-_CACHE = dis.opmap.get("CACHE")  # follows a call from Python 3.11 on
+_CACHE = dis.opmap["CACHE"]  # follows a call
 
 
 def sent_if_unawaited(method: F) -> F:
@@ -38,16 +37,8 @@ def sent_if_unawaited(method: F) -> F:
             return _Submit(_returning(getattr(self, twin)(*args, **kwargs)), lambda: None)
         return _Submit(method(self, *args, **kwargs), lambda: getattr(self, twin)(*args, **kwargs))
 
-    mark_as_async(call)
+    inspect.markcoroutinefunction(call)
     return cast(F, call)
-
-
-def mark_as_async(function: Callable[..., Any]) -> None:
-    """Makes a function that returns a coroutine look like an `async def` function."""
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(function)
-    else:
-        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
 
 
 def discards_result(caller: types.FrameType | None) -> bool:

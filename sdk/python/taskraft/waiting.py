@@ -87,5 +87,5 @@ async def resolve(host: str, port: int, seconds: float) -> list[Any]:
     lookup = asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     try:
         return await asyncio.wait_for(lookup, seconds)
-    except asyncio.TimeoutError:  # no TimeoutError before Python 3.11
+    except TimeoutError:
         raise TimeoutError(f"no address for {host}") from None

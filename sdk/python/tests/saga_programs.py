@@ -189,7 +189,7 @@ class Program:
                 for part in parts:
                     tasks.create_task(_in_turn([part]))
 
-        return group if in_group and hasattr(asyncio, "TaskGroup") else lambda: asyncio.gather(*(part() for part in parts))
+        return group if in_group else lambda: asyncio.gather(*(part() for part in parts))
 
     def _entity(self, depth: int) -> Part:
         name, parts = next(self._names), [self._part(depth), self._part(0)]

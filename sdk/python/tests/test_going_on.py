@@ -223,7 +223,7 @@ async def times_out_by_hand(form: str, on_thread: bool) -> None:
 
 
 @pytest.mark.parametrize("on_thread", [False, True])
-@pytest.mark.parametrize("form", [form for form in TIMEOUTS if form.startswith("wait_for") or hasattr(asyncio, "timeout")])
+@pytest.mark.parametrize("form", TIMEOUTS)
 def test_an_asyncio_timeout_around_a_step_stops_the_task(taskraft_inline, form, on_thread):
     with pytest.raises(taskraft.TaskDead, match="step 'charge' was cancelled by an asyncio or anyio timeout") as dead:
         times_out_by_hand.submit_sync(form, on_thread)

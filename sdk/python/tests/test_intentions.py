@@ -1,7 +1,6 @@
 """An intention, such as Snooze, counts also inside an exception group or as a cause."""
 
 import asyncio
-import sys
 from typing import Any
 
 import pytest
@@ -10,9 +9,6 @@ import taskraft
 from taskraft import CannotRun, Permanent, RetryAfter, Snooze, Unwell, testing
 from taskraft.worker.attempt import Attempt
 from taskraft.worker.report import raised
-
-if sys.version_info < (3, 11):
-    from exceptiongroup import ExceptionGroup
 
 
 def group(*errors: Exception) -> Exception:

@@ -8,7 +8,6 @@ import datetime
 import email.utils
 import logging
 import pickle
-import sys
 import time
 
 import pytest
@@ -218,10 +217,9 @@ def test_an_error_keeps_its_causes_and_loses_the_frames_of_the_sdk():
     assert len(files) >= 3 and all("test_lifecycle.py" in line for line in files)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="there are no exception groups")
 def test_an_error_keeps_its_members_however_large():
     members = [ValueError(f"row {i} " + "é" * 5000) for i in range(40)]
-    members[0].__cause__ = group = BaseExceptionGroup("rows", members)  # noqa: F821
+    members[0].__cause__ = group = BaseExceptionGroup("rows", members)
     text = describe(group)
     assert len(text.encode()) <= MAX_ERROR
     assert "Member 15 of 40: ValueError: row 14" in text and text.endswith("worker's log.")

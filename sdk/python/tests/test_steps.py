@@ -176,8 +176,6 @@ def not_as_annotated() -> int:
     ],
 )
 def test_steps_that_cannot_be(taskraft_master: Master, how: str, why: str) -> None:
-    if how == "timeout" and not hasattr(asyncio, "timeout"):
-        pytest.skip("this Python has no asyncio.timeout")
     with pytest.raises(taskraft.TaskDead, match=why):
         wrong.run_sync(how)
 
@@ -235,8 +233,6 @@ async def side_by_side(how: str) -> list[Any]:
 @pytest.mark.parametrize("how", ["gather", "swallow", "group"])
 def test_steps_beside_waits(taskraft_master: Master, how: str) -> None:
     """A wait begins when the steps beside it have ended: none is broken off and done again."""
-    if how == "group" and not hasattr(asyncio, "TaskGroup"):
-        pytest.skip("this Python has no TaskGroup")
     did.clear()
     task = side_by_side.submit_sync(how)
     taskraft.signal_sync(task.id, "go", ["now"])

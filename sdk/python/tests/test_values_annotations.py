@@ -56,7 +56,7 @@ class Row[T](typing.TypedDict):
 
 def walk[N: Decimal](tree: Tree[Decimal], pair: Pair[Decimal, bytes], row: Row[Decimal], n: N): ...
 """
-HEADS = ["from __future__ import annotations\n", *([""] if sys.version_info >= (3, 14) else [])]
+HEADS = ["from __future__ import annotations\n", ""]
 
 
 @pytest.fixture
@@ -92,11 +92,9 @@ def test_names_under_type_checking(load, head):
         task.call(**{**arguments, "paths": [b"/b"]})
 
 
-if sys.version_info >= (3, 12):
-
-    @pytest.mark.parametrize("head", ["from __future__ import annotations\n", ""])
-    def test_type_statements_and_parameters(load, head):
-        module = load(head + NEW_SYNTAX)
-        one = Decimal(1)
-        arguments = {"tree": [one, [[one]]], "pair": module.Pair(one, [b"\xff"]), "row": {"value": one}, "n": one}
-        assert received(task_of(module.walk), **arguments) == arguments
+@pytest.mark.parametrize("head", HEADS)
+def test_type_statements_and_parameters(load, head):
+    module = load(head + NEW_SYNTAX)
+    one = Decimal(1)
+    arguments = {"tree": [one, [[one]]], "pair": module.Pair(one, [b"\xff"]), "row": {"value": one}, "n": one}
+    assert received(task_of(module.walk), **arguments) == arguments

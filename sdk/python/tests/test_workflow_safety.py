@@ -226,7 +226,6 @@ async def fails_in_group(where: str) -> None:
         raise taskraft.Permanent("sold out")
 
 
-@pytest.mark.skipif(not hasattr(asyncio, "TaskGroup"), reason="this Python has no TaskGroup")
 @pytest.mark.parametrize("where", ["handler", "step", "compensation"])
 def test_permanent_is_final_in_a_task_group(where: str) -> None:
     with pytest.raises(taskraft.TaskDead) as dead:

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, TypeVar, Unpack, cast
 
 from ..options import Options, check_names, normalized
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 F = TypeVar("F", bound=Callable[..., Any])
 

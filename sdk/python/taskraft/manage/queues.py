@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
+from typing import Any, Literal, NamedTuple, TypedDict, Unpack
 
 from ..convert import to_dict, to_json, to_text
 from ..durations import Duration, Time, backoff, duration, rfc3339
@@ -14,9 +14,6 @@ from ..records import KindReport, QueueRecord, SweepRecord
 from ..twins import blocking, blocking_iterator
 from .base import Calls
 from .tasks import sweep_of
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Rate(NamedTuple):

@@ -6,7 +6,7 @@ import datetime
 import functools
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, overload
 
 from .. import blobs, timeouts
 from ..batch import Batch
@@ -30,8 +30,6 @@ from ..waiting import pause
 from .base import Calls
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from ..task import Task
 
 R = TypeVar("R")

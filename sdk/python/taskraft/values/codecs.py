@@ -31,9 +31,8 @@ def _read_bytes(text: str) -> bytes:
 
 
 def _iso(text: str) -> str:
-    """Rewrites the Z and the nanoseconds of RFC 3339, which Python 3.10 does not parse."""
-    text = text[:-1] + "+00:00" if text.endswith(("Z", "z")) else text
-    return re.sub(r"\.(\d+)", lambda m: f".{m[1][:6]:0<6}", text)
+    """Rewrites the lowercase z that RFC 3339 allows, which Python does not parse."""
+    return text.replace("z", "Z")
 
 
 def _write_duration(value: datetime.timedelta) -> str:

@@ -5,24 +5,15 @@ from __future__ import annotations
 import ast
 import inspect
 import sys
-import types
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-if sys.version_info >= (3, 14):
-    from annotationlib import Format, get_annotations
 
-    def signature(function: Callable[..., Any]) -> inspect.Signature:
-        """Returns the signature of a function whose annotations may have undefined names."""
-        return inspect.signature(function, annotation_format=Format.FORWARDREF)
-
-    def _written(owner: Any) -> Mapping[str, Any]:
-        return get_annotations(owner, format=Format.FORWARDREF)
-
-else:
-    signature = inspect.signature
-    _written = inspect.get_annotations
+def signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Returns the signature of a function whose annotations may have undefined names."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 class Unresolved(type):
@@ -44,7 +35,8 @@ def hints(owner: Any) -> dict[str, Any]:
     else:  # it is not written in Python
         return {}
     names |= {parameter.__name__: parameter for parameter in getattr(owner, "__type_params__", ())}
-    return {name: evaluate(hint, module, names) for name, hint in _written(owner).items()}
+    written = get_annotations(owner, format=Format.FORWARDREF)
+    return {name: evaluate(hint, module, names) for name, hint in written.items()}
 
 
 def evaluate(annotation: Any, module: dict[str, Any], names: dict[str, Any]) -> Any:
@@ -104,7 +96,7 @@ def substitute(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
     """Replaces the type variables in an annotation."""
     if isinstance(annotation, typing.TypeVar):
         return arguments.get(annotation, annotation)
-    generic = typing.get_origin(annotation) is not None or isinstance(annotation, types.UnionType)
+    generic = typing.get_origin(annotation) is not None
     parameters = getattr(annotation, "__parameters__", ()) if generic and arguments else ()
     return annotation[tuple(arguments.get(p, p) for p in parameters)] if parameters else annotation
 

@@ -7,7 +7,6 @@ import dataclasses
 import enum
 import functools
 import sys
-import types
 import typing
 from collections import abc
 from typing import Any
@@ -69,7 +68,7 @@ def _choose(annotation: Any) -> Shape:
     base = origin or annotation
     if annotation is Any or annotation is None:
         return ANY if annotation is Any else NONE
-    if origin is typing.Union or origin is types.UnionType:
+    if origin is typing.Union:
         return Union([shape_of(member) for member in arguments])
     form = getattr(origin, "__name__", "") if "typing" in getattr(origin, "__module__", "") else ""
     if form == "Literal":

@@ -15,7 +15,7 @@ from typing import Any
 from ..errors import Stopped
 from ..numbers import retire_all
 from .awaited_programs import AwaitedPrograms
-from .awaited_threads import AwaitedThreads, current_frames, with_helpers
+from .awaited_threads import AwaitedThreads, with_helpers
 
 HUNG = 10.0  # seconds without running any code
 
@@ -68,7 +68,7 @@ class Activity:
     def traceback(self) -> TracebackType | None:
         """Returns where the handler's thread is, or None for a coroutine that awaits no thread."""
         threads = self._threads()
-        frame = current_frames().get(threads[0].ident or 0) if threads else None
+        frame = sys._current_frames().get(threads[0].ident or 0) if threads else None
         found = None
         while frame is not None:
             found = TracebackType(found, frame, frame.f_lasti, frame.f_lineno or 0)
@@ -114,7 +114,7 @@ class Activity:
 
 def _state_of(thread: threading.Thread) -> object:
     """Returns a value that changes whenever a thread runs."""
-    frame: FrameType | None = current_frames().get(thread.ident or 0)
+    frame: FrameType | None = sys._current_frames().get(thread.ident or 0)
     if frame is None:  # a greenlet
         return None
     if sys.platform == "linux" and thread.native_id is not None:

@@ -7,7 +7,6 @@ module reads the stacks of all threads, and only after a handler was told to sto
 from __future__ import annotations
 
 import asyncio
-import gc
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -43,7 +42,7 @@ class AwaitedThreads:
     def running(self) -> list[threading.Thread]:
         """Returns the threads that are in a job of the handler. Any thread may call it."""
         found = set()
-        for ident, frame in current_frames().items():
+        for ident, frame in sys._current_frames().items():
             for future in _futures_of_stack(frame):
                 callbacks = getattr(future, "_callbacks", None) or ()
                 if future in self._futures or any(self._is_own(context) for _, context in callbacks):
@@ -57,23 +56,9 @@ class AwaitedThreads:
             await asyncio.sleep(POLL_INTERVAL)
 
 
-def current_frames() -> dict[int, FrameType]:
-    """Returns the frame of each thread.
-
-    Python 3.11 can collect garbage meanwhile, under a lock that a finalizer which logs may never get back.
-    """
-    collects = gc.isenabled()
-    gc.disable()
-    try:
-        return sys._current_frames()
-    finally:
-        if collects:
-            gc.enable()
-
-
 def with_helpers(threads: list[threading.Thread]) -> list[threading.Thread]:
     """Returns these threads, followed by the threads that they are blocked on, directly or not."""
-    frames = current_frames()
+    frames = sys._current_frames()
     found = list(threads)
     for thread in found:  # which grows
         awaited = {id(target) for target in _blocking_objects(frames.get(thread.ident or 0)) if target is not None}

@@ -46,5 +46,5 @@ def skip_threads_at_exit() -> None:
         time.sleep(_ATEXIT_TIMEOUT)
         os._exit(1)
 
-    threading.Thread(target=limit_exit, name="taskraft-exit", daemon=True).start()  # Python 3.12 starts none during the exit
+    threading.Thread(target=limit_exit, name="taskraft-exit", daemon=True).start()  # Python starts none during the exit
     threading._shutdown = exiting.set  # type: ignore[attr-defined]  # the interpreter calls it to join the threads

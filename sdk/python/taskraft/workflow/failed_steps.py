@@ -52,6 +52,6 @@ def _causes(error: BaseException) -> set[int]:
             continue
         found.add(id(one))
         left.append(one.__cause__ if one.__suppress_context__ else one.__context__)
-        if isinstance(members := getattr(one, "exceptions", None), tuple):  # of an ExceptionGroup
-            left.extend(members)
+        if isinstance(one, BaseExceptionGroup):
+            left.extend(one.exceptions)
     return found

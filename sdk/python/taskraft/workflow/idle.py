@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import enum
 import gc
+import itertools
 import math
 import sys
 from collections.abc import Callable, Collection, Container, Iterator
@@ -43,7 +43,6 @@ class View:
 
     def __init__(self) -> None:
         self._tasks: dict[object, list[Task]] | None = None
-        self.anonymous = False  # tasks_of could not tell the handler of some task
         try:
             ready = asyncio.get_running_loop()._ready.copy()  # type: ignore[attr-defined]
             self._busy: set[object] | None = {handle._context.get(of_attempt) for handle in ready}
@@ -59,9 +58,8 @@ class View:
         if self._tasks is None:
             self._tasks = {}
             for task in asyncio.all_tasks():
-                if (context := _context_of(task)) is None:
-                    self.anonymous = True
-                elif not context.get(inside):
+                context = task.get_context()
+                if not context.get(inside):
                     self._tasks.setdefault(context.get(of_attempt), []).append(task)
         return self._tasks.get(handler, [])
 
@@ -106,8 +104,6 @@ def probe(view: View, handler: object, root: Task | None, waiting: Collection[Ta
     found = {Activity.IDLE}
     if busy:
         found.add(Activity.BACKGROUND_IO)
-    elif busy is None and view.anonymous:
-        found.add(Activity.LOCK)  # not surely idle
     for task, function in blocked.items():
         if function.startswith(("locks.acquire", "queues.")):
             found.add(Activity.LOCK)
@@ -130,8 +126,7 @@ def awaited_by(roots: Collection[Task], waiting: Container[Task]) -> tuple[set[T
         task = left.pop()
         for part in () if task in waiting else _parts(task) or ():
             if not isinstance(part, asyncio.Task):
-                context = _context_of(task)
-                awaits_unknown = awaits_unknown or context is None or not context.get(inside)
+                awaits_unknown = awaits_unknown or not task.get_context().get(inside)
             elif part not in tasks:
                 tasks.add(part)
                 left.append(part)
@@ -153,8 +148,7 @@ def has_timeout(task: Task) -> bool:
                 return True
         elif not module.startswith("taskraft."):
             for value in _referents(coroutine):
-                owner = value.__self__ if type(value).__name__ == "method" else value
-                if type(owner).__module__ == "asyncio.timeouts" and getattr(owner, "_timeout_handler", None):
+                if type(value).__module__ == "asyncio.timeouts" and getattr(value, "_timeout_handler", None):
                     return True
     return False
 
@@ -202,21 +196,11 @@ async def _inspect_current_task(test: Callable[[Task], bool]) -> bool:
     return any(found)
 
 
-def count_cancels(task: Task) -> int:
-    """Returns how often a task was cancelled. Before Python 3.11, it only shows a cancellation that is being delivered."""
-    if sys.version_info >= (3, 11):
-        return task.cancelling()
-    future = getattr(task, "_fut_waiter", None)
-    is_delivering = getattr(task, "_must_cancel", False) or getattr(future, "_cancel_requested", False)
-    return int(is_delivering or (future is not None and future.cancelled()))
-
-
 def cancel_again() -> None:
     """Has the current task, which has caught its cancellation, get it again at its next await."""
     task = asyncio.current_task()
     assert task is not None
-    if sys.version_info >= (3, 11):
-        task.uncancel()
+    task.uncancel()
     task.cancel()
 
 
@@ -234,11 +218,7 @@ def _has_expired_timeout(handler: object, root: Task | None, cancelled: Task) ->
 
 def _is_expiring(task: Task) -> bool:
     """Reports whether a task is inside asyncio.timeout or asyncio.wait_for, whose time is up."""
-    for module, coroutine in _chain(task):
-        if (module, coroutine.__name__) == ("asyncio.tasks", "wait_for") and "waiter" in coroutine.cr_frame.f_locals:  # before Python 3.12
-            waiter = coroutine.cr_frame.f_locals["waiter"]
-            if waiter.done() and not waiter.cancelled():
-                return True
+    for _, coroutine in _chain(task):
         for manager in _entered(coroutine):
             if type(manager).__module__ == "asyncio.timeouts" and manager.expired():  # type: ignore[attr-defined]
                 return True
@@ -263,22 +243,10 @@ def _referents(coroutine: Any) -> list[Any]:
 
 
 def _entered(coroutine: Any) -> Iterator[object]:
-    """Yields the context managers that a coroutine is in. From Python 3.14 on, each follows its unbound __aexit__."""
-    values = _referents(coroutine)
-    for value, following in zip(values, [*values[1:], None], strict=True):
-        if type(value).__name__ == "method":
-            yield value.__self__
-        elif type(value).__name__ == "function" and value.__name__ == "__aexit__":
+    """Yields the context managers that a coroutine is in. Each follows its unbound __aexit__."""
+    for value, following in itertools.pairwise(_referents(coroutine)):
+        if type(value).__name__ == "function" and value.__name__ == "__aexit__":
             yield following
-
-
-def _context_of(task: Any) -> contextvars.Context | None:
-    if hasattr(task, "get_context"):  # from Python 3.12 on
-        return task.get_context()  # type: ignore[no-any-return]
-    for callback, context in getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ():
-        if getattr(callback, "__self__", None) is task:
-            return context  # type: ignore[no-any-return]
-    return None
 
 
 def _chain(task: Task) -> Iterator[tuple[str, Any]]:
@@ -306,7 +274,7 @@ def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
     parts = [future]
     if function == "tasks._wait":
         parts = list(variables.get("fs", parts))
-    elif function in ("tasks.wait_for", "tasks._cancel_and_wait"):
+    elif function == "tasks._cancel_and_wait":
         parts = [variables["fut"]] if asyncio.isfuture(variables.get("fut")) else parts
     elif function.startswith("taskgroups."):
         parts = list(getattr(variables.get("self"), "_tasks", parts))

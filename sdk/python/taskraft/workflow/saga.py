@@ -110,7 +110,7 @@ class Saga:
             reports_to_masters = steps.attempt._feature_level >= COMPENSATIONS or await steps.has_level(COMPENSATIONS, blocking)
             block.context = contextvars.copy_context()
             block.owner = None if blocking else asyncio.current_task()
-            block.earlier_cancels = 0 if block.owner is None else idle.count_cancels(block.owner)
+            block.earlier_cancels = 0 if block.owner is None else block.owner.cancelling()
             _ = steps.history  # which creates sagas
             steps.sagas.enter(block, reports_to_masters)
         block_of.set(block)

@@ -203,7 +203,7 @@ class Steps:
         finally:
             if self._replays and (replay := self._replays.get(root.get_loop())):
                 replay.close()
-            if self.cancelled_root and sys.version_info >= (3, 11):
+            if self.cancelled_root:
                 root.uncancel()
         await self._conclude(blocking=False)
 

@@ -293,4 +293,4 @@ class UnfinishedSagas:
 
 def _is_leaving(block: Block) -> bool:
     """Reports whether the asyncio task that has entered a block is being cancelled."""
-    return block.is_cancelled or (block.owner is not None and idle.count_cancels(block.owner) > block.earlier_cancels)
+    return block.is_cancelled or (block.owner is not None and block.owner.cancelling() > block.earlier_cancels)

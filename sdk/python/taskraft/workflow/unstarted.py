@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, cast
 
 from ..errors import Permanent
-from ..unawaited import awaits_result, discards_result, mark_as_async
+from ..unawaited import awaits_result, discards_result
 from . import idle
 from .context import inside, of_attempt
 
@@ -38,7 +38,7 @@ def must_be_awaited(function: F) -> F:
             return function(*args, **kwargs)
         return steps.follow_unstarted().add(function, args, kwargs)
 
-    mark_as_async(call)
+    inspect.markcoroutinefunction(call)
     return cast(F, call)
 
 

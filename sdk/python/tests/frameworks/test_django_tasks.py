@@ -9,9 +9,6 @@ import sys
 from datetime import datetime, timedelta
 
 import pytest
-
-pytest.importorskip("django.tasks", reason="Django 6 needs Python 3.12, which micromamba would have installed")
-
 from django.db import transaction
 from django.tasks import default_task_backend, signals, task_backends
 from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist

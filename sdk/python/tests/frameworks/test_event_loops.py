@@ -26,7 +26,7 @@ async def task_group(parts: list[Part]) -> Any:
 
 @pytest.mark.parametrize("loop", ["eager", "uvloop"])
 def test_generated_workflows(loop: str) -> None:
-    factory = getattr(asyncio, "eager_task_factory", None) if loop == "eager" else None
+    factory = asyncio.eager_task_factory if loop == "eager" else None
     forms = [*FORMS, task_group, task_group]
 
     async def check() -> None:
