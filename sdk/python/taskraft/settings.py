@@ -126,6 +126,7 @@ class Settings:
     def addresses(self) -> list[Address]:
         """Returns the masters' addresses, and refuses those that would give the token away."""
         secure = bool(self.token or self.token_file or self.ca_file or self.cert_file)
+        _reject_secrets(",".join(self.masters))  # a comma in a password has split its address
         found = [parse_address(m, secure) for m in self.masters]
         if not found:
             raise ValueError("no master given")
@@ -149,16 +150,24 @@ def _to_path(value: Any, name: str) -> str:
     return os.fsdecode(value) if isinstance(value, (str, bytes, os.PathLike)) else to_text(value, name)
 
 
+def _reject_secrets(text: str) -> None:
+    """Rejects an address that may have user information or a query, so that no later error can quote them.
+
+    It does not parse the text, because a slash or a bracket in a password makes a parser take it for another part.
+    """
+    if any(mark in text for mark in "@?#"):
+        raise ValueError("a master's address has more than a host, a port and a path: want no @, ? or # (in a path, write %40 for @)")
+
+
 def parse_address(text: str, secure: bool) -> Address:
     """Reads host:port or a URL. secure says whether an address without a scheme uses TLS."""
-    if "," in text:  # the text is not shown, because it may have a password
+    _reject_secrets(text)
+    if "," in text:
         example = 'connect("a:7402", "b:7402") or Settings(masters=["a:7402", "b:7402"])'
         raise ValueError(f"a master's address has a comma: want one string for each master, as in {example}")
     url = urlsplit(text if "://" in text else f"{'https' if secure else 'http'}://{text}")
     if url.scheme not in ("http", "https") or not url.hostname or not _PATH.fullmatch(url.path):
         raise ValueError(f"master {text!r}: want host:port or a URL")
-    if url.username is not None or url.query or url.fragment:
-        raise ValueError(f"a master's address has more than a host, a port and a path: {url.hostname}")
     tls = url.scheme == "https"
     try:
         port = url.port

@@ -45,6 +45,27 @@ def test_addresses() -> None:
         read("http://a:1", token="t")
 
 
+@pytest.mark.parametrize(
+    "address",
+    [
+        "http://u:SEC/RET@host",
+        "http://u:1/SECRET@host",
+        "http://SEC?RET@host",
+        "http://u:SEC#RET@host",
+        "http://u:[SECRET]@host",
+        "http://u:SEC,RET@host",
+        "ftp://u:SECRET@host",
+        "u:SECRET@host",
+        "ftp://host/?key=SECRET",
+    ],
+)
+def test_no_error_shows_the_secrets_of_an_address(address: str) -> None:
+    for masters in (address, [address]):
+        with pytest.raises(ValueError, match="more than a host, a port and a path") as refused:
+            Settings(masters).addresses()
+        assert "sec" not in str(refused.value).lower()
+
+
 def test_environment(tmp_path: Path) -> None:
     env = {"TASKRAFT_HTTP": "a:1, b:2", "TASKRAFT_TOKEN": f" {TOKEN}\n"}
     found = Settings.from_environment(env)
