@@ -9,5 +9,6 @@ cd "$(dirname "$0")"
 # shellcheck source=scripts/ports.sh
 source ../../scripts/ports.sh
 # The tests start many interpreters with -B. Without cached bytecode, each would compile the SDK again.
-../../.tools/venv/bin/python -m compileall -qq taskraft || true # pytest reports a syntax error
+# Python warns if the path of a virtual environment has "..".
+"${PWD%/sdk/python}/.tools/venv/bin/python" -m compileall -qq taskraft || true # pytest reports a syntax error
 exec ../../scripts/pytest.sh venv "$@"
