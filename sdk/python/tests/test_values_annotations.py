@@ -56,6 +56,12 @@ class Row[T](typing.TypedDict):
 
 def walk[N: Decimal](tree: Tree[Decimal], pair: Pair[Decimal, bytes], row: Row[Decimal], n: N): ...
 """
+LAZY_IMPORTS = """
+lazy import datetime
+lazy from annotated_types_of_app import Item
+
+def order(items: list[Item], day: datetime.date): ...
+"""
 HEADS = ["from __future__ import annotations\n", ""]
 
 
@@ -90,6 +96,13 @@ def test_names_under_type_checking(load, head):
     assert not hasattr(module, "Amount")
     with pytest.raises(EncodeError, match="argument paths: item 0: bytes cannot be sent as StrPath"):
         task.call(**{**arguments, "paths": [b"/b"]})
+
+
+@pytest.mark.parametrize("head", HEADS)
+def test_lazy_imports(load, head):
+    task = task_of(load(head + LAZY_IMPORTS).order)
+    arguments = {"items": [importlib.import_module("annotated_types_of_app").Item("tea")], "day": date(2026, 2, 1)}
+    assert received(task, **arguments) == arguments
 
 
 @pytest.mark.parametrize("head", HEADS)

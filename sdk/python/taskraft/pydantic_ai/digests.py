@@ -45,7 +45,7 @@ def outline(deps: Any, depth: int = 2) -> Any:
         return None
     if isinstance(deps, (list, tuple)):
         return [outline(item, depth - 1) for item in deps]
-    if isinstance(deps, dict):
+    if isinstance(deps, (dict, frozendict)):
         return {str(key): outline(item, depth - 1) for key, item in deps.items()}
     names = getattr(deps, "__dict__", None) or getattr(deps, "__slots__", ())
     return {name: outline(getattr(deps, name, None), depth - 1) for name in names if not name.startswith("_")}

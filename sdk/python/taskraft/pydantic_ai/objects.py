@@ -23,6 +23,7 @@ from pydantic_core import PydanticCustomError
 
 _SCALARS = (datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID, pathlib.PurePath, AnyUrl)
 _COLLECTIONS = (tuple, set, frozenset)
+_MAPPINGS = (dict, frozendict)
 
 UNRECORDABLE = (TypeError, ValueError, RecursionError)  # what encode raises
 
@@ -39,7 +40,7 @@ def encode(value: Any) -> Any:
 
 def _state_of(value: Any) -> Any:
     kind = type(value)
-    if kind is dict:
+    if kind in _MAPPINGS:
         return [[encode(key), encode(item)] for key, item in value.items()]
     if kind in _COLLECTIONS:
         return encode(list(value))
@@ -82,7 +83,7 @@ def decode(data: Any) -> Any:
     if not isinstance(data, dict):
         return data
     kind, state = find_class(data["class"]), data["state"]
-    if kind is dict or kind in _COLLECTIONS or issubclass(kind, enum.Enum):
+    if kind in _MAPPINGS or kind in _COLLECTIONS or issubclass(kind, enum.Enum):
         return kind(decode(state))
     if kind is bytes:
         return base64.b64decode(state)

@@ -223,6 +223,6 @@ def _holds_secret(value: Any) -> bool:
 
 
 def _has_any(annotation: Any) -> bool:
-    if annotation in (Any, object, dict, list, tuple):
+    if annotation in (Any, object, dict, frozendict, list, tuple):
         return True
     return any(_has_any(argument) for argument in typing.get_args(annotation))

@@ -52,7 +52,7 @@ def _simplify(value: Any) -> Any:
 
 def has_secret(value: Any) -> bool:
     """Reports whether a value is or contains one of pydantic's secrets."""
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         value = list(value.values())
     if isinstance(value, (list, tuple, set, frozenset)):
         return any(has_secret(item) for item in value)
@@ -99,7 +99,7 @@ def check_arrives_equal(value: Any, remedy: str = "name its type in an annotatio
 
     A tuple may become a list, and a date or a UUID text. What has no form in JSON is left for dumps to reject.
     """
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         for key, item in value.items():
             try:
                 if type(key) is not str:

@@ -32,6 +32,7 @@ _COLLECTIONS: dict[Any, abc.Callable[[Any], Any]] = {
 }
 _MAPPINGS: dict[Any, abc.Callable[[Any], Any]] = {
     **dict.fromkeys((dict, abc.Mapping, abc.MutableMapping), dict),
+    frozendict: frozendict,
     collections.OrderedDict: collections.OrderedDict,
     collections.Counter: collections.Counter,
     collections.defaultdict: functools.partial(collections.defaultdict, None),
