@@ -60,7 +60,7 @@ class Robot:
 
 
 @dataclasses.dataclass
-class Box(Generic[T]):
+class Box(Generic[T]):  # noqa: UP046 - applications also write generic classes this way
     item: T
     more: list[T] = dataclasses.field(default_factory=list)
 
@@ -72,13 +72,13 @@ class Purse(Box[Decimal]):
 
 @dataclasses.dataclass
 class Add:
-    parts: "list[Add | Multiply | int]"
+    parts: "list[Add | Multiply | int]"  # noqa: UP037 - annotations may be quoted
     op: Literal["+"] = "+"
 
 
 @dataclasses.dataclass
 class Multiply:
-    parts: "list[Add | Multiply | int]"
+    parts: "list[Add | Multiply | int]"  # noqa: UP037
     op: Literal["*"] = "*"
 
 

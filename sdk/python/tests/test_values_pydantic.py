@@ -60,7 +60,7 @@ class Deleted(BaseModel):
     id: uuid.UUID = Field(default_factory=uuid.uuid4)
 
 
-class Page(BaseModel, Generic[T]):
+class Page(BaseModel, Generic[T]):  # noqa: UP046 - applications also write generic classes this way
     items: list[T]
 
 
