@@ -84,7 +84,7 @@ def _passed_through(thrown: BaseException, raised: BaseException) -> bool:
     return raised is thrown
 
 
-async def around_submit(
+async def around_submit[R](
     calls: Sequence[Call[R]],
     send: Callable[[Sequence[Call[R]]], Coroutine[Any, Any, list[Submitted[R]]]],
 ) -> list[Submitted[R]]:
@@ -124,7 +124,7 @@ async def around_submit(
 
 
 @types.coroutine
-def _within(
+def _within[R](
     context: contextvars.Context, coroutine: Coroutine[Any, Any, R]
 ) -> Generator[Any, Any, R]:
     """Awaits a coroutine in another context, without the cost of an asyncio task."""

@@ -197,7 +197,7 @@ def to_worker_labels(value: Any, name: str) -> dict[Any, Any]:
 
 def to_time_zone(value: Any) -> str:
     """Returns the IANA name of a time zone of zoneinfo or pytz, or of UTC. None is UTC."""
-    if value is None or value is datetime.timezone.utc:
+    if value is None or value is datetime.UTC:
         return "UTC"
     if not isinstance(value, datetime.tzinfo):
         return to_text(value, "time_zone")

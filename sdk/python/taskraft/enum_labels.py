@@ -16,7 +16,7 @@ from .errors import Refused
 T = TypeVar("T")
 
 
-async def send_in_either_form(calls: Sequence[Call[Any]], send: Callable[[Sequence[Call[Any]]], Awaitable[T]]) -> T:
+async def send_in_either_form[T](calls: Sequence[Call[Any]], send: Callable[[Sequence[Call[Any]]], Awaitable[T]]) -> T:
     """Sends calls as one atomic request. After a conflict, it sends them again with the other text for their enums.
 
     The masters name only the first item that conflicts. The later items change their form with that item,

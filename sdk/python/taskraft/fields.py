@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Any, Generic, NoReturn, TypeVar, overload
+from typing import Any, NoReturn, TypeVar, overload
 
 T = TypeVar("T")
 
@@ -22,7 +22,7 @@ class Record(dict[str, Any]):
         return f"{type(self).__name__}({', '.join(f'{n}={getattr(self, n)!r}' for n in known)})"
 
 
-class Field(Generic[T]):
+class Field[T]:
     """One attribute of a Record, converted when it is read. zero is the JSON of a missing one."""
 
     def __init__(self, read: Callable[[Any], T], zero: Any) -> None:
@@ -48,17 +48,17 @@ class Field(Generic[T]):
         raise AttributeError(f"{self._name} is read-only: a record is a copy of the masters' state")
 
 
-def optional(read: Callable[[Any], T]) -> Field[T | None]:
+def optional[T](read: Callable[[Any], T]) -> Field[T | None]:
     """Returns a field that is None unless it is set."""
     return Field(lambda value: None if value is None else read(value), None)
 
 
-def repeated(read: Callable[[Any], T]) -> Field[list[T]]:
+def repeated[T](read: Callable[[Any], T]) -> Field[list[T]]:
     """Returns a field that is a list."""
     return Field(lambda values: [read(value) for value in values], ())
 
 
-def mapping(read: Callable[[Any], T]) -> Field[dict[str, T]]:
+def mapping[T](read: Callable[[Any], T]) -> Field[dict[str, T]]:
     """Returns a field that is a dict."""
     return Field(lambda values: {key: read(value) for key, value in values.items()}, {})
 

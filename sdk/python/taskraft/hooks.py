@@ -16,7 +16,7 @@ worker_stop: list[Callable[..., Any]] = []
 process_start: list[Callable[..., Any]] = []
 
 
-def on_worker_start(function: F) -> F:
+def on_worker_start[F: Callable[..., Any]](function: F) -> F:
     """Has every worker call function(worker) before it takes its first task.
 
     An `async def` runs on the event loop of the handlers. If a hook raises, the worker does not
@@ -25,7 +25,7 @@ def on_worker_start(function: F) -> F:
     return _add(worker_start, function, "worker")
 
 
-def on_worker_stop(function: F) -> F:
+def on_worker_stop[F: Callable[..., Any]](function: F) -> F:
     """Has every worker call function(worker) after its last handler has finished.
 
     An `async def` runs on the event loop of the handlers. The hook that was added last runs first.
@@ -34,7 +34,7 @@ def on_worker_stop(function: F) -> F:
     return _add(worker_stop, function, "worker")
 
 
-def on_process_start(function: F) -> F:
+def on_process_start[F: Callable[..., Any]](function: F) -> F:
     """Has every pool process call function() before it runs a handler with process=True."""
     if inspect.iscoroutinefunction(function):
         raise TypeError(f"{function.__qualname__}: a pool process has no event loop: want a `def`")
@@ -47,7 +47,7 @@ def remove_hook(function: Callable[..., Any]) -> None:
         hooks[:] = [hook for hook in hooks if hook != function]
 
 
-def _add(hooks: list[Callable[..., Any]], function: F, *arguments: str) -> F:
+def _add[F: Callable[..., Any]](hooks: list[Callable[..., Any]], function: F, *arguments: str) -> F:
     to_function(function, "function")
     try:
         signature(function).bind(*arguments)

@@ -51,7 +51,7 @@ class _Tracing(middleware.Middleware):
     def __reduce__(self) -> tuple[Any, ...]:
         return _Tracing, ()  # a pool process has a global provider of its own
 
-    def submit(self, call: Call[Any]) -> Generator[Call[Any] | None, Submitted[Any], None]:
+    def submit(self, call: Call[Any]) -> Generator[Call[Any] | None, Submitted[Any]]:
         attributes = {
             "taskraft.queue": call.options.get("queue") or "default",
             "taskraft.kind": call.kind,
@@ -68,7 +68,7 @@ class _Tracing(middleware.Middleware):
             if task.id:  # a row of the outbox has no id yet
                 span.set_attribute("taskraft.task", task.id)
 
-    def handle(self, attempt: Attempt) -> Generator[None, Any, None]:
+    def handle(self, attempt: Attempt) -> Generator[None, Any]:
         attributes: dict[str, str | int] = {
             "taskraft.task": attempt.task,
             "taskraft.queue": attempt.queue,

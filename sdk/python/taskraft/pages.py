@@ -30,7 +30,7 @@ def query(**fields: Any) -> str:
     return urlencode({k: "true" if v is True else v for k, v in given.items()}, doseq=True)
 
 
-async def listed(
+async def listed[T](
     masters: Masters,
     path: str,
     key: str,
@@ -63,7 +63,7 @@ async def listed(
         rest = "&" + query(page_token=page["next_page_token"])
 
 
-async def chained(lists: Iterable[AsyncIterator[T]]) -> AsyncIterator[T]:
+async def chained[T](lists: Iterable[AsyncIterator[T]]) -> AsyncIterator[T]:
     """Yields the items of one list after another."""
     for items in lists:
         async for item in items:

@@ -17,7 +17,7 @@ R = TypeVar("R")
 _MIN_BLOB_BYTES = 32 << 20  # the lowest limit that a cluster can have for all large values
 
 
-async def refer(masters: Masters, calls: Sequence[Call[R]]) -> list[Call[R]]:
+async def refer[R](masters: Masters, calls: Sequence[Call[R]]) -> list[Call[R]]:
     """Returns the calls, with a reference in each whose payload has to be a blob."""
     found = []
     for call in calls:
@@ -46,7 +46,7 @@ async def upload(masters: Masters, calls: Sequence[Call[Any]]) -> bool:
     return bool(wanted)
 
 
-async def supply(masters: Masters, calls: Sequence[Call[Any]], send: Callable[[], Awaitable[R]]) -> R:
+async def supply[R](masters: Masters, calls: Sequence[Call[Any]], send: Callable[[], Awaitable[R]]) -> R:
     """Sends a request with these calls, and again after an upload whenever the masters lack a payload."""
     while True:
         try:

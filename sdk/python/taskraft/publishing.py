@@ -83,7 +83,7 @@ async def next_request(name: str, /, *, timeout: Duration | None = None) -> Requ
 
 
 @overload
-async def next_request(name: str, want: type[R], /, *, timeout: Duration | None = None) -> Request[R]: ...
+async def next_request[R](name: str, want: type[R], /, *, timeout: Duration | None = None) -> Request[R]: ...
 
 
 @overload
@@ -104,7 +104,7 @@ def next_request_sync(name: str, /, *, timeout: Duration | None = None) -> Reque
 
 
 @overload
-def next_request_sync(name: str, want: type[R], /, *, timeout: Duration | None = None) -> Request[R]: ...
+def next_request_sync[R](name: str, want: type[R], /, *, timeout: Duration | None = None) -> Request[R]: ...
 
 
 @overload

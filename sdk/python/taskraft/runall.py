@@ -33,7 +33,7 @@ class Submitter(Protocol):
     async def submit_many(self, calls: Sequence[Call[R]]) -> list[Submitted[R]]: ...
 
 
-async def run_all(
+async def run_all[R](
     client: Submitter, calls: Iterable[Call[R]], in_flight: int, timeout: Duration | None
 ) -> AsyncIterator[Ended[R]]:
     """Yields the result of each call: see Client.run_all."""
@@ -76,7 +76,7 @@ async def run_all(
         watch.close()
 
 
-async def _submit(client: Submitter, calls: Sequence[Call[R]]) -> Sequence[Submitted[R] | Refused]:
+async def _submit[R](client: Submitter, calls: Sequence[Call[R]]) -> Sequence[Submitted[R] | Refused]:
     """Gives each call its own verdict. Only what fits into one atomic request is sent together."""
     if len(calls) == 1:
         try:

@@ -36,7 +36,7 @@ class Reporting(middleware.Middleware):
 
     observer = True
 
-    def handle(self, attempt: Attempt) -> Generator[None, Any, None]:
+    def handle(self, attempt: Attempt) -> Generator[None, Any]:
         with sentry_sdk.isolation_scope() as scope:
             scope.clear_breadcrumbs()
             for name, value in _tags(attempt).items():

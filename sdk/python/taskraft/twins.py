@@ -27,7 +27,7 @@ def is_blocking() -> bool:
     return bool(_blocking.get())
 
 
-def block(coroutine: Coroutine[Any, Any, R]) -> R:
+def block[R](coroutine: Coroutine[Any, Any, R]) -> R:
     """Runs a coroutine of this package to its end, without an event loop."""
     running = [True]
     before = _blocking.set(running)
@@ -38,7 +38,7 @@ def block(coroutine: Coroutine[Any, Any, R]) -> R:
         _blocking.reset(before)
 
 
-def finish(coroutine: Coroutine[Any, Any, R]) -> R:
+def finish[R](coroutine: Coroutine[Any, Any, R]) -> R:
     """Returns the result of a coroutine that never suspends."""
     try:
         coroutine.send(None)
@@ -49,7 +49,7 @@ def finish(coroutine: Coroutine[Any, Any, R]) -> R:
     raise RuntimeError("a blocking call has awaited something that needs an event loop")
 
 
-def blocking(method: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, R]:
+def blocking[**P, R](method: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, R]:
     """Returns the blocking twin of an `async def` method. It follows overrides in subclasses."""
     name = method.__name__
 
@@ -60,7 +60,7 @@ def blocking(method: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, R]:
     return _named_after(method, twin)
 
 
-def blocking_iterator(method: Callable[P, AsyncIterator[R]]) -> Callable[P, Iterator[R]]:
+def blocking_iterator[**P, R](method: Callable[P, AsyncIterator[R]]) -> Callable[P, Iterator[R]]:
     """Returns the blocking twin of a method that is an asynchronous generator."""
     name = method.__name__
 
@@ -70,7 +70,7 @@ def blocking_iterator(method: Callable[P, AsyncIterator[R]]) -> Callable[P, Iter
     return _named_after(method, twin)
 
 
-def iterate(generator: AsyncIterator[R]) -> Iterator[R]:
+def iterate[R](generator: AsyncIterator[R]) -> Iterator[R]:
     """Runs an asynchronous generator of this package, without an event loop."""
     items: Any = generator
     try:
@@ -84,7 +84,7 @@ def iterate(generator: AsyncIterator[R]) -> Iterator[R]:
         block(items.aclose())
 
 
-def _named_after(function: Callable[..., Any], twin: Callable[P, R]) -> Callable[P, R]:
+def _named_after[**P, R](function: Callable[..., Any], twin: Callable[P, R]) -> Callable[P, R]:
     functools.update_wrapper(twin, function)
     twin.__name__ += "_sync"
     twin.__qualname__ += "_sync"

@@ -27,7 +27,7 @@ _GET_AWAITABLE = dis.opmap["GET_AWAITABLE"]
 _CACHE = dis.opmap["CACHE"]  # follows a call
 
 
-def sent_if_unawaited(method: F) -> F:
+def sent_if_unawaited[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
     """Decorates an `async def` method, so that its twin NAME_sync runs if the caller discards the coroutine."""
     twin = f"{method.__name__}_sync"
 
@@ -61,7 +61,7 @@ def _next_instruction(caller: types.FrameType | None) -> int | None:
     return code[position] if position < len(code) else None
 
 
-async def _returning(value: R) -> R:
+async def _returning[R](value: R) -> R:
     return value
 
 

@@ -13,7 +13,7 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Any, NamedTuple
 
-UTC = datetime.timezone.utc
+UTC = datetime.UTC
 ID = uuid.UUID("12345678-1234-5678-1234-567812345678")
 SOON = (datetime.datetime.now(UTC) + datetime.timedelta(days=366)).replace(microsecond=0)
 

@@ -218,7 +218,7 @@ async def times_out_by_hand(form: str, on_thread: bool) -> None:
         return await work
     try:
         await TIMEOUTS[form](work)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         await taskraft.step("invoice", invoice)
 
 

@@ -247,7 +247,7 @@ def test_schedules_batches_and_idempotency_keys(client):
 
     made = client.schedule_sync("yearly", "@yearly", day.call(1), overlap="queue", jitter=60)
     assert made.spec.jitter == 60 * SECOND
-    years = [datetime.datetime(y, 1, 1, tzinfo=datetime.timezone.utc) for y in (2020, 2021, 2022)]
+    years = [datetime.datetime(y, 1, 1, tzinfo=datetime.UTC) for y in (2020, 2021, 2022)]
     assert list(client.backfill_sync("yearly", years[0], years[2])) == years[:2]
     client.trigger_sync("yearly", fire_time=years[2]).result_sync(timeout=30)
     after = client.get_schedule_sync("yearly")

@@ -10,7 +10,7 @@ from workers import until
 
 import taskraft
 
-NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.timezone.utc)
+NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
 
 
 @pytest.mark.parametrize(

@@ -153,8 +153,8 @@ def test_worker_leaves_the_schedule_of_another_queue_alone(ticks, taskraft_maste
 
 def test_start_end_and_first_run(ticks, taskraft_master):
     tick, seen = ticks
-    start = datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc)
-    end = datetime.datetime(2100, 1, 1, tzinfo=datetime.timezone.utc)
+    start = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
+    end = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
     taskraft.periodic("@yearly", start=start, end=end, run_at_create=True)(tick)
     run(tick, lambda: not seen.empty())
     taskraft.apply_schedules_sync()

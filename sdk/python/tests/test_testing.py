@@ -164,7 +164,7 @@ def test_missing_id_has_the_error_of_a_real_client(taskraft_recorder):
 
 
 def test_test_modes_reject_what_a_master_rejects(_taskraft_process):
-    now, day = datetime.datetime.now(datetime.timezone.utc), 86400
+    now, day = datetime.datetime.now(datetime.UTC), 86400
     cases = {
         "max_attempts": [0, 1, 100, 101, "3", 2.0, 1.5, True],
         "priority": [-101, -100, 101],
@@ -241,7 +241,7 @@ def test_binary_of_a_wheel_is_found_outside_path(tmp_path):
 
 
 def test_test_mode_finds_and_updates_a_task(taskraft_recorder):
-    in_two_years = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=731)
+    in_two_years = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=731)
     task = taskraft_recorder.submit_sync(taskraft.call("remind", unique_key=17, delay=60))
     found = taskraft_recorder.task(taskraft_recorder.find_sync("17").id)
     assert taskraft_recorder.signal_by_key_sync(17, "moved") is found is task

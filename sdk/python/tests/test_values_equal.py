@@ -8,7 +8,7 @@ import ipaddress
 import pathlib
 import typing
 from collections.abc import Mapping, Sequence
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import date, datetime, time, timedelta, timezone, UTC
 from decimal import Decimal
 from fractions import Fraction
 from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, TypedDict, TypeVar
@@ -136,7 +136,7 @@ def counted():
         (list[int] | None, []),
         (list[list[int] | None], [None, []]),
         (Decimal, Decimal("19.90")),
-        (time, time(9, 0, 0, 5, timezone.utc)),
+        (time, time(9, 0, 0, 5, UTC)),
         (timedelta, timedelta(days=-1, microseconds=1)),
         (timedelta, timedelta.max),
         (datetime, datetime(2026, 1, 31, 12)),

@@ -222,4 +222,4 @@ def test_an_error_lets_running_steps_end_and_starts_no_more(taskraft_master):
 
 def test_a_time_is_no_duration():
     with pytest.raises(TypeError, match="as a duration, want seconds or a timedelta"):
-        echo.using(deadline=datetime.datetime.now(datetime.timezone.utc)).call("a").spec()
+        echo.using(deadline=datetime.datetime.now(datetime.UTC)).call("a").spec()

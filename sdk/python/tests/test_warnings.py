@@ -32,7 +32,7 @@ def client(_taskraft_process):
 @pytest.mark.parametrize("mode", ["master", "recorder"])
 def test_submit_that_could_never_run_is_rejected(client, mode):
     client = client if mode == "master" else taskraft.testing.LocalClient()
-    later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=1)
+    later = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1)
     for submit, start, limit in itertools.product(SUBMITS.values(), [{"delay": 60}, {"run_at": later}], ["expires_in", "deadline"]):
         with pytest.raises(taskraft.Refused, match=f"{limit}: .*never run"):
             submit(client, taskraft.call("remind", **start, **{limit: 6}))

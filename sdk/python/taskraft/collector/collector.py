@@ -10,7 +10,7 @@ import logging
 import math
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, TypeVar, overload
 
 from ..background import may_block
 from ..convert import to_function, to_number
@@ -29,7 +29,7 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
-class Collector(Generic[T, R]):
+class Collector[T, R]:
     """Passes the items of many tasks to one call of a function, such as a bulk insert.
 
     An `async def` handler gets its item's result from `await collector(item)`, and a `def` handler from

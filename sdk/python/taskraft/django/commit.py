@@ -96,7 +96,7 @@ def ignoring_open_transactions() -> Iterator[None]:
         _outer_depths.reset(before)
 
 
-def submit(to: Client, call: Call[R]) -> Submitted[R]:
+def submit[R](to: Client, call: Call[R]) -> Submitted[R]:
     """Submits a task when all open transactions have committed, or immediately if there is none."""
     transactions = [] if default_mode() == "immediately" else open_transactions()
     if not transactions:

@@ -207,7 +207,7 @@ class Finished(middleware.Middleware):
 
     observer = True
 
-    def handle(self, attempt: Attempt) -> Generator[None, Any, None]:
+    def handle(self, attempt: Attempt) -> Generator[None, Any]:
         try:
             value = yield
         except BaseException as e:

@@ -63,7 +63,7 @@ class Connections(middleware.Middleware):
 
     observer = True  # other observers may use the database too
 
-    def handle(self, attempt: Attempt) -> Generator[None, Any, None]:
+    def handle(self, attempt: Attempt) -> Generator[None, Any]:
         if attempt.inline:
             with commit.ignoring_open_transactions():  # in a worker, the handler would have a connection of its own
                 yield

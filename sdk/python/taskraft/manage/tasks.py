@@ -124,7 +124,7 @@ def _time(name: str, value: object) -> str:
     if isinstance(value, str) and not value.strip().isdigit():  # digits may be meant as a year or a Unix time
         value = datetime.timedelta(seconds=to_seconds(value, f"filter {name}"))
     if isinstance(value, datetime.timedelta):
-        value = datetime.datetime.now(datetime.timezone.utc) - value
+        value = datetime.datetime.now(datetime.UTC) - value
     if not isinstance(value, datetime.datetime):
         raise TypeError(f"filter {name}: got {type(value).__name__}, want a datetime or a timedelta")
     return rfc3339(value)

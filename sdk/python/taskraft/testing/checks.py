@@ -50,7 +50,7 @@ def limit_before_start(spec: dict[str, Any]) -> str:
 
 
 def _seconds_until(time: str) -> float:
-    return (datetime.datetime.fromisoformat(time) - datetime.datetime.now(datetime.timezone.utc)).total_seconds()
+    return (datetime.datetime.fromisoformat(time) - datetime.datetime.now(datetime.UTC)).total_seconds()
 
 
 def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> Iterator[tuple[str, str]]:

@@ -21,7 +21,7 @@ _CARRIED_OVER = ("result", "content_type", "request_id", "answered", "outcome", 
 
 def now() -> str:
     """Returns the time as the API writes it."""
-    return datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def _key(wait: Json) -> tuple[str, str, int]:

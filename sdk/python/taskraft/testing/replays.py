@@ -6,7 +6,7 @@ import base64
 import json
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal, TypeVar
 from urllib.parse import urlencode
 
 from .. import blobs, values
@@ -30,7 +30,7 @@ _MAX_RUNS = 100  # each cancelled child task can cost one
 
 
 @dataclass
-class ReplayReport(Generic[R]):
+class ReplayReport[R]:
     """What a handler did with a history."""
 
     outcome: Literal["returned", "failed", "restarted", "pending", "compensated"] = "pending"
@@ -57,7 +57,7 @@ class ReplayReport(Generic[R]):
         return self.outcome != "failed"
 
 
-async def replay(definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
+async def replay[R](definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
     """Runs a handler against a task's history, to test new code before you deploy it.
 
     It calls no step's function, submits no child task and publishes nothing. Middleware and the code between the steps do run.
@@ -79,7 +79,7 @@ async def replay(definition: Task[..., R], history: Export | int, client: Client
     return await _Replay(task, record, client).run()
 
 
-def replay_sync(definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
+def replay_sync[R](definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
     """Runs a handler against a task's history, as replay does."""
     return block(replay(definition, history, client))
 

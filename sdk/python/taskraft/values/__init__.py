@@ -133,7 +133,7 @@ def read_result(data: str, content_type: str, read: Reader | None) -> Any:
     return read_value(content, content_type, read, encrypted=decrypt is not None)
 
 
-def register_codec(cls: type[T], encode: Callable[[T], Any], decode: Callable[[Any], T]) -> None:
+def register_codec[T](cls: type[T], encode: Callable[[T], Any], decode: Callable[[Any], T]) -> None:
     """Lets instances of a class be arguments and results, wherever an annotation names the class.
 
     encode returns a JSON value, and decode rebuilds the instance from it. Register the codec in

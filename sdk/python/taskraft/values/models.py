@@ -169,9 +169,9 @@ def _reveal(data: Any, dumped: Any) -> Any:
     if hasattr(dumped, "get_secret_value"):
         return pydantic_core.to_jsonable_python(dumped.get_secret_value())
     if isinstance(data, dict) and isinstance(dumped, dict) and len(data) == len(dumped):
-        return dict(zip(data, map(_reveal, data.values(), dumped.values()), strict=True))
+        return dict(zip(data, map(_reveal, data.values(), dumped.values(), strict=False), strict=True))
     if isinstance(data, list) and isinstance(dumped, (list, tuple)) and len(data) == len(dumped):
-        return list(map(_reveal, data, dumped))
+        return list(map(_reveal, data, dumped, strict=False))
     return data
 
 

@@ -15,7 +15,7 @@ P = ParamSpec("P")
 OnCrash = Callable[[TaskraftError], None]
 
 
-def supervised(function: Callable[P, None], on_crash: OnCrash) -> Callable[P, None]:
+def supervised[**P](function: Callable[P, None], on_crash: OnCrash) -> Callable[P, None]:
     """Returns a function that passes an exception to on_crash, instead of ending its thread unnoticed."""
 
     def call(*args: P.args, **kwargs: P.kwargs) -> None:

@@ -29,14 +29,14 @@ def read_step(step: Json, read: Callable[[Any], Any] | None) -> Any:
     return values.read_result(step.get("result", ""), step.get("content_type", ""), read)
 
 
-async def call_step(name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
+async def call_step[R](name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
     """Submits a child task, and waits for its result without occupying a slot."""
     name = to_step_name(name)
     (done,) = await call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=False)
     return called(done, call)
 
 
-def call_step_sync(name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
+def call_step_sync[R](name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
     """Calls a child task, as call_step does, in a handler that is a plain function."""
     may_block("await step(…)")
     name = to_step_name(name)
@@ -50,7 +50,7 @@ def call_options(inherit: bool, cancel_signal: str) -> Json:
     return {field: value for field, value in (("no_inherit", not inherit), ("cancel_signal", cancel_signal)) if value}
 
 
-async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, blocking: bool) -> Sequence[Json]:
+async def call_all[R](name: str, calls: Mapping[str, Child[R]], options: Json, blocking: bool) -> Sequence[Json]:
     """Submits child tasks by their step names, and returns their steps when all have finished."""
     steps = current()
     if steps.returned and not blocking:
@@ -115,7 +115,7 @@ async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blo
         steps.warn(f"call {name!r} has another input in this replay, and gets the result of its recorded input")
 
 
-def called(done: Json, call: Child[R]) -> R:
+def called[R](done: Json, call: Child[R]) -> R:
     """Returns the result of a child task, or raises why it has none."""
     if done.get("error"):
         state, _, error = done["error"].partition(": ")

@@ -30,13 +30,13 @@ R = TypeVar("R")
 
 
 @overload
-async def fan_out(
+async def fan_out[R](
     name: str, calls: Iterable[Call[R]], *, limit: int = 0, inherit: bool = True, cancel_signal: str = ""
 ) -> list[R]: ...
 
 
 @overload
-async def fan_out(
+async def fan_out[R](
     name: str,
     calls: Iterable[Call[R]],
     *,
@@ -68,13 +68,13 @@ async def fan_out(
 
 
 @overload
-def fan_out_sync(
+def fan_out_sync[R](
     name: str, calls: Iterable[Call[R]], *, limit: int = 0, inherit: bool = True, cancel_signal: str = ""
 ) -> list[R]: ...
 
 
 @overload
-def fan_out_sync(
+def fan_out_sync[R](
     name: str,
     calls: Iterable[Call[R]],
     *,
@@ -120,7 +120,7 @@ async def _fan_out(
 
 
 @must_be_awaited
-async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
+async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
     """Returns the index and the result of the wait that ends first, and cancels the others.
 
     A replay chooses the same wait. A cancelled call cancels its child task, and a cancelled signal
@@ -128,7 +128,7 @@ async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
     """
     _check_awaitable(waits, "waits")
     racers = [Racer() for _ in waits]
-    tasks = list(map(_start_racer, racers, waits))
+    tasks = list(map(_start_racer, racers, waits, strict=False))
     try:
         steps = current()
         await steps.need_level(WORKFLOWS, "a race between waits", blocking=False)
@@ -145,7 +145,7 @@ async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
     return first
 
 
-def _start_racer(racer: Racer, wait: Awaitable[R]) -> asyncio.Future[R]:
+def _start_racer[R](racer: Racer, wait: Awaitable[R]) -> asyncio.Future[R]:
     before = racers_of.set((*racers_of.get(), racer))
     try:
         return asyncio.ensure_future(wait)
@@ -154,7 +154,7 @@ def _start_racer(racer: Racer, wait: Awaitable[R]) -> asyncio.Future[R]:
 
 
 @must_be_awaited
-async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
+async def wait_for[R](name: str, wait: Awaitable[R], timeout: Duration) -> R:
     """Is asyncio.wait_for with a durable timer, the sleep with this name.
 
     After the timeout it cancels the wait and raises WaitTimeout, a TimeoutError.
@@ -168,7 +168,7 @@ async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
 
 
 @must_be_awaited
-async def wait_all(*waits: Awaitable[R]) -> list[R]:
+async def wait_all[R](*waits: Awaitable[R]) -> list[R]:
     """Is asyncio.gather as a coroutine, which a `def` handler can pass to wait_for_sync."""
     _check_awaitable(waits, "waits")
     return await asyncio.gather(*waits)
@@ -180,7 +180,7 @@ def _check_awaitable(waits: Iterable[object], name: str) -> None:
             raise TypeError(f'{name}: got {type(wait).__name__}, want an async call that is not awaited yet, such as sleep("a", 60)')
 
 
-def wait_all_sync(*waits: Awaitable[R]) -> list[R]:
+def wait_all_sync[R](*waits: Awaitable[R]) -> list[R]:
     """Returns the results of several waits, in a handler that is a plain function.
 
     Pass the async forms without awaiting them: wait_all_sync(pack.step("a"), sleep("b", 60)).
@@ -188,17 +188,17 @@ def wait_all_sync(*waits: Awaitable[R]) -> list[R]:
     return _on_own_loop(wait_all(*waits), "asyncio.gather")
 
 
-def wait_any_sync(*waits: Awaitable[R]) -> tuple[int, R]:
+def wait_any_sync[R](*waits: Awaitable[R]) -> tuple[int, R]:
     """Waits as wait_any does, in a handler that is a plain function. See wait_all_sync."""
     return _on_own_loop(wait_any(*waits), "wait_any")
 
 
-def wait_for_sync(name: str, wait: Awaitable[R], timeout: Duration) -> R:
+def wait_for_sync[R](name: str, wait: Awaitable[R], timeout: Duration) -> R:
     """Waits as wait_for does, in a handler that is a plain function. See wait_all_sync."""
     return _on_own_loop(wait_for(name, wait, timeout), "wait_for")
 
 
-def _on_own_loop(coroutine: Coroutine[Any, Any, R], instead: str) -> R:
+def _on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
     may_block(f"await {instead}(…)")
 
     async def main() -> R:

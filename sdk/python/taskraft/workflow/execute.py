@@ -666,7 +666,7 @@ async def _within(do: Callable[[], Any], seconds: float) -> Any:
     task = asyncio.ensure_future(call())
     try:
         return await asyncio.wait_for(task, seconds)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         if not task.cancelled():
             raise
         raise TimeoutError(f"timed out after {seconds:g} s") from None

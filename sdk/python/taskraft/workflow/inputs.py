@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import AsyncIterator, Iterator
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from .. import blobs, values
 from ..background import may_block
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 
-class Input(Generic[R]):
+class Input[R]:
     """A task that came before the running one.
 
     unavailable is "deleted" or "forbidden" if the task cannot be read, and only id is known then.
@@ -80,7 +80,7 @@ def inputs() -> AsyncIterator[Input[Any]]: ...
 
 
 @overload
-def inputs(task: Task[Any, R]) -> AsyncIterator[Input[R]]: ...
+def inputs[R](task: Task[Any, R]) -> AsyncIterator[Input[R]]: ...
 
 
 async def inputs(task: Task[Any, Any] | None = None) -> AsyncIterator[Input[Any]]:
@@ -101,7 +101,7 @@ def inputs_sync() -> Iterator[Input[Any]]: ...
 
 
 @overload
-def inputs_sync(task: Task[Any, R]) -> Iterator[Input[R]]: ...
+def inputs_sync[R](task: Task[Any, R]) -> Iterator[Input[R]]: ...
 
 
 def inputs_sync(task: Task[Any, Any] | None = None) -> Iterator[Input[Any]]:

@@ -43,7 +43,7 @@ class Library:
 libraries: list[Library] = []
 
 
-def on_borrowed_thread(steps: Steps, do: Callable[[], R]) -> R:
+def on_borrowed_thread[R](steps: Steps, do: Callable[[], R]) -> R:
     """Calls a step's function on a thread that is not the handler's."""
     if not libraries:
         return do()

@@ -7,7 +7,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from .needs import Running
 
@@ -52,7 +52,7 @@ async def _poll(condition: Callable[[], bool], blocking: bool) -> None:
             await asyncio.sleep(_POLL_INTERVAL)
 
 
-class _Outcome(Generic[R]):
+class _Outcome[R]:
     """How a coroutine has ended. An asyncio task would end the event loop with a SystemExit."""
 
     value: R
@@ -72,7 +72,7 @@ class _Outcome(Generic[R]):
         return self.value
 
 
-async def run_shielded(work: Coroutine[Any, Any, R], may_finish: Callable[[], Awaitable[bool]], must_end: Callable[[], bool]) -> R:
+async def run_shielded[R](work: Coroutine[Any, Any, R], may_finish: Callable[[], Awaitable[bool]], must_end: Callable[[], bool]) -> R:
     """Runs a step in an asyncio task of its own.
 
     If the caller is cancelled, may_finish says whether the step goes on. The caller then gets its

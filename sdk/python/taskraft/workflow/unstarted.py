@@ -26,7 +26,7 @@ F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 _RECENT = 8  # coroutines that are looked at before each step, which avoids quadratic time
 
 
-def must_be_awaited(function: F) -> F:
+def must_be_awaited[F: Callable[..., Coroutine[Any, Any, Any]]](function: F) -> F:
     """Decorates an `async def` operation of workflows, so that the task stops if its handler never starts the coroutine."""
 
     @functools.wraps(function)

@@ -314,7 +314,7 @@ def test_concurrent_runs_find_their_recorded_runs(differ_in, monkeypatch):
     async def ask(name):
         if differ_in == "deps":
             return name in (await durable("test", tools=[whoami]).run("who?", deps=Owner(name))).output
-        prompt = name if differ_in == "prompt" else f"{name} at {datetime.datetime.now(datetime.timezone.utc)}"
+        prompt = name if differ_in == "prompt" else f"{name} at {datetime.datetime.now(datetime.UTC)}"
         return name in (await durable(FunctionModel(echo)).run(prompt)).output
 
     assert in_task(lambda: asyncio.gather(*map(ask, names()))) == [[True] * 3] * 2

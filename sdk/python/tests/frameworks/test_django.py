@@ -226,7 +226,7 @@ def test_lazy_translation_is_an_option(taskraft_master):
     ("cron", "options", "zone"),
     [
         ("0 9 * * *", {}, "America/New_York"),
-        ("0 9 * * *", {"time_zone": datetime.timezone.utc}, "UTC"),
+        ("0 9 * * *", {"time_zone": datetime.UTC}, "UTC"),
         ("@every 1h", {}, "UTC"),
         ("CRON_TZ=Asia/Tokyo 0 9 * * *", {}, "Asia/Tokyo"),
     ],

@@ -5,7 +5,7 @@ import http.server
 import sys
 import threading
 import types
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 
 import pytest
 from recipes import Project
@@ -91,7 +91,7 @@ class Calendar:
 
 
 def test_a_waiting_reminder_moves_and_is_sent_once(start):
-    app, now = Calendar(), datetime.now(timezone.utc)
+    app, now = Calendar(), datetime.now(UTC)
     reminders = start("reminders", "reminders", app)
     first = app.save(reminders, now + 9 * DAY)
     assert app.save(reminders, now + 5 * DAY) == first
@@ -110,7 +110,7 @@ def test_a_waiting_reminder_moves_and_is_sent_once(start):
 
 
 def test_a_running_or_failed_reminder_is_followed_by_a_new_one(start):
-    app, now = Calendar(), datetime.now(timezone.utc)
+    app, now = Calendar(), datetime.now(UTC)
     reminders = start("reminders", "reminders", app)
     app.proceed.clear()
     app.save(reminders, now + DAY / 2)
@@ -132,7 +132,7 @@ def test_a_running_or_failed_reminder_is_followed_by_a_new_one(start):
 
 
 def test_a_running_reminder_is_only_asked_to_stop(start):
-    app, now = Calendar(), datetime.now(timezone.utc)
+    app, now = Calendar(), datetime.now(UTC)
     reminders = start("reminders", "reminders", app)
     app.proceed.clear()
     running = app.save(reminders, now + DAY / 2)
@@ -145,7 +145,7 @@ def test_a_running_reminder_is_only_asked_to_stop(start):
 
 
 def test_a_reminder_that_missed_an_update_sends_nothing(start):
-    app, now = Calendar(), datetime.now(timezone.utc)
+    app, now = Calendar(), datetime.now(UTC)
     reminders = start("reminders", "reminders", app)
     for app.starts_at in (None, now - DAY):
         reminders.remind.run_sync(7)
