@@ -6,13 +6,11 @@ import contextvars
 import inspect
 import types
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from .call import Call
 from .submitted import Submitted
 from .twins import is_blocking
-
-R = TypeVar("R")
 
 Layer = Callable[[Any], Any]  # a bound method of a middleware
 

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from .call import Call
 from .errors import Refused
-
-T = TypeVar("T")
 
 
 async def send_in_either_form[T](calls: Sequence[Call[Any]], send: Callable[[Sequence[Call[Any]]], Awaitable[T]]) -> T:

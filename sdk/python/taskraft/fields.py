@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Any, NoReturn, TypeVar, overload
-
-T = TypeVar("T")
+from typing import Any, NoReturn, overload
 
 
 class Record(dict[str, Any]):

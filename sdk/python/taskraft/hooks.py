@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from .convert import to_function
 from .values.evaluation import signature
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 worker_start: list[Callable[..., Any]] = []
 worker_stop: list[Callable[..., Any]] = []

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote, urlencode
 
 from . import timeouts
 from .convert import to_json, to_text
 from .durations import Duration
 from .masters import Masters
-
-T = TypeVar("T")
 
 
 def segment(name: str, parameter: str = "name") -> str:

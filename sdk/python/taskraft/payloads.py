@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from . import blobs
 from .call import Call
 from .errors import Refused
 from .limits import DEFAULT_SIZE
 from .masters import Masters
-
-R = TypeVar("R")
 
 _MIN_BLOB_BYTES = 32 << 20  # the lowest limit that a cluster can have for all large values
 

@@ -10,10 +10,7 @@ from __future__ import annotations
 import contextvars
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from typing import Any, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-R = TypeVar("R")
+from typing import Any
 
 # A context variable, because greenlets share a thread. The list is emptied when the blocking call
 # returns, so an asyncio task that has inherited it does not block.

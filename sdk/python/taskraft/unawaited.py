@@ -20,7 +20,6 @@ from typing import Any, TypeVar, cast
 log = logging.getLogger("taskraft")
 
 R = TypeVar("R")
-F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 _POP_TOP = dis.opmap["POP_TOP"]
 _GET_AWAITABLE = dis.opmap["GET_AWAITABLE"]

@@ -10,7 +10,7 @@ import logging
 import math
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from ..background import may_block
 from ..convert import to_function, to_number
@@ -24,9 +24,6 @@ from .function import Function
 from .queue import Item, Limits, Queue
 
 log = logging.getLogger("taskraft")
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 class Collector[T, R]:

@@ -6,7 +6,7 @@ import base64
 import json
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 from urllib.parse import urlencode
 
 from .. import blobs, values
@@ -23,8 +23,6 @@ from . import exports
 from .attempts import run_handler
 from .exports import CannotReplay, Export, Json
 from .history import History, now
-
-R = TypeVar("R")
 
 _MAX_RUNS = 100  # each cancelled child task can cost one
 

@@ -19,7 +19,7 @@ import base64
 import contextlib
 import json
 from collections.abc import Callable, Hashable
-from typing import Any, TypeVar
+from typing import Any
 
 from . import codecs, plain
 from .evaluation import hints
@@ -42,8 +42,6 @@ __all__ = [
     "reader",
     "register_codec",
 ]
-
-T = TypeVar("T")
 
 CONTENT_TYPE = "application/json"
 

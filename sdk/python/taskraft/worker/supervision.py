@@ -5,12 +5,9 @@ from __future__ import annotations
 import abc
 import threading
 from collections.abc import Callable
-from typing import ParamSpec
 
 from ..errors import TaskraftError
 from ..tracebacks import headline
-
-P = ParamSpec("P")
 
 OnCrash = Callable[[TaskraftError], None]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from .. import blobs, values
 from ..background import may_block
@@ -19,8 +19,6 @@ from .digests import input_digest
 from .history import CALL, SIGNAL, Json
 from .needs import Child
 from .state import Steps, current
-
-R = TypeVar("R")
 
 PAGE = 1000
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Coroutine, Iterable
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, overload
 
 from ..background import may_block
 from ..durations import Duration
@@ -25,8 +25,6 @@ from .unstarted import must_be_awaited
 
 if TYPE_CHECKING:
     from ..call import Call
-
-R = TypeVar("R")
 
 
 @overload

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import AsyncIterator, Iterator
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from .. import blobs, values
 from ..background import may_block
@@ -20,8 +20,6 @@ from .state import current
 
 if TYPE_CHECKING:
     from ..task import Task
-
-R = TypeVar("R")
 
 
 class Input[R]:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from ..errors import Permanent
 
 if TYPE_CHECKING:
     from .state import Steps
 
-R = TypeVar("R")
 FindOpenWrite = Callable[[], bool]  # reports whether a step has made a change that is not committed
 
 _CHANGE = r"INSERT\s+INTO|UPDATE\s+\S+\s+(?:(?:AS\s+)?\S+\s+)?SET|DELETE\s+FROM|MERGE\s+INTO"

@@ -7,11 +7,9 @@ import contextlib
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from .needs import Running
-
-R = TypeVar("R")
 
 _POLL_INTERVAL = 0.02  # seconds. Only an attempt that has been cancelled polls.
 

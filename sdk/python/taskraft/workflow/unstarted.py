@@ -14,14 +14,12 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from ..errors import Permanent
 from ..unawaited import awaits_result, discards_result
 from . import idle
 from .context import inside, of_attempt
-
-F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 _RECENT = 8  # coroutines that are looked at before each step, which avoids quadratic time
 
