@@ -1,7 +1,7 @@
 """compat.py RELEASED CURRENT: reports breaking changes between two copies of sdk/python.
 
-The public API is what taskraft exports, and the modules in PUBLIC_MODULES. The other modules are
-implementation details, although their names have no underscore.
+The public API is what taskraft exports, and the modules in PUBLIC_MODULES. The other modules, also those
+inside taskraft.testing, are implementation details, although their names have no underscore.
 """
 
 import re
@@ -19,15 +19,21 @@ def load(directory: str) -> griffe.Module:
     assert isinstance(package, griffe.Module)
     for name, member in package.members.items():
         member.public = name in (package.exports or ()) or name in PUBLIC_MODULES
-    resolve_twins(package)
+    if testing := package.members.get("testing"):
+        for name, member in testing.members.items():
+            if isinstance(member, griffe.Module) and name not in (testing.exports or ()):
+                member.public = False
+    normalize(package)
     return package
 
 
-def resolve_twins(parent: griffe.Module | griffe.Class) -> None:
-    """Replaces `a_sync = blocking(a)` and its like by a method with the parameters of a."""
+def normalize(parent: griffe.Module | griffe.Class) -> None:
+    """Replaces `a_sync = blocking(a)` and its like by a method with the parameters of a, and adds the implicit base of `class A[T]`."""
+    if isinstance(parent, griffe.Class) and parent.type_parameters:
+        parent.bases.append("typing.Generic")
     for name, member in list(parent.members.items()):
         if isinstance(member, (griffe.Module, griffe.Class)):
-            resolve_twins(member)
+            normalize(member)
         elif isinstance(member, griffe.Attribute) and (twin := TWIN.fullmatch(str(member.value))):
             method = parent.members[twin[1]]
             assert isinstance(method, griffe.Function)
