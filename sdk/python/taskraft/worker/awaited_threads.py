@@ -106,7 +106,9 @@ def _futures_of_stack(frame: FrameType | None) -> Iterator[Any]:
                 yield from _wrappers_of(getattr(frame.f_locals.get("self"), "future", None))
             case "taskraft.background", "job":  # a `def` step
                 yield from _wrappers_of(frame.f_locals.get("future"))
-            case "anyio._backends._asyncio", "run" if callee != "queue":  # an idle thread may still have its last future
+            case "anyio._backends._asyncio", "_run_job":
+                yield frame.f_locals.get("future")
+            case "anyio._backends._asyncio", "run" if callee != "queue":  # up to anyio 4.16, where an idle thread keeps its last future
                 yield frame.f_locals.get("future")
         callee, frame = module, frame.f_back
 
