@@ -242,6 +242,7 @@ EXPECTED = {
     "Client.digest": understood("master timeout"),
     "Client.state_hash": understood("master index timeout"),
     "Client.members": understood("timeout"),
+    "Client.resume_cluster": understood("timeout"),
     "Client.add_member": understood("name raft replace timeout"),
     "Client.remove_member": understood("name force timeout"),
     "Client.transfer_leadership": understood("to timeout"),
