@@ -28,9 +28,7 @@ def create_outbox(connection: Connection) -> None:
 @overload
 def submit_to_outbox(session: Session | scoped_session[Any] | Connection, call: Call[Any]) -> None: ...
 @overload
-def submit_to_outbox(  # type: ignore[overload-cannot-match, unused-ignore]  # without SQLAlchemy, all sessions are Any
-    session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]
-) -> Awaitable[None]: ...
+def submit_to_outbox(session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]) -> Awaitable[None]: ...
 def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[None] | None:
     """Inserts a task into the outbox, so that it exists if and only if the session's transaction commits.
 
