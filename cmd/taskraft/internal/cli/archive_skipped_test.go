@@ -26,26 +26,43 @@ func TestMessagesForArchivedAndDeletedTasks(t *testing.T) {
 	}
 }
 
-func TestBulkRetriesNameArchivedTasks(t *testing.T) {
+func TestBulkRetriesCountEvictedTasks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	m, do := startArchiveMaster(t, t.TempDir())
-	do("task retry --queue mail --yes").wantCode(t, exit.OK, "archived tasks are skipped", "taskraft task retry 3")
-	if r := do("task retry --queue other --yes"); strings.Contains(r.errOut, "archived") {
-		t.Errorf("no archived task matches: %+v", r)
+	if r := do("task retry --queue mail --yes"); !strings.Contains(r.errOut, "3 matching tasks retried") || strings.Contains(r.errOut, "skipped") {
+		t.Errorf("three evicted tasks match: %+v", r)
 	}
 	r := runIn(t, nil, `{"kind":"send"}`+"\n", "submit", "-q", "mail", "--batch", "b", "--keep-results", "1s", "-f", "-", "--masters", m.Addrs()[0])
 	r.wantCode(t, exit.OK)
 	batch := strings.TrimSpace(r.out)
 	task := strings.TrimSpace(do("task list -o name --batch " + batch).out)
 	do("task kill "+task).wantCode(t, exit.OK)
-	for archived := ""; archived == ""; { // the batch keeps its records in memory for a second
-		r := do("task list -o name --archived --batch " + batch)
-		archived = r.out
-		if r.code != exit.OK {
-			t.Fatalf("%+v", r)
-		}
+	waitForArchivedTask(t, do, "--batch "+batch) // the batch keeps its records in memory for a second
+	do("batch retry "+batch).wantCode(t, exit.OK, "1 task retried")
+}
+
+func TestBulkRetryNamesTasksPastTheirRetention(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
 	}
-	do("batch retry "+batch).wantCode(t, exit.Conflict, "taskraft task retry "+task)
+	_, do := startArchiveMaster(t, t.TempDir())
+	do("queue set old --retain-dead 1s --archive failed").wantCode(t, exit.OK)
+	task := strings.TrimSpace(do("submit -q old --kind send").out)
+	do("task kill "+task).wantCode(t, exit.OK)
+	waitForArchivedTask(t, do, "--queue old")
+	do("task retry --queue old --yes").wantCode(t, exit.OK, "archived tasks were skipped", "taskraft task retry "+task)
+	if r := do("task retry --queue other --yes"); strings.Contains(r.errOut, "archived") {
+		t.Errorf("no archived task matches: %+v", r)
+	}
+}
+
+func waitForArchivedTask(t *testing.T, do func(line string) runResult, filterFlags string) {
+	t.Helper()
+	for archived := ""; archived == ""; {
+		r := do("task list -o name --archived " + filterFlags)
+		r.wantCode(t, exit.OK)
+		archived = r.out
+	}
 }

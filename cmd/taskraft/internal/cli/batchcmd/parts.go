@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -190,7 +191,8 @@ func CancelParts(ctx context.Context, a *app.App, c *client.Client, parts Parts,
 // RetryParts retries the DEAD and CANCELLED tasks, and returns their number when all of them are waiting again.
 func RetryParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, o client.RetryOptions) (count uint64, err error) {
 	for i, b := range parts {
-		id, queue, err := startRetry(ctx, a, c, b, o)
+		start := time.Now()
+		id, matched, queue, err := startRetry(ctx, a, c, b, o)
 		if err != nil {
 			return count, err
 		}
@@ -198,12 +200,13 @@ func RetryParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 		if err != nil {
 			return count, err
 		}
-		count += sweep.GetChanged()
-		if queue != "" && sweep.GetChanged() < b.GetDead()+b.GetCancelled() {
+		retried := taskcmd.HandledCount(sweep, matched)
+		count += retried
+		if queue != "" && retried < b.GetDead()+b.GetCancelled() {
 			a.Warn("batch %d: only tasks in the queue %s were retried, because the token may not operate all queues", b.GetId(), queue)
 		}
-		if sweep.GetChanged() < b.GetDead()+b.GetCancelled() {
-			taskcmd.ReportSkippedArchived(ctx, a, c, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD", "CANCELLED"}}.String())
+		if retried < b.GetDead()+b.GetCancelled() {
+			taskcmd.ReportSkippedArchived(ctx, a, c, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD", "CANCELLED"}}.String(), start)
 		}
 		if b, err = c.Batch(ctx, b.GetId()); err != nil {
 			return count, err
@@ -216,17 +219,17 @@ func RetryParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 // startRetry starts the bulk retry of a batch. If the token lacks the operate role on some queues,
 // startRetry limits the retry to the queue of the batch's first task, and returns that queue's
 // name. All tasks of a run are submitted to the same queue.
-func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1.Batch, o client.RetryOptions) (sweep uint64, queue string, err error) {
+func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1.Batch, o client.RetryOptions) (sweep, matched uint64, queue string, err error) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	filter := client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD", "CANCELLED"}}
-	if sweep, _, err = c.RetryAll(ctx, filter.String(), o); errors.Is(err, client.ErrNotAllowed) {
+	if sweep, matched, err = c.RetryAll(ctx, filter.String(), o); errors.Is(err, client.ErrNotAllowed) {
 		if first, getErr := c.Get(ctx, b.GetFirstTask()); getErr == nil {
 			filter.Queue = cmp.Or(first.GetSpec().GetQueue(), "default")
-			sweep, _, err = c.RetryAll(ctx, filter.String(), o)
+			sweep, matched, err = c.RetryAll(ctx, filter.String(), o)
 		}
 	}
-	return sweep, filter.Queue, err
+	return sweep, matched, filter.Queue, err
 }
 
 // ReleaseRun frees a run's idempotency key, so that the same command line starts a new run. If

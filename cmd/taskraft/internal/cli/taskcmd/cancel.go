@@ -178,7 +178,7 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 		}
 	}
 	var sweep *taskraftv1.Sweep
-	var archived uint64 // the tasks that a retry has taken from the archive, which its sweep does not count
+	var handled uint64
 	if n > 0 {
 		callCtx, cancel = a.CallContext(ctx)
 		id, matched, err := s.start(callCtx)
@@ -189,9 +189,8 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 		if sweep, err = awaitSweep(ctx, a, c, id, s); err != nil {
 			return err
 		}
-		archived = matched - min(sweep.GetMatched(), matched)
+		handled = HandledCount(sweep, matched)
 	}
-	handled := sweep.GetCancelled() + sweep.GetChanged() + archived
 	err = printCount(a, handled)
 	a.Info("%s %s", s.formatCount(handled), s.pastVerb)
 	switch {

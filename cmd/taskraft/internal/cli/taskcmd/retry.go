@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -158,14 +159,18 @@ An archived task is retried by its id only, without its archived dependents.`,
 				return retryEach(ctx, a, ids, o, payload)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				ReportSkippedArchived(ctx, a, c, bulk.filterExpr())
+				start := time.Now()
 				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[5:6], o.Changes.Queue)
-				return runOrPreview(ctx, a, c, bulk, taskStates[5:6], bulkOperation{
+				err := runOrPreview(ctx, a, c, bulk, taskStates[5:6], bulkOperation{
 					noun: "matching task", verb: "retry", pastVerb: "retried",
 					skipCondition: "a later task has had its unique key, it has expired or would expire before its start, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
 					count:         func(ctx context.Context) (uint64, error) { return c.CountRetry(ctx, bulk.filterExpr(), o) },
 					start:         func(ctx context.Context) (uint64, uint64, error) { return c.RetryAll(ctx, bulk.filterExpr(), o) },
 				})
+				if err == nil && !bulk.dryRun {
+					ReportSkippedArchived(ctx, a, c, bulk.filterExpr(), start)
+				}
+				return err
 			})
 		},
 	})
