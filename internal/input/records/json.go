@@ -96,10 +96,14 @@ func (j *jsonReader) wrapError(err error) error {
 		err = errTruncated
 	}
 	if _, ok := errors.AsType[*json.SyntaxError](err); ok {
-		if rest, _ := io.ReadAll(j.dec.Buffered()); curlyQuotePattern.Match(rest) {
-			err = errors.New(syntaxhint.CurlyQuotes)
+		switch rest, _ := io.ReadAll(j.dec.Buffered()); {
+		case len(bytes.Trim(rest, ", \t\r\n")) == 0 && j.openingTokens > 0:
+			err = errTruncated
+		case curlyQuotePattern.Match(rest):
+			err = errors.New("JSON: " + syntaxhint.CurlyQuotes)
+		default:
+			err = fmt.Errorf("JSON: %w", err)
 		}
-		err = fmt.Errorf("JSON: %w", err)
 	}
 	return j.text.wrapError(err)
 }
