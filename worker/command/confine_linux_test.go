@@ -172,7 +172,8 @@ func TestConfinedFromEachOther(t *testing.T) {
 
 // The usual tools of builds, backups and scripts work in the sandbox.
 func TestConfinedTools(t *testing.T) {
-	r := newRunnerOrSkip(t, Config{Confine: true})
+	addOns, _ := filepath.Glob("/opt") // a machine's default compiler may be a script that starts one from there
+	r := newRunnerOrSkip(t, Config{Confine: true, AllowRead: addOns})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("served")) }))
 	defer server.Close()
 	for name, script := range map[string]string{
