@@ -5,11 +5,12 @@ import { chmodSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { inspect } from "node:util";
 
 import * as v from "valibot";
 import { z } from "zod";
 
-import { call, fromEnvironment, task } from "taskraft";
+import { call, Client, fromEnvironment, task } from "taskraft";
 import { cut } from "../dist/core/describe.js";
 import { addressesOf, pinOf, withToken } from "../dist/transport/settings.js";
 import { crc32c, pinOfToken, PREFIX, toBase32 } from "../dist/transport/token.js";
@@ -125,6 +126,23 @@ test("addresses of masters", () => {
   }
   assert.throws(() => read([]), /no master/);
   assert.throws(() => read(["http://a:1"], "t"), /for https/);
+});
+
+test("no error has the user information or the query of an address", () => {
+  const addresses = [
+    "http://secret:123/secret@host:0",
+    "http://secret:0/secret@host",
+    "http://secret:12?34@host",
+    "ftp://secret:12/secret@host",
+    "secret,x:secret@host:1",
+    "host:1?key=secret",
+  ];
+  const isDiscreet = (e: Error): boolean => e instanceof TypeError && !inspect(e).includes("secret");
+  for (const address of addresses) {
+    for (const settings of [fromEnvironment({ TASKRAFT_HTTP: address }), { masters: address }, { masters: [address, 1] }, address]) {
+      assert.throws(() => new Client(settings as any).masters, isDiscreet, address);
+    }
+  }
 });
 
 test("settings of the environment", () => {

@@ -112,7 +112,7 @@ export function requireOptionsOrNull(where: string, options: unknown, shape: Rec
 
 function problems(options: unknown, shape: Record<string, Rule>): string[] {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
-    return [`options: got ${show(options)}, want an object`];
+    return [`options: got ${showWithoutUrl(options)}, want an object`];
   }
   if (abortSignal.accepts(options)) {
     return ["options: got an AbortSignal, want { signal }"];
@@ -125,7 +125,7 @@ function problems(options: unknown, shape: Record<string, Rule>): string[] {
     if (!Object.hasOwn(shape, name)) {
       found.push(`unknown option "${name}": ${hint(name, Object.keys(shape))}`);
     } else if (value !== undefined && !shape[name]!.accepts(convertValue(shape[name], value))) {
-      found.push(`${name}: got ${name === "token" ? typeof value : show(value)}, want ${shape[name]!.want}`);
+      found.push(`${name}: got ${name === "token" ? typeof value : showWithoutUrl(value)}, want ${shape[name]!.want}`);
     }
   }
   return found;
@@ -192,6 +192,12 @@ function oneEditApart(a: string, b: string): boolean {
   }
   const rests = (skipA: number, skipB: number): boolean => a.slice(i + skipA) === b.slice(i + skipB);
   return rests(1, 0) || rests(0, 1) || rests(1, 1) || (a[i] === b[i + 1] && a[i + 1] === b[i] && rests(2, 2));
+}
+
+/** Is `show`, but hides a value with a URL, whose user information or query may be secret. */
+function showWithoutUrl(value: unknown): string {
+  const shown = show(value);
+  return /:\/\/|:\S*@|\?\S*=/.test(shown) ? "a value with a URL" : shown;
 }
 
 /** Returns a value as a message shows it. */

@@ -31,7 +31,7 @@ export function updatedRoster(known: Roster, headers: IncomingHttpHeaders, tls: 
 export function memberAddresses({ members, tls }: Roster): Address[] {
   return members.split(",", MAX_MEMBERS).flatMap((member) => {
     try {
-      return member.includes("/") ? [] : [parseAddress(member.trim(), tls)];
+      return /[/@?#]/.test(member) ? [] : [parseAddress(member.trim(), tls)];
     } catch {
       return [];
     }

@@ -116,6 +116,10 @@ export function addressesOf(settings: Settings): Address[] {
   if (!Array.isArray(settings.masters) || settings.masters.length === 0) {
     throw new TypeError('no master given: want an array of HTTP addresses, such as { masters: ["127.0.0.1:7402"] }');
   }
+  // All are checked before any is quoted, because TASKRAFT_HTTP is also split at a comma in a password.
+  if (settings.masters.some((text) => /[@?#]/.test(text))) {
+    throw new TypeError("a master's address has more than a host, a port and a path");
+  }
   return settings.masters.map((text) => {
     const address = parseAddress(text, secure);
     if (secure && !address.tls) {
@@ -135,17 +139,14 @@ export function trustedProxies(settings: Settings): string[] {
   return names;
 }
 
-/** Reads host:port or a URL. `secure` says whether an address without a scheme uses TLS. */
+/** Reads host:port or a URL. `secure` says whether an address without a scheme uses TLS. Its errors quote the text. */
 export function parseAddress(text: string, secure: boolean): Address {
   const bare = !text.includes("://");
   let url: URL;
   try {
     url = new URL(bare ? `${secure ? "https" : "http"}://${text}` : text);
   } catch {
-    throw new TypeError("a master's address is host:port or a URL"); // it may have a password
-  }
-  if (url.username || url.password || url.search || url.hash) {
-    throw new TypeError(`a master's address has more than a host, a port and a path: ${url.hostname}`);
+    throw new TypeError(`master "${text}": want host:port or a URL`);
   }
   const tls = url.protocol === "https:";
   if ((!tls && url.protocol !== "http:") || url.port === "0") {
