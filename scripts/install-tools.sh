@@ -126,22 +126,20 @@ venv() {
 # npm_packages SET: prints the pinned packages of .tools/SET.
 npm_packages() {
 	case $1 in
-	axe) echo axe-core@4.14.1 ;;
-	typescript) echo openapi-typescript@7.13.0 typescript@5.9.3 ;;
-	bullmq) echo bullmq@6.9.0 ioredis@6.2.0 ;;
-	workflows) # Restate's SDK does not run on Node 20
-		echo node@24.24.0 @restatedev/restate-server@1.8.1 @restatedev/restate-sdk{,-clients}@1.17.2 @dbos-inc/dbos-sdk@5.3.0
-		;;
+	axe) echo axe-core@4.14.2 ;;
+	typescript) echo openapi-typescript@7.13.0 typescript@5.9.3 ;; # openapi-typescript needs the API of TypeScript 5
+	bullmq) echo bullmq@6.9.14 ioredis@6.2.0 ;;
+	workflows) echo @restatedev/restate-server@1.8.1 @restatedev/restate-sdk{,-clients}@1.18.4 @dbos-inc/dbos-sdk@5.3.0 ;;
 	pg) echo pg@8.23.1 ;;
 	faktory) echo faktory-worker@4.7.1 ;;
-	linters) echo oxlint@1.99.0 @bufbuild/buf@1.76.0 ;;
-	recipes) # what the TypeScript SDK's recipes are tested with
-		echo express@5.3.0 next@16.5.3 react@19.3.1 react-dom@19.3.1 @nestjs/{core,common,platform-express}@11.2.14 \
-			reflect-metadata@0.2.2 rxjs@7.8.2 esbuild@0.28.2 jest@30.5.2 vitest@4.1.12 zod@4.6.7 \
-			@opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2 @sentry/node@11.30.0 standardwebhooks@1.4.2 undici@7.30.4 knex@3.3.0 pg@8.23.1
+	linters) echo oxlint@1.101.0 @bufbuild/buf@1.76.0 ;;
+	recipes) # what the TypeScript SDK's recipes are tested with. OpenTelemetry's SDK rejects its API 1.10.
+		echo express@5.3.0 next@16.5.3 react@19.3.1 react-dom@19.3.1 @nestjs/{core,common,platform-express}@12.9.0 \
+			reflect-metadata@0.2.2 rxjs@7.8.2 esbuild@0.28.2 jest@30.5.2 vitest@5.1.2 zod@4.7.4 \
+			@opentelemetry/api@1.9.1 @opentelemetry/sdk-trace-node@2.12.2 @sentry/node@11.31.0 standardwebhooks@1.4.2 undici@8.14.1 knex@3.3.0 pg@8.23.1
 		;;
-	runtimes) echo deno@2.9.6 bun@1.5.0 ;;
-	node) echo node@20.20.2 npm@10.9.2 ;; # Debian's npm runs only on Debian's Node
+	runtimes) echo deno@2.9.10 bun@1.5.0 ;;
+	node) echo node@26.15.1 npm@12.2.3 ;; # Debian's npm runs only on Debian's Node
 	sdk-typescript) sed -n '/"devDependencies"/,/}/s/^ *"\(.*\)": "\(.*\)".*/\1@\2/p' sdk/typescript/package.json | xargs ;;
 	esac
 }
@@ -155,9 +153,7 @@ use_npm() {
 npm_set() {
 	local set
 	program npm npm
-	# Debian 12 has Node 18. The SDK needs 20, and oxlint 20.19.
-	if [[ -L .tools/bin/node ]] ||
-		! node -e 'const [a, b] = process.versions.node.split(".").map(Number); process.exit(+(a * 100 + b < 2019))' 2>/dev/null; then
+	if [[ -L .tools/bin/node ]] || ! node -e 'process.exit(+(parseInt(process.versions.node) < 26))' 2>/dev/null; then
 		set -- node "$@"
 	fi
 	for set; do use_npm "$set" || add npm_sets "$set"; done

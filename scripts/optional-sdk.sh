@@ -12,6 +12,6 @@ leave_out() {
 
 case $sdk in
 python) "${PYTHON:-python3}" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || leave_out "needs Python 3.15 with venv" ;;
-typescript) { node --version && npm --version; } &>/dev/null || leave_out "needs Node and npm" ;;
+typescript) { node -e 'process.exit(+(parseInt(process.versions.node) < 26))' && npm --version; } &>/dev/null || leave_out "needs Node.js 26 and npm" ;;
 esac
 scripts/install-tools.sh "$sdk" >&2 || leave_out "its tools could not be installed"

@@ -74,7 +74,7 @@ func All() []Comparison {
 		},
 		{
 			Name: "workflows", Warmup: 3 * time.Second, Isolated: true,
-			command:  []string{".tools/workflows/node_modules/.bin/node", "bench/sdk/typescript/measure.mjs"},
+			command:  []string{"node", "bench/sdk/typescript/measure.mjs"},
 			env:      []string{"NODE_ENV=production", "RESTATE_LOGGING=WARN"},
 			pinsFile: ".tools/workflows/pins",
 			systems: []system{

@@ -4,10 +4,10 @@
 // npm does not install the compiler for a folder that another project links to. It is then fetched
 // into a folder of its own, which is gone afterwards.
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { join, posix, relative } from "node:path";
+import { dirname, join, posix, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
@@ -17,23 +17,21 @@ const dist = join(here, "dist");
 const EMBEDDED_ROOTS = ["worker/keeper-thread.js", "worker/isolated.js", "worker/tree.js"];
 
 /** Returns the files of the ES modules and their declarations by their paths in dist, or exits on a type error. */
-function compile(ts, modules) {
-  const { config } = ts.readConfigFile(join(here, "tsconfig.json"), ts.sys.readFile);
-  const { options, fileNames } = ts.parseJsonConfigFileContent(config, ts.sys, here);
-  const program = ts.createProgram(fileNames, { ...options, skipLibCheck: true, typeRoots: [join(modules, "@types")] });
-  const files = new Map();
-  const { diagnostics } = program.emit(undefined, (file, text) => files.set(relative(dist, file).replaceAll("\\", "/"), text));
-  const errors = [...ts.getPreEmitDiagnostics(program), ...diagnostics];
+function compile(ts, api, modules) {
+  const { options, fileNames } = api.parseConfigFile(join(here, "tsconfig.json"));
+  const program = api.createProgram(fileNames, { ...options, skipLibCheck: true, typeRoots: [join(modules, "@types")] });
+  const { outputFiles, diagnostics } = program.emitToString();
+  const errors = [program.getProgramDiagnostics(), program.getSyntacticDiagnostics(), program.getSemanticDiagnostics(), diagnostics].flat();
   if (errors.length > 0) {
-    const host = { getCurrentDirectory: () => here, getCanonicalFileName: (name) => name, getNewLine: () => "\n" };
-    throw new Error(`the source does not compile:\n${ts.formatDiagnostics(errors, host)}`);
+    throw new Error(`the source does not compile:\n${ts.formatDiagnostics(errors, api)}`);
   }
-  return files;
+  const paths = [...outputFiles.keys()].sort();
+  return new Map(paths.map((path) => [relative(dist, path).replaceAll("\\", "/"), outputFiles.get(path).text]));
 }
 
-function toCommonJs(ts, text) {
-  const compilerOptions = { module: "commonjs", target: "es2022", esModuleInterop: true, removeComments: true };
-  return ts.transpileModule(text, { compilerOptions, fileName: "module.js" }).outputText;
+function toCommonJs(ts, api, text) {
+  const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2025, removeComments: true };
+  return api.transpileModule(text, { compilerOptions, fileName: "module.js" }).outputText;
 }
 
 /** Returns the value of EMBEDDED: the roots and what they require, with a loader. */
@@ -62,16 +60,22 @@ function embed(commonJs) {
   ].join("\n");
 }
 
+function write(path, text) {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text);
+}
+
 function build(modules) {
-  const ts = createRequire(import.meta.url)(join(modules, "typescript"));
-  const files = compile(ts, modules);
-  const commonJs = new Map([...files].map(([name, text]) => [name, name.endsWith(".js") ? toCommonJs(ts, text) : text]));
+  const ts = createRequire(join(modules, "typescript", "package.json"))("typescript/sync");
+  using api = new ts.API({ cwd: here });
+  const files = compile(ts, api, modules);
+  const commonJs = new Map([...files].map(([name, text]) => [name, name.endsWith(".js") ? toCommonJs(ts, api, text) : text]));
   const embedded = JSON.stringify(embed(commonJs));
   files.set("worker/embedded.js", `export const EMBEDDED = ${embedded};\n`);
   commonJs.set("worker/embedded.js", `exports.EMBEDDED = ${embedded};\n`);
   commonJs.set("package.json", '{ "type": "commonjs" }\n');
-  files.forEach((text, name) => ts.sys.writeFile(join(dist, name), text));
-  commonJs.forEach((text, name) => ts.sys.writeFile(join(dist, "cjs", name), text));
+  files.forEach((text, name) => write(join(dist, name), text));
+  commonJs.forEach((text, name) => write(join(dist, "cjs", name), text));
 }
 
 const modules = join(here, "node_modules");

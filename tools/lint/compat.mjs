@@ -2,18 +2,19 @@
 //
 // Every released export must still exist with all its members, and the compiler must accept each
 // current value where the released one is expected.
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 
 const [released, current] = process.argv.slice(2).map((directory) => resolve(directory));
-const ts = createRequire(join(current, "package.json"))("typescript");
+const require = createRequire(join(current, "package.json"));
+const ts = { ...require("typescript/ast"), ...require("typescript/sync") };
+const api = new ts.API();
 const scratch = mkdtempSync(join(tmpdir(), "taskraft-compat-"));
 
-const { compilerOptions } = JSON.parse(readFileSync(join(current, "tsconfig.json"), "utf8"));
 const options = {
-  ...ts.convertCompilerOptionsFromJson(compilerOptions, current).options,
+  ...api.parseConfigFile(join(current, "tsconfig.json")).options,
   typeRoots: [join(current, "node_modules", "@types")],
   skipLibCheck: true,
   rootDir: undefined,
@@ -42,15 +43,21 @@ function entryPoints() {
   return declarations.map((types) => types.replace(/^\.\/dist\/|\.d\.ts$/g, ""));
 }
 
+/** Lists the files that `declare` has written for a copy. */
+function declarationFiles(name) {
+  return globSync("**/*.d.ts", { cwd: join(scratch, name) }).map((file) => join(scratch, name, file));
+}
+
 /** Writes a copy's declarations without private members, which would make equal classes incompatible. */
 function declare(directory, name) {
   const rootDir = join(directory, "src");
   const roots = entryPoints().map((entry) => join(rootDir, `${entry}.ts`));
   const emit = { ...options, rootDir, outDir: join(scratch, name), emitDeclarationOnly: true, stripInternal: true, noCheck: true };
-  ts.createProgram(roots, emit).emit(undefined, (file, text) => {
+  api.createProgram(roots, emit).emit();
+  for (const file of declarationFiles(name)) {
     const internal = new RegExp(`^ +([gs]et |readonly )?(${INTERNAL[basename(file)]?.join("|") ?? "(?!)"})[(:].*;$`, "gm");
-    ts.sys.writeFile(file, text.replace(/^\s*(#private;|private (?!constructor).*;)$/gm, "").replace(internal, ""));
-  });
+    writeFileSync(file, readFileSync(file, "utf8").replace(/^\s*(#private;|private (?!constructor).*;)$/gm, "").replace(internal, ""));
+  }
 }
 
 /**
@@ -58,17 +65,17 @@ function declare(directory, name) {
  * generic, the compiler takes two such types for equal only if they have the same declaration.
  */
 function shareConditionalTypes() {
-  const isConditional = (node) => ts.isConditionalTypeNode(node) || ts.forEachChild(node, isConditional);
-  const currentFiles = ts.sys.readDirectory(join(scratch, "current"));
-  for (const file of ts.sys.readDirectory(join(scratch, "released"))) {
+  const isConditional = (node) => ts.isConditionalTypeNode(node) || node.forEachChild(isConditional);
+  const currentFiles = declarationFiles("current");
+  for (const file of declarationFiles("released")) {
     let text = readFileSync(file, "utf8");
-    const source = ts.createSourceFile(file, text, ts.ScriptTarget.Latest, true);
+    const source = api.createSourceFile(file, text).sourceFile;
     for (const alias of source.statements.filter((node) => ts.isTypeAliasDeclaration(node) && isConditional(node))) {
       const [name, declaration] = [alias.name.text, alias.getText()];
       const wanted = WIDENED.includes(name) ? `export type ${name}<` : declaration;
-      const twin = currentFiles.find((other) => basename(other) === basename(file) && ts.sys.readFile(other).includes(wanted));
+      const twin = currentFiles.find((other) => basename(other) === basename(file) && readFileSync(other, "utf8").includes(wanted));
       if (!twin) continue;
-      if (!declaration.startsWith("export")) writeFileSync(twin, ts.sys.readFile(twin).replace(declaration, `export ${declaration}`));
+      if (!declaration.startsWith("export")) writeFileSync(twin, readFileSync(twin, "utf8").replace(declaration, `export ${declaration}`));
       const from = JSON.stringify(twin.replace(/\.d\.ts$/, ".js"));
       const again = declaration.startsWith("export") ? `\nexport type { ${name} };` : "";
       text = text.replace(declaration, `import type { ${name} } from ${from};${again}`);
@@ -82,7 +89,7 @@ function shareConditionalTypes() {
  * compiler reports only the first difference, so they would also hide every real break.
  */
 function dropNewEnumValues() {
-  const [before, after] = ["released", "current"].map((name) => ts.sys.readDirectory(join(scratch, name)).find((file) => basename(file) === "records.d.ts"));
+  const [before, after] = ["released", "current"].map((name) => declarationFiles(name).find((file) => basename(file) === "records.d.ts"));
   if (!before) return;
   const known = readFileSync(before, "utf8");
   writeFileSync(after, readFileSync(after, "utf8").replace(/ \| ("[A-Z_]+")/g, (member, value) => (known.includes(value) ? member : "")));
@@ -124,10 +131,9 @@ function writeCheck(entry) {
 }
 
 function compare(program, entry) {
-  const check = program.getSourceFile(join(scratch, `${entry}.ts`));
-  const errors = ts.getPreEmitDiagnostics(program, check).map(({ messageText }) => ts.flattenDiagnosticMessageText(messageText, "\n"));
+  const errors = program.getSemanticDiagnostics(join(scratch, `${entry}.ts`)).map((error) => ts.flattenDiagnosticMessage(error, "\n"));
   const [before, after] = ["released", "current"].map((name) => program.getSourceFile(join(scratch, name, `${entry}.d.ts`)));
-  const gone = after ? missing(program.getTypeChecker(), before, after) : [];
+  const gone = after ? missing(program.getProject().checker, before, after) : [];
   return [...gone, ...errors].map((problem) => `${entry}: ${problem.replaceAll(`${scratch}/`, "")}`);
 }
 
@@ -138,10 +144,11 @@ try {
   shareConditionalTypes();
   dropNewEnumValues();
   // With strict function types, a new method of a class would break every function that takes the class.
-  const program = ts.createProgram(entryPoints().map(writeCheck), { ...options, noEmit: true, declaration: false, strictFunctionTypes: false });
+  const program = api.createProgram(entryPoints().map(writeCheck), { ...options, noEmit: true, declaration: false, strictFunctionTypes: false });
   const problems = entryPoints().flatMap((entry) => compare(program, entry));
   for (const problem of problems) console.log(problem);
   process.exitCode = problems.length > 0 ? 1 : 0;
 } finally {
+  api.close();
   rmSync(scratch, { recursive: true, force: true });
 }

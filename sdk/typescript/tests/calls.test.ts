@@ -138,7 +138,7 @@ test("thousands of results share one connection, whose bytes may arrive in any p
   const proxy = createServer((near) => {
     const far = dial(MASTER + 2, "127.0.0.1").on("error", () => near.destroy());
     near.on("error", () => far.destroy()).on("data", (data) => (streams += Number(data.includes("tasks:watch")))).pipe(far);
-    far.on("data", (data) => [data.subarray(0, 1), data.subarray(1, 3), data.subarray(3)].forEach((part) => near.write(part)));
+    far.on("data", (data: Buffer) => [data.subarray(0, 1), data.subarray(1, 3), data.subarray(3)].forEach((part) => near.write(part)));
     near.setNoDelay(true);
     t.after(() => [near, far].forEach((socket) => socket.destroy()));
   }).listen(PAGE, "127.0.0.1");

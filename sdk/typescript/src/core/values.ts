@@ -3,7 +3,6 @@
  * base64, times RFC 3339.
  */
 
-import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 
 import { warn } from "./log.js";
@@ -115,8 +114,7 @@ export function decode(data = "", contentType = ""): unknown {
     return undefined;
   }
   const text = Buffer.from(data, "base64").toString();
-  const value: unknown = JSON.parse(text);
-  return /\d{16}/.test(text) ? withExactIntegers(text, value) : value;
+  return /(?<![\d.])\d{16}/.test(text) ? JSON.parse(text, reviveExactInteger) : JSON.parse(text);
 }
 
 /**
@@ -134,26 +132,9 @@ export function decodeContent({ data, type, key }: { data?: string | undefined; 
   }
 }
 
-/**
- * Returns the value of valid JSON with a bigint for each integer that a number would round, such as a 64-bit id from Go
- * or Python. `parsed` is what JSON.parse has returned. Node 20 does not show a reviver the digits, so they are quoted first.
- */
-function withExactIntegers(text: string, parsed: unknown): unknown {
-  const outsideStrings = text.replace(/\\./g, "__").replace(/"[^"]*"/g, (quoted) => " ".repeat(quoted.length));
-  const integers = [...outsideStrings.matchAll(/(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g)];
-  const rounded = integers.filter(([digits]) => String(Number(digits)) !== digits);
-  if (rounded.length === 0) {
-    return parsed;
-  }
-  const mark = randomUUID();
-  let marked = "";
-  let position = 0;
-  for (const { 0: digits, index } of rounded) {
-    marked += `${text.slice(position, index)}"${mark}${digits}"`;
-    position = index + digits.length;
-  }
-  const revive = (_: string, part: unknown): unknown => (typeof part === "string" && part.startsWith(mark) ? BigInt(part.slice(mark.length)) : part);
-  return JSON.parse(marked + text.slice(position), revive);
+/** Returns a bigint for an integer that a number would round, such as a 64-bit id from Go or Python. */
+function reviveExactInteger(_: string, value: unknown, { source = "" }: { source?: string } = {}): unknown {
+  return /^-?\d{16,}$/.test(source) && String(value) !== source ? BigInt(source) : value;
 }
 
 let subject = ""; // of the running encode; a closure for each call would cost more than most payloads

@@ -65,7 +65,7 @@ export async function toBlob(
 
 /** Computes the digest off the event loop. */
 async function referenceOf(data: Buffer): Promise<string> {
-  return `${Buffer.from(await webcrypto.subtle.digest("SHA-256", data)).toString("hex")}-${data.length}`;
+  return `${Buffer.from(await webcrypto.subtle.digest("SHA-256", data as Buffer<ArrayBuffer>)).toString("hex")}-${data.length}`;
 }
 
 /** Stores a blob. `owner` has a queue, or the task and fence of an attempt. */

@@ -48,7 +48,7 @@ process.on("SIGTERM", () => {}).on("SIGINT", () => {}).once("message", ${SERVE})
 }`;
 
 /** The flags of Node that decide how modules load. Others, such as --inspect and --test, must not be inherited. */
-const INHERITED = /^(-r|-C|--(require|import|loader|conditions|enable-source-maps|no-warnings|(no-)?experimental-(?!test|default-type).*?))(=|$)/;
+const INHERITED = /^(-r|-C|--(require|import|loader|conditions|enable-source-maps|no-(warnings|strip-types|require-module)|(no-)?experimental-(?!test).*?))(=|$)/;
 
 interface Remote {
   send(message: object): void;

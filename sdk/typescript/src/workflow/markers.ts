@@ -1,6 +1,7 @@
 /** The steps that the SDK adds to a history by itself. */
 
 import { createHash } from "node:crypto";
+import * as zlib from "node:zlib";
 
 import type { Json } from "../core/values.js";
 import { AFTER_ERRORS, keyOf, MAX_NAME } from "./history.js";
@@ -33,16 +34,8 @@ function sha256(text: string): string {
   return createHash("sha256").update(text).digest("hex").slice(0, 8);
 }
 
-/** zlib.crc32 is missing before Node 20.15. */
 function crc32(text: string): string {
-  let crc = ~0;
-  for (const byte of Buffer.from(text)) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) {
-      crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
-    }
-  }
-  return (~crc >>> 0).toString(16).padStart(8, "0");
+  return zlib.crc32(text).toString(16).padStart(8, "0");
 }
 
 /** @internal The markers of one run of a handler. */

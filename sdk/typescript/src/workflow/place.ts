@@ -5,20 +5,6 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Block } from "./block.js";
 
 const places = new AsyncLocalStorage<{ step?: string; block?: Block | undefined }>();
-let users = 0;
-
-/** Keeps track of where code runs until the returned function is called. */
-export function keepPlaces(): () => void {
-  users++;
-  return release;
-}
-
-/** On Node 20 an enabled AsyncLocalStorage slows down every promise, also those of tasks without steps. */
-function release(): void {
-  if (--users === 0 && !process.versions.bun && !process.versions.deno) {
-    places.disable();
-  }
-}
 
 /** Runs a handler. In inline mode, its caller may be a step of another task. */
 export function insideHandler<T>(handler: () => T): T {
@@ -27,15 +13,10 @@ export function insideHandler<T>(handler: () => T): T {
 
 /** Runs the function of a step. */
 export async function insideStep(step: string, act: () => unknown): Promise<unknown> {
-  users++;
-  try {
-    return await places.run({ step }, act);
-  } finally {
-    release();
-  }
+  return await places.run({ step }, act);
 }
 
-/** @internal Runs the function of a saga, or without a block its compensation. It needs keepPlaces for as long as its branches live. */
+/** @internal Runs the function of a saga, or without a block its compensation. */
 export function insideBlock<T>(block: Block | undefined, body: () => T): T {
   return places.run({ ...places.getStore(), block }, body);
 }

@@ -10,7 +10,7 @@ import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { keyOf } from "./history.js";
 import { markerName } from "./markers.js";
-import { insideBlock, keepPlaces, runningBlock, runningStep } from "./place.js";
+import { insideBlock, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
 import { CANCELLED, LOST, type OpenSaga } from "./sagas.js";
 import { read, record } from "./step.js";
@@ -131,7 +131,7 @@ export class Saga implements OpenSaga {
   async #run(body: Body): Promise<unknown> {
     const { block, flow } = this;
     const { session, replay } = flow;
-    flow.releasePlaces ??= keepPlaces(); // branches outlive the function, and must still find their block
+    flow.hasSaga = true;
     if (!session.knows(COMPENSATIONS)) {
       await replay.preparing(this.#checkLevel());
     }

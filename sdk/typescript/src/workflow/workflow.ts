@@ -111,8 +111,8 @@ export class Workflow {
   readonly permanent = new Map<string, Json>();
   /** How many failed tries it has recorded. */
   failed = 0;
-  /** Set by the first saga. */
-  releasePlaces: (() => void) | undefined;
+  /** Whether a saga has begun. */
+  hasSaga = false;
   /** Whether the handler has ended, and the attempt waits for the steps or compensations that still run. */
   draining = false;
   /** The unfinished operations inside steps. They fail when the run ends, so that those steps can clean up. */
@@ -610,8 +610,6 @@ export class Workflow {
     this.#nested.forEach((promise) => promise.fail(new Stopped("lost")));
     this.#nested.clear();
     this.leftovers.close();
-    this.releasePlaces?.();
-    this.releasePlaces = undefined;
   }
 
   /** Claims the name of a compensation, and returns how many steps and compensations now have it. */
@@ -673,7 +671,7 @@ export class Workflow {
       }
     };
     this.replay.progress();
-    if (this.releasePlaces) {
+    if (this.hasSaga) {
       this.sagas.noteOperation(promise.block, name);
     }
     void unobserved(() =>
