@@ -124,7 +124,7 @@ var layers = []layer{
 	{
 		dir: "tasktest", external: []string{"google.golang.org/protobuf"},
 		local: []string{
-			"client", "cluster", "cluster/leader", "fsm", "server", "internal/clock/sleep", "internal/input/textfile", "internal/testing/testport",
+			"client", "cluster", "cluster/leader", "fsm", "server", "internal/clock/sleep", "internal/input/textfile", "internal/security/localuser", "internal/testing/testport",
 			"rpc", "rpc/taskraftv1", "worker",
 		},
 		reason: "the test kit runs a real master in its user's tests, so it alone among the libraries links one",
@@ -200,7 +200,7 @@ var layers = []layer{
 		reason: "end-to-end tests use what users have: the binary, the SDKs, the API",
 	},
 	{
-		dir: "e2e/chaos", local: []string{"client", "rpc/taskraftv1", "verify/checker", "verify/faultdisk", "lab/faultbucket", "lab/faultproxy", "lab/localcluster", "lab/netspace", "internal/clock/sleep"},
+		dir: "e2e/chaos", local: []string{"client", "worker", "rpc/taskraftv1", "verify/checker", "verify/faultdisk", "lab/faultbucket", "lab/faultproxy", "lab/localcluster", "lab/netspace", "internal/clock/sleep"},
 		reason: "it does its worst to what users have, and has others judge",
 	},
 	{
@@ -208,7 +208,7 @@ var layers = []layer{
 		reason: "it counts from outside, so that it can run a released binary too",
 	},
 	{
-		dir: "e2e/failover", local: []string{"client", "worker", "lab/loadgen", "lab/localcluster", "lab/netspace", "internal/clock/sleep", "internal/security/trust"},
+		dir: "e2e/failover", local: []string{"client", "worker", "lab/ingress", "lab/loadgen", "lab/localcluster", "lab/netspace", "internal/clock/sleep", "internal/security/trust"},
 		reason: "it measures what callers see, by every protocol",
 	},
 	{
