@@ -60,9 +60,11 @@ func retryStorm(ctx context.Context, inj *injector, f *checker.Fault) (effect st
 		return "", err
 	}
 	defer cl.Close()
-	delivery := client.Task{Queue: stormQueue, Kind: "deliver", MaxAttempts: 1000, BackoffBase: time.Millisecond, BackoffMax: time.Millisecond}
-	if _, err := cl.SubmitMany(ctx, slices.Repeat([]client.Task{delivery}, stormTasks)); err != nil {
-		return "", err
+	delivery := client.Task{Queue: stormQueue, Kind: "deliver", MaxAttempts: 100, BackoffBase: time.Millisecond, BackoffMax: time.Millisecond}
+	for tasks := range slices.Chunk(slices.Repeat([]client.Task{delivery}, stormTasks), 1000) {
+		if _, err := cl.SubmitMany(ctx, tasks); err != nil {
+			return "", err
+		}
 	}
 
 	var failures atomic.Int64
