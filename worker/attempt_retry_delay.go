@@ -55,23 +55,20 @@ func (e snoozeError) outranks(other snoozeError) bool {
 
 // strongest is like [errors.AsType]. If several joined errors have a T, it returns the one that
 // outranks the others, so that the order in which goroutines have failed does not matter.
-func strongest[T interface {
-	error
-	outranks(T) bool
-}](err error) (best T, found bool) {
+func strongest[T error](err error, outranks func(T, T) bool) (best T, found bool) {
 	switch e := err.(type) {
 	case T:
 		return e, true
 	case sharedCallError:
-		return strongest[T](e.cause)
+		return strongest(e.cause, outranks)
 	case interface{ Unwrap() []error }:
 		for _, member := range e.Unwrap() {
-			if one, ok := strongest[T](member); ok && (!found || one.outranks(best)) {
+			if one, ok := strongest(member, outranks); ok && (!found || outranks(one, best)) {
 				best, found = one, true
 			}
 		}
 	case interface{ Unwrap() error }:
-		best, found = strongest[T](e.Unwrap())
+		best, found = strongest(e.Unwrap(), outranks)
 	}
 	if found {
 		return best, true

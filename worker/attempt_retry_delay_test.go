@@ -14,7 +14,7 @@ func TestWidestHoldAmongJoinedErrorsWins(t *testing.T) {
 		{errors.Join(snooze, queue, key), queue},
 		{sharedCallError{errors.Join(key, Permanent(nil), queue)}, queue},
 	} {
-		if got, _ := strongest[snoozeError](c.joined); got != c.want {
+		if got, _ := strongest(c.joined, snoozeError.outranks); got != c.want {
 			t.Errorf("%q: got %v, want %v", c.joined, got, c.want)
 		}
 	}
