@@ -17,8 +17,8 @@ import (
 // variable to [OpenClusters] instead.
 func (c Config) WithEnvironment() (Config, error) {
 	own := connenv.Settings{
-		Credentials: connenv.Credentials{Token: c.Token, TokenFile: c.TokenFile, ClusterKeyFile: c.ClusterKeyFile},
-		Masters:     c.Masters, CAFile: c.CAFile,
+		Token: c.Token, TokenFile: c.TokenFile, ClusterKeyFile: c.ClusterKeyFile,
+		Masters: c.Masters, CAFile: c.CAFile,
 	}
 	if slices.Equal(c.Masters, DefaultConfig().Masters) {
 		own.Masters = nil

@@ -100,7 +100,7 @@ func (c *testCluster) appendOrphanEntry(i int, requestID string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	e := &fsm.Entry{Header: fsm.Header{Level: 1, Term: last.Term, Now: time.Now().UnixNano()}}
+	e := &fsm.Entry{Level: 1, Term: last.Term, Now: time.Now().UnixNano()}
 	e.Commands = append(e.Commands, submitCommand(requestID))
 	data, err := fsm.EncodeEntry(nil, e)
 	if err != nil {

@@ -393,7 +393,7 @@ func TestUnreadableTaskCrashesMaster(t *testing.T) {
 		"applies": func() {
 			n.state.Update(func(m *fsm.Machine) {
 				index, term, now := m.Position()
-				m.Apply(index+1, term, &fsm.Entry{Header: fsm.Header{Level: fsm.Level, Term: term, Now: now}, Commands: []*fsmpb.Command{cancel}})
+				m.Apply(index+1, term, &fsm.Entry{Level: fsm.Level, Term: term, Now: now, Commands: []*fsmpb.Command{cancel}})
 			})
 		},
 	} {

@@ -94,7 +94,7 @@ func newParkedState(b *testing.B, config *fsm.Spill) *parkedState {
 
 func (s *parkedState) apply(b *testing.B, c *fsmpb.Command) fsm.Result {
 	s.index++
-	entry := &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: int64(s.index) * fsm.Millisecond}, Commands: []*fsmpb.Command{c}}
+	entry := &fsm.Entry{Level: 1, Term: 1, Now: int64(s.index) * fsm.Millisecond, Commands: []*fsmpb.Command{c}}
 	result := s.machine.Apply(s.index, 1, entry).Results[0]
 	if result.Outcome != fsm.Accepted {
 		b.Fatalf("entry %d: %v", s.index, result.Outcome)

@@ -17,7 +17,7 @@ func TestStateMachinesShareOneSpillFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	n := &Node{dir: dir, maintenanceSubsystems: maintenanceSubsystems{disk: &pressure.Disk{Measure: dir.Space}}, log: slog.New(slog.DiscardHandler)}
+	n := &Node{dir: dir, disk: &pressure.Disk{Measure: dir.Space}, log: slog.New(slog.DiscardHandler)}
 	spills := n.newSpillFactory()
 	for range 3 {
 		if spills().Keep([]byte("payloads")) == nil {

@@ -50,7 +50,7 @@ func newTestMachine(tb reporter) *testMachine {
 // apply applies one entry that consists of the given commands.
 func (w *testMachine) apply(commands ...*fsmpb.Command) *Applied {
 	w.Helper()
-	b, err := EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: commands})
+	b, err := EncodeEntry(nil, &Entry{Level: 1, Term: 1, Now: w.now, Commands: commands})
 	if err != nil {
 		w.Fatal(err)
 	}

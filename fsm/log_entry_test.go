@@ -86,17 +86,17 @@ func everyCommand() map[string]*fsmpb.Command {
 		"set_member": memberCmd(&fsmpb.SetMember{
 			Name: "n1", ServerId: "n1/2f", Raft: "127.0.0.1:7401", Grpc: "127.0.0.1:7400", Http: "127.0.0.1:7402", Level: 1,
 		}),
-		"remove_member": removeMemberCmd("n1", "n1/2f"),
-		"finalize":      finalizeCmd(2),
-		"set_lock":      lockCmd(true),
-		"set_retention": retentionCmd(5000),
-		"set_archive":   archiveCmd(Hour),
+		"remove_member":   removeMemberCmd("n1", "n1/2f"),
+		"finalize":        finalizeCmd(2),
+		"set_lock":        lockCmd(true),
+		"set_retention":   retentionCmd(5000),
+		"set_archive":     archiveCmd(Hour),
 		"resume_restored": resumeRestoredCmd(),
-		"open_batch":    openBatchCmd(batch),
-		"stage_batch":   stageCmd(&fsmpb.StageBatch{Batch: 3, Offset: 1000, Digest: 77, Tasks: full}),
-		"commit_batch":  commitCmd(3, 10_000, 78),
-		"cancel_batch":  cancelBatchCmd(3, "by hand"),
-		"retry_dead":    retryDeadCmd(&fsmpb.RetryDead{Queue: "mail", Kind: new("send"), Group: 5, Dependents: true}),
+		"open_batch":      openBatchCmd(batch),
+		"stage_batch":     stageCmd(&fsmpb.StageBatch{Batch: 3, Offset: 1000, Digest: 77, Tasks: full}),
+		"commit_batch":    commitCmd(3, 10_000, 78),
+		"cancel_batch":    cancelBatchCmd(3, "by hand"),
+		"retry_dead":      retryDeadCmd(&fsmpb.RetryDead{Queue: "mail", Kind: new("send"), Group: 5, Dependents: true}),
 		"set_schedule": scheduleCmd(&fsmpb.SetSchedule{
 			Schedule: "nightly", Cron: "0 3 * * *", TimeZone: "Europe/Berlin", Misfire: uint32(MisfireAll), MaxMisfires: 3,
 			Overlap: uint32(OverlapSkip), Replace: true, Paused: true, Task: full[0],
@@ -147,7 +147,7 @@ func everyChange() *fsmpb.Change {
 }
 
 func goldenEntry(c *fsmpb.Command) *Entry {
-	return &Entry{Header: Header{Level: 1, Term: 7, Now: testStartTime}, Commands: []*fsmpb.Command{c}}
+	return &Entry{Level: 1, Term: 7, Now: testStartTime, Commands: []*fsmpb.Command{c}}
 }
 
 // TestEntryGolden pins the encoding of every command, because an entry that is in a log today must
@@ -582,7 +582,7 @@ func TestEncodeRejectsInvalidEntries(t *testing.T) {
 func TestEntryOfDeposedLeaderHasNoEffect(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}))
-	e := &Entry{Header: Header{Level: 1, Term: 1, Now: w.now + Hour}, Commands: []*fsmpb.Command{submitCmd(&fsmpb.TaskSpec{})}}
+	e := &Entry{Level: 1, Term: 1, Now: w.now + Hour, Commands: []*fsmpb.Command{submitCmd(&fsmpb.TaskSpec{})}}
 	a := w.m.Apply(2, 2, e)
 	index, term, now := w.m.Position()
 	tasks, _, _ := w.m.Counts()

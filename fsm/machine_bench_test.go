@@ -26,7 +26,7 @@ func benchSpecs(n int) []*fsmpb.TaskSpec {
 }
 
 func mustEncode(b testing.TB, now int64, c *fsmpb.Command) []byte {
-	e, err := EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
+	e, err := EncodeEntry(nil, &Entry{Level: 1, Term: 1, Now: now, Commands: []*fsmpb.Command{c}})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func (w *testMachine) lifecycleEntry(verb string) *Entry {
 		}
 		c = completeCmd("w", items...)
 	}
-	return &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}}
+	return &Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{c}}
 }
 
 // applyDecoded applies an entry directly, without encoding and decoding it.
@@ -175,7 +175,7 @@ func BenchmarkDecode(b *testing.B) {
 func BenchmarkEncode(b *testing.B) {
 	for name, c := range benchCommands() {
 		b.Run(name, func(b *testing.B) {
-			e := &Entry{Header: Header{Level: 1, Term: 1, Now: testStartTime}, Commands: []*fsmpb.Command{c}}
+			e := &Entry{Level: 1, Term: 1, Now: testStartTime, Commands: []*fsmpb.Command{c}}
 			var buf []byte
 			b.ReportAllocs()
 			for b.Loop() {
@@ -296,7 +296,7 @@ func BenchmarkRestart(b *testing.B) {
 					s.Queue, s.Payload = "q"+strconv.Itoa(i%100), s.Payload[:8]
 				}
 				w.now += Millisecond
-				w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+				w.applyDecoded(&Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 			}
 			s := w.m.SnapshotWithIndexes()
 			local, cache := disk.writeLocalSnapshot(b, s), writeIndexCache(b, s)
@@ -363,7 +363,7 @@ func BenchmarkDue(b *testing.B) {
 		w.raiseLevel()
 		w.m.Spill(fileSpill(b))
 		apply := func(c *fsmpb.Command) {
-			w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}})
+			w.applyDecoded(&Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{c}})
 		}
 		for n := 0; n < tasks; n += benchBatchSize {
 			specs := shapedSpecs("ordinary", n, benchBatchSize)

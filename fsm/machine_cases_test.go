@@ -50,7 +50,7 @@ func TestFencesNeverRepeat(t *testing.T) {
 			case 3:
 				cmd = openCmd(c.open())
 			}
-			a := c.m.Apply(index, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: now}, Commands: []*fsmpb.Command{cmd}})
+			a := c.m.Apply(index, 1, &Entry{Level: 1, Term: 1, Now: now, Commands: []*fsmpb.Command{cmd}})
 			for _, e := range a.Events {
 				if e.Kind != TaskAssigned || e.Cause != CauseNone {
 					continue

@@ -50,7 +50,7 @@ func TestBacklogMemory(t *testing.T) {
 		w.m.Spill(fileSpill(t))
 		fill := func() int64 {
 			for end := n + tasks; n < end; n += benchBatchSize {
-				w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(shapedSpecs(tt.shape, n, benchBatchSize)...)}})
+				w.applyDecoded(&Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{submitCmd(shapedSpecs(tt.shape, n, benchBatchSize)...)}})
 				w.now += Millisecond
 			}
 			return int64(liveHeap())
@@ -118,7 +118,7 @@ func TestAllocations(t *testing.T) {
 	const rounds, each = 20, 100
 	w := newBenchMachine(t, 0)
 	entry := func(c *fsmpb.Command) *Entry {
-		return &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}}
+		return &Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{c}}
 	}
 	for _, tt := range []struct {
 		verb string

@@ -62,7 +62,7 @@ func TestStagedDataLeavesRoomForOthers(t *testing.T) {
 			for ; ; chunks++ {
 				c := as(stageCmd(&fsmpb.StageBatch{Batch: batch, Offset: chunks, Tasks: []*fsmpb.TaskSpec{{Queue: queue, Payload: payload}}}))
 				w.index++
-				applied := w.m.Apply(w.index, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}})
+				applied := w.m.Apply(w.index, 1, &Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{c}})
 				if applied.Results[0].Outcome != Accepted {
 					return chunks
 				}

@@ -50,7 +50,7 @@ func newSpreadLoad(tb testing.TB, queues, keys int) *spreadLoad {
 
 // apply encodes, decodes and applies an entry, as a master does.
 func (s *spreadLoad) apply(tb testing.TB, commands ...*fsmpb.Command) *Applied {
-	e, err := EncodeEntry(s.buf[:0], &Entry{Header: Header{Level: 1, Term: 1, Now: s.now}, Commands: commands})
+	e, err := EncodeEntry(s.buf[:0], &Entry{Level: 1, Term: 1, Now: s.now, Commands: commands})
 	if err != nil {
 		tb.Fatal(err)
 	}

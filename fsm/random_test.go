@@ -151,7 +151,7 @@ func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	}
 	if due > w.now {
 		early := mustRestore(t, snapshotBytes(t, w.m))
-		a := early.Apply(w.index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: due - 1}, Commands: []*fsmpb.Command{sparingTickCmd(spare)}})
+		a := early.Apply(w.index+1, 1, &Entry{Level: 1, Term: 1, Now: due - 1, Commands: []*fsmpb.Command{sparingTickCmd(spare)}})
 		if len(a.Events) > 0 || early.NextDueSparing(spare) != due {
 			t.Fatalf("a tick before %d did %d things", due, len(a.Events))
 		}

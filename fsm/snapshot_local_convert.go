@@ -15,7 +15,7 @@ import (
 // WriteTo.
 func (s *Spill) Whole(r io.Reader, w io.Writer) error {
 	l := newSnapshotLoader(s)
-	l.fullWriter = &fullSnapshotWriter{snapshotWriter: snapshotWriter{w: w}}
+	l.fullWriter = &fullSnapshotWriter{w: w}
 	l.fullWriter.requestSorter.writer = &l.fullWriter.snapshotWriter
 	l.fullWriter.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), snapshotVersion))
 	return l.read(r)

@@ -41,7 +41,7 @@ func TestRebaseVoidsOldNumbers(t *testing.T) {
 	index := uint64(5000)
 	apply := func(c *fsmpb.Command) *Applied {
 		index++
-		return m.Apply(index, 9, &Entry{Header: Header{Level: 1, Term: 9, Now: m.now}, Commands: []*fsmpb.Command{c}})
+		return m.Apply(index, 9, &Entry{Level: 1, Term: 9, Now: m.now, Commands: []*fsmpb.Command{c}})
 	}
 	for _, old := range open {
 		now, _ := m.tasks.Get(old.ID)

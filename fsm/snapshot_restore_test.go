@@ -231,7 +231,7 @@ func exerciseRestoredState(t *testing.T, m *Machine) {
 		commitCmd(m.batches.lastID, 3, 0), cancelBatchCmd(m.batches.lastID, ""), retryDeadCmd(&fsmpb.RetryDead{}), tickCmd(), cancelCmd("", m.lastTaskID), tickCmd(),
 	} {
 		now += Hour
-		m.Apply(index+uint64(i)+1, term, &Entry{Header: Header{Level: 1, Term: term, Now: now}, Commands: []*fsmpb.Command{c}})
+		m.Apply(index+uint64(i)+1, term, &Entry{Level: 1, Term: term, Now: now, Commands: []*fsmpb.Command{c}})
 	}
 	checkMachine(t, m)
 }

@@ -35,7 +35,7 @@ func newCorruptibleState(entries int) *corruptibleState {
 }
 
 func (s *corruptibleState) apply(c *fsmpb.Command) {
-	s.Apply(s.index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: s.now + Second}, Commands: []*fsmpb.Command{c}})
+	s.Apply(s.index+1, 1, &Entry{Level: 1, Term: 1, Now: s.now + Second, Commands: []*fsmpb.Command{c}})
 }
 
 func (s *corruptibleState) corruptBlocks() (all []DiskBlock) {

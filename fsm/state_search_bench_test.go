@@ -15,7 +15,7 @@ func submitReminders(w *testMachine, n int) {
 			s.Payload = s.Payload[:32]
 			s.Delay = 24 * Hour
 		}
-		w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+		w.applyDecoded(&Entry{Level: 1, Term: 1, Now: w.now, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 		packAll(w.m)
 	}
 }

@@ -198,7 +198,7 @@ func TestLabelsInOlderBlocks(t *testing.T) {
 			s.Delay = Hour
 			s.Labels = label((from + i) * shift)
 		}
-		w.applyDecoded(&Entry{Header: Header{Level: Level, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+		w.applyDecoded(&Entry{Level: Level, Term: 1, Now: w.now, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 		packAll(w.m)
 	}
 	for n := 0; n < 5000; n += 1000 {

@@ -37,7 +37,7 @@ func TestDueTasksStayPacked(t *testing.T) {
 			both := func(c *fsmpb.Command) {
 				t.Helper()
 				records.now += Second
-				e := &Entry{Header: Header{Level: 1, Term: 1, Now: records.now}, Commands: []*fsmpb.Command{c}}
+				e := &Entry{Level: 1, Term: 1, Now: records.now, Commands: []*fsmpb.Command{c}}
 				records.applyDecoded(e)
 				packed.applyDecoded(e)
 				packAll(packed.m)

@@ -1,10 +1,12 @@
 package fsm
 
+import "slices"
+
 // consecutiveUnhealthy returns how many of the last attempts were released because their workers
 // were unhealthy. It skips attempts whose outcome says nothing about the task.
 func consecutiveUnhealthy(t *Task) (n int) {
-	for i := len(t.Ended) - 1; i >= 0; i-- {
-		switch t.Ended[i].Cause {
+	for _, attempt := range slices.Backward(t.Ended) {
+		switch attempt.Cause {
 		case CauseUnwell:
 			n++
 		case CauseReleased, CauseCannot, CauseClosed, CauseRemoved, CauseLeft, CauseRevoked:

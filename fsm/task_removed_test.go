@@ -64,7 +64,7 @@ func TestRetentionReadsNoOrdinaryTask(t *testing.T) {
 	}
 	reads = 0
 	index, _, _ := w.m.Position()
-	done := w.m.Apply(index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now + 2*DefaultRetain}, Commands: []*fsmpb.Command{tickCmd()}})
+	done := w.m.Apply(index+1, 1, &Entry{Level: 1, Term: 1, Now: w.now + 2*DefaultRetain, Commands: []*fsmpb.Command{tickCmd()}})
 	if reads != 0 || w.m.tasks.Len() != 0 || w.m.recordHashSum != 0 {
 		t.Errorf("after %d reads, %d tasks and the hash %x are left, want none", reads, w.m.tasks.Len(), w.m.recordHashSum)
 	}

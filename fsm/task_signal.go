@@ -181,7 +181,7 @@ func signalDigest(name, requestID string) string {
 
 // signalStep returns the step of a signal, without its index. sender may be nil.
 func signalStep(c *fsmpb.Signal, sender *Token) Step {
-	step := Step{StepKey: StepKey{Kind: StepSignal, Name: c.GetName()}, Result: c.GetPayload(), ContentType: c.GetContentType(), RequestID: c.GetRequestId()}
+	step := Step{Kind: StepSignal, Name: c.GetName(), Result: c.GetPayload(), ContentType: c.GetContentType(), RequestID: c.GetRequestId()}
 	if sender != nil {
 		step.Sender = sender.Name
 	}

@@ -131,7 +131,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	case c.GetPublish() > 0:
 		return m.publishValue(old, c)
 	}
-	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
+	s := Step{Kind: StepRun, Name: c.GetName(), Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
 	if c.GetError() != "" {
 		s.Kind = StepFailure
 		s.Index = c.GetIndex()

@@ -40,8 +40,8 @@ func (m *Machine) checkpointBelowLevel4(c *fsmpb.Checkpoint) Result {
 
 func (m *Machine) recordStepBelowLevel4(old *Task, c *fsmpb.StepDone) Outcome {
 	step := Step{
-		StepKey: StepKey{Kind: StepRun, Name: c.GetName()},
-		Result:  c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence(),
+		Kind: StepRun, Name: c.GetName(),
+		Result: c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence(),
 	}
 	if o := compareStep(old.Steps(), &step); o != Accepted {
 		return o
@@ -80,7 +80,7 @@ func (m *Machine) suspendBelowLevel4(q *queueState, old *Task, digest uint64, p 
 	s := t.EditSteps()
 	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.SetResult(&record.NoResultFields, "")
-	w := &Wait{StepKey: StepKey{Kind: StepKind(p.GetKind()), Name: p.GetName()}, Since: m.now}
+	w := &Wait{Kind: StepKind(p.GetKind()), Name: p.GetName(), Since: m.now}
 	switch {
 	case s.Find(w.StepKey) != nil: // the step arrived during the attempt
 		m.requeue(q, old, &t, CauseParked)
@@ -132,7 +132,7 @@ func (m *Machine) signalBelowLevel4(c *fsmpb.Signal) Result {
 
 func (m *Machine) recordSignalBelowLevel4(t *Task, c *fsmpb.Signal) Outcome {
 	s := t.Steps()
-	step := Step{StepKey: StepKey{Kind: StepSignal, Name: c.GetName()}, Result: c.GetPayload(), ContentType: c.GetContentType()}
+	step := Step{Kind: StepSignal, Name: c.GetName(), Result: c.GetPayload(), ContentType: c.GetContentType()}
 	if o := compareStep(s, &step); o != Accepted {
 		return o
 	}

@@ -235,7 +235,7 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	for _, r := range c.GetReceived() {
 		received[r.GetName()] = r.GetAmount()
 	}
-	done := []Step{{StepKey: StepKey{Kind: StepRestart}, Result: c.GetPayload(), Blob: c.GetPayloadBlob(), ContentType: c.GetContentType(), At: m.now, Fence: old.Fence}}
+	done := []Step{{Kind: StepRestart, Result: c.GetPayload(), Blob: c.GetPayloadBlob(), ContentType: c.GetContentType(), At: m.now, Fence: old.Fence}}
 	var receipts []byte
 	for _, d := range withLatestValuesOnly(old.Steps()) {
 		switch {

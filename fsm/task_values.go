@@ -107,7 +107,7 @@ func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 
 func (m *Machine) publishedStep(kind StepKind, c *fsmpb.StepDone) Step {
 	return Step{
-		StepKey: StepKey{Kind: kind, Name: c.GetName()}, Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(),
+		Kind: kind, Name: c.GetName(), Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(),
 		At: m.now, Fence: c.GetFence(),
 	}
 }

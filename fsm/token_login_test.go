@@ -61,7 +61,7 @@ func TestSignedOutPeopleAreEvictedAtTokenLimit(t *testing.T) {
 	tokens := w.m.allTokens.Clone() // thousands of commands would take seconds
 	for i := tokens.Len(); i < MaxTokens; i++ {
 		w.m.lastAccessTokenNumber++
-		tokens.Put(&Token{Number: w.m.lastAccessTokenNumber, Revision: 1, Name: tokenName(i), Binding: Binding{Issuer: "corp", Subject: tokenName(i)}})
+		tokens.Put(&Token{Number: w.m.lastAccessTokenNumber, Revision: 1, Name: tokenName(i), Issuer: "corp", Subject: tokenName(i)})
 	}
 	w.m.replaceTokens(tokens)
 	workload := func(name string) *fsmpb.Command {

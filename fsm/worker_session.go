@@ -183,9 +183,10 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	}
 	w = m.registerProcess(w, c.GetWorker(), c.GetBoot())
 	m.sessions.lastID++
-	s := &sessionState{drainedByOperator: w.rec.drainedByOperator && !base.Mutated("W1"), rec: &sessionRecord{snapshotEpoch: m.sessions.snapshotEpoch, Session: Session{
-		ID: m.sessions.lastID, Worker: w.rec.name, Boot: w.rec.bootID, OpenedAt: m.now,
-	}}}
+	s := &sessionState{drainedByOperator: w.rec.drainedByOperator && !base.Mutated("W1"), rec: &sessionRecord{
+		snapshotEpoch: m.sessions.snapshotEpoch,
+		ID:            m.sessions.lastID, Worker: w.rec.name, Boot: w.rec.bootID, OpenedAt: m.now,
+	}}
 	m.sessions.records.Set(s.rec.ID, s.rec)
 	m.sessions.statesByID[s.rec.ID] = s
 	m.updateWorker(w, func(w *workerState, rec *workerRecord) { w.session, rec.seenAt = s, m.now })

@@ -125,7 +125,8 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 }
 
 func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
-	s := &sessionRecord{snapshotEpoch: epoch, queueVirtualTimes: r.Served, currentVirtualTime: r.ServedAll, Session: Session{
+	s := &sessionRecord{
+		snapshotEpoch: epoch, queueVirtualTimes: r.Served, currentVirtualTime: r.ServedAll,
 		ID: r.Id, Worker: r.Worker, Boot: r.Boot, Labels: r.Labels, Slots: int(r.Slots), TTL: r.Ttl,
 		Draining: r.Draining, Pull: r.Pull, Beats: r.Beats, Clearing: r.Clearing,
 		Host: r.Host, PID: r.Pid, Version: r.Version, OpenedAt: r.OpenedAt,
@@ -134,7 +135,7 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
 		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Supervises: r.Supervises, Compensates: r.Compensates, Stuck: r.Stuck,
 		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor, App: r.App, Schedules: r.Schedules,
-	}}
+	}
 	for _, h := range r.StuckHandlers {
 		s.StuckHandlers = append(s.StuckHandlers, StuckHandler{Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind})
 	}

@@ -65,7 +65,7 @@ func TestEachAttemptEndsOnce(t *testing.T) {
 			var ended []string
 			for i, c := range slices.Concat([]*fsmpb.Command{open("w", "a"), submit, assign(1)}, tt.then) {
 				index := uint64(i + 1)
-				done := m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: int64(index * 1e9)}, Commands: []*fsmpb.Command{c}})
+				done := m.Apply(index, 1, &fsm.Entry{Level: 1, Term: 1, Now: int64(index * 1e9), Commands: []*fsmpb.Command{c}})
 				for _, ev := range done.Events {
 					if ev.Task == nil {
 						continue

@@ -43,14 +43,12 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 		limit = min(limit, slots)
 	}
 	poll := leader.Poll{
-		Hello: leader.Hello{
-			Kinds: v.checkNames("kinds", req.GetKinds(), tasklimit.MaxKind), Programs: v.checkNames("programs", req.GetPrograms(), maxProgramBytes), Steps: req.GetSteps(), Blobs: clientSupportsBlobs(ctx),
-			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.parseQueueWeights(req.GetQueues()),
-			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
-			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
-			App: req.GetApp(), Schedules: req.GetSchedules(), Declarations: v.parseDeclarations(req.GetApp(), req.GetDeclarations()),
-			Supervises: req.GetSupervises(), Compensates: req.GetCompensates(),
-		},
+		Kinds: v.checkNames("kinds", req.GetKinds(), tasklimit.MaxKind), Programs: v.checkNames("programs", req.GetPrograms(), maxProgramBytes), Steps: req.GetSteps(), Blobs: clientSupportsBlobs(ctx),
+		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.parseQueueWeights(req.GetQueues()),
+		Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
+		TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
+		App: req.GetApp(), Schedules: req.GetSchedules(), Declarations: v.parseDeclarations(req.GetApp(), req.GetDeclarations()),
+		Supervises: req.GetSupervises(), Compensates: req.GetCompensates(),
 		Seq:  req.GetPollSeq(),
 		Max:  int(min(limit, fsm.MaxSlots)),
 		Wait: min(time.Duration(v.duration("wait", req.GetWait(), 0, 100*year)), maxWait), Batch: req.GetBatch(),

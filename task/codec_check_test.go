@@ -37,11 +37,11 @@ func TestInputThatWouldChangeIsRejected(t *testing.T) {
 		want string
 	}{
 		{inputError(order{Lines: []*line{nil, {cents: 5}}}), "input.Lines[1].cents: an unexported field"},
-		{inputError(order{line: line{Name: "\xff"}}), "input.line.Name: the string is not UTF-8"},
+		{inputError(order{Name: "\xff"}), "input.line.Name: the string is not UTF-8"},
 		{inputError(order{Extra: map[string]any{"id": int64(1<<53 + 1)}}), `input.Extra["id"]: an integer this large`},
 		{inputError(order{Extra: map[string]any{"tags": map[int]string{1: "a"}}}), `input.Extra["tags"]: the integer keys`},
 		{inputError[any]([]any{[]byte("a")}), "input[0]: bytes in an interface"},
-		{inputError(order{line: line{Name: "é", cache: 1}, Extra: map[string]any{"n": 7, "at": time.Now(), "none": nil}}), ""},
+		{inputError(order{Name: "é", cache: 1, Extra: map[string]any{"n": 7, "at": time.Now(), "none": nil}}), ""},
 		{inputError(map[int64][]byte{1 << 60: {0xff}}), ""},
 		{inputError(&struct{ N big.Int }{*big.NewInt(1)}), ""},
 		{inputError(message), ""},

@@ -14,8 +14,8 @@ import (
 // It returns an error if a variable is empty, or if two variables provide credentials.
 func (c Config) WithEnvironment() (Config, error) {
 	own := connenv.Settings{
-		Credentials: connenv.Credentials{Token: c.Token, TokenFile: c.TokenFile, ClusterKeyFile: c.ClusterKeyFile},
-		Masters:     c.Masters, CAFile: c.CAFile, Clusters: c.Clusters,
+		Token: c.Token, TokenFile: c.TokenFile, ClusterKeyFile: c.ClusterKeyFile,
+		Masters: c.Masters, CAFile: c.CAFile, Clusters: c.Clusters,
 	}
 	if slices.Equal(c.Masters, DefaultConfig().Masters) {
 		own.Masters = nil

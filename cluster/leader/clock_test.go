@@ -250,7 +250,7 @@ func TestClockAdvancesPastReplayedStamps(t *testing.T) {
 		stamp := time.Now().UnixNano()
 		r.raft.replay = func() {
 			b, err := fsm.EncodeEntry(nil, &fsm.Entry{
-				Header: fsm.Header{Level: 1, Term: 1, Now: stamp}, Commands: []*fsmpb.Command{delayed},
+				Level: 1, Term: 1, Now: stamp, Commands: []*fsmpb.Command{delayed},
 			})
 			if err != nil {
 				t.Error(err)

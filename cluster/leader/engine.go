@@ -114,7 +114,7 @@ func (e *Engine) Begin(term uint64) error {
 		first = e.cfg.InitialCommands()
 	}
 	e.clock.beginTerm(now, e.replicator.PeerClocks())
-	b, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: level, Term: term, Now: e.clock.nextStamp()}, Commands: first})
+	b, err := fsm.EncodeEntry(nil, &fsm.Entry{Level: level, Term: term, Now: e.clock.nextStamp(), Commands: first})
 	if err != nil {
 		return fmt.Errorf("encode the first entry of term %d: %w", term, err)
 	}

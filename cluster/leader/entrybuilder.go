@@ -135,7 +135,7 @@ func (l *leadership) assembleEntry(d *entryDraft) (*inflightEntry, *fsm.Entry) {
 	f.stamp = l.e.clock.nextStamp()
 	f.builtAt = l.e.mono()
 	entry := &fsm.Entry{
-		Header:   fsm.Header{Level: l.appliedFeatureLevel, Term: l.term, Now: f.stamp},
+		Level: l.appliedFeatureLevel, Term: l.term, Now: f.stamp,
 		Commands: make([]*fsmpb.Command, len(f.commands)),
 	}
 	for i := range f.commands {

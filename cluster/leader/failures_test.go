@@ -8,10 +8,10 @@ import (
 
 func TestFindNamedFailure(t *testing.T) {
 	done := []fsm.Step{
-		{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: "inner"}, Error: "down"},
-		{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: `say "hi"`}, Error: "down"},
-		{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: "outer"}, Error: `step "inner" failed: down`},
-		{StepKey: fsm.StepKey{Kind: fsm.StepCall, Name: "child"}, Error: "DEAD: down", Task: 7},
+		{Kind: fsm.StepFailure, Name: "inner", Error: "down"},
+		{Kind: fsm.StepFailure, Name: `say "hi"`, Error: "down"},
+		{Kind: fsm.StepFailure, Name: "outer", Error: `step "inner" failed: down`},
+		{Kind: fsm.StepCall, Name: "child", Error: "DEAD: down", Task: 7},
 	}
 	for message, want := range map[string]string{
 		`order 3: step "outer" failed: step "inner" failed: down`:                   "inner",

@@ -133,7 +133,7 @@ func TestInferPollSlotsCountsHeldTasks(t *testing.T) {
 		"known before":            {2, 2, 4, 4},
 		"very many":               {3, 5000, 0, fsm.MaxSlots},
 	} {
-		p := Poll{Hello: Hello{Boot: "b", Held: make([]uint64, tt.held)}, Max: tt.max}
+		p := Poll{Boot: "b", Held: make([]uint64, tt.held), Max: tt.max}
 		if got := inferPollSlots(&fsm.Session{Boot: "b", Slots: tt.before}, p); got != tt.want {
 			t.Errorf("%s: %d slots, want %d", name, got, tt.want)
 		}

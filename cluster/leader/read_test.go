@@ -204,7 +204,7 @@ func TestRestoreWakesWaitersAndClosesStreams(t *testing.T) {
 			if i > 0 {
 				c = &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}}
 			}
-			m.Apply(i+1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: int64(i)}, Commands: []*fsmpb.Command{c}})
+			m.Apply(i+1, 1, &fsm.Entry{Level: 1, Term: 1, Now: int64(i), Commands: []*fsmpb.Command{c}})
 		}
 		r.state.mu.Lock()
 		r.state.machine, r.raft.index = m, 10

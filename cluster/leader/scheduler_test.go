@@ -36,7 +36,7 @@ type scheduleSim struct {
 func (sim *scheduleSim) apply(now int64, c *fsmpb.Command) {
 	sim.t.Helper()
 	sim.index++
-	a := sim.m.Apply(sim.index, 1, &fsm.Entry{Header: fsm.Header{Level: max(sim.level, 1), Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
+	a := sim.m.Apply(sim.index, 1, &fsm.Entry{Level: max(sim.level, 1), Term: 1, Now: now, Commands: []*fsmpb.Command{c}})
 	for _, e := range a.Events {
 		if e.Kind == fsm.TaskSubmitted {
 			sim.fired = append(sim.fired, e.Task.Extras.FireTime)

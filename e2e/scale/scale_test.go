@@ -61,7 +61,7 @@ func TestBacklogSizes(t *testing.T) {
 		100_000:   {0, 10_000, 100_000},
 		5_000_000: {0, 10_000, 100_000, 1_000_000, 5_000_000},
 	} {
-		b := &bench{options: options{queued: queued}}
+		b := &bench{queued: queued}
 		if diff := cmp.Diff(want, b.backlogSizes()); diff != "" {
 			t.Errorf("up to %d (-want +got):\n%s", queued, diff)
 		}

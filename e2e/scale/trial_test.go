@@ -12,7 +12,7 @@ import (
 )
 
 func TestTrialsAlternateAndAreComparedWithinARound(t *testing.T) {
-	b := &bench{options: options{binary: "new", against: "old", trialOptions: trialOptions{turns: 3}}}
+	b := &bench{binary: "new", against: "old", turns: 3}
 	rates := map[string][]float64{ // indexed by round; 0 makes the trial fail
 		"new bare": {100, 200, 400}, "old bare": {125, 250, 100},
 		"new keyed": {90, 100, 320}, "old keyed": {30, 0, 0},

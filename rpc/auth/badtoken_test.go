@@ -26,7 +26,7 @@ func TestMalformedAndExpiredTokensAreRejected(t *testing.T) {
 	pin := key.Pin()
 	const expiry = int64(time.Hour)
 	machine := fsm.New()
-	machine.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
+	machine.Apply(1, 1, &fsm.Entry{Level: 2, Term: 1, Now: 1, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{
 			Name: "ci", Rights: []string{"watch"}, Expires: expiry,
 			Secrets: []*fsmpb.TokenSecret{{Id: id[:], Sum: sum[:], ClusterKey: pin[:]}},
@@ -63,7 +63,7 @@ func TestMalformedAndExpiredTokensAreRejected(t *testing.T) {
 	wantRejection("1 MiB long", line+strings.Repeat("a", 1<<20), "copy the whole line again")
 	wantRejection("with a line break", line[:30]+"\n"+line[30:], "copy the whole line again")
 
-	machine.Apply(2, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: expiry}, Commands: []*fsmpb.Command{
+	machine.Apply(2, 1, &fsm.Entry{Level: 2, Term: 1, Now: expiry, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}},
 	}})
 	tokens.Store(machine.Tokens())

@@ -15,7 +15,7 @@ import (
 // code that calls Call.Caller under that lock would deadlock.
 func TestCallerDoesNotBlockDuringRevalidate(t *testing.T) {
 	id, m := [16]byte{1}, fsm.New()
-	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
+	m.Apply(1, 1, &fsm.Entry{Level: 2, Term: 1, Now: 1, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "ci", Rights: []string{"watch"}, Secrets: []*fsmpb.TokenSecret{{Id: id[:]}}}}},
 	}})
 	var renewed atomic.Pointer[Call]

@@ -66,7 +66,7 @@ var (
 // tokensWithApp returns tokens that include app, with a role and an allowlist.
 func tokensWithApp(role string, from ...string) *fsm.Tokens {
 	m := fsm.New()
-	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{{Kind: &fsmpb.Command_SetToken{
+	m.Apply(1, 1, &fsm.Entry{Level: 2, Term: 1, Now: 1, Commands: []*fsmpb.Command{{Kind: &fsmpb.Command_SetToken{
 		SetToken: &fsmpb.SetToken{Name: "app", Rights: []string{role}, From: from, Secrets: []*fsmpb.TokenSecret{{Id: appID[:]}}},
 	}}}})
 	return m.Tokens()

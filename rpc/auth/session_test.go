@@ -45,7 +45,7 @@ func newTestMaster(t testing.TB, keys ...*trust.Key) *testMaster {
 	}
 	p := &testMaster{ada: trust.Pin{1, 2, 3}}
 	m, pin := fsm.New(), keys[0].Pin()
-	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
+	m.Apply(1, 1, &fsm.Entry{Level: 2, Term: 1, Now: 1, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "ada", Rights: []string{"watch"}, Secrets: []*fsmpb.TokenSecret{{Id: p.ada[:], ClusterKey: pin[:]}}}}},
 	}})
 	p.Authenticator = New(Config{

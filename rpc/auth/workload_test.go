@@ -39,7 +39,7 @@ func TestDownloadOutlivesItsJWTButNotItsToken(t *testing.T) {
 				t.Fatal(err)
 			}
 			index++
-			m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: feature.Newest, Term: 1, Now: 1}, Commands: []*fsmpb.Command{cmd}})
+			m.Apply(index, 1, &fsm.Entry{Level: feature.Newest, Term: 1, Now: 1, Commands: []*fsmpb.Command{cmd}})
 			known.Store(m.Tokens())
 		}
 		apply(`set_issuer { name: "corp" url: "https://corp.example" audience: "taskraft" }`)

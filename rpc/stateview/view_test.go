@@ -18,7 +18,7 @@ func TestListsMatchPermissions(t *testing.T) {
 		specs = append(specs, &fsmpb.TaskSpec{Queue: q, Payload: []byte("secret")})
 	}
 	m := fsm.New()
-	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
+	m.Apply(1, 1, &fsm.Entry{Level: 1, Term: 1, Now: 1, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs[:1000]}}},
 	}})
 	for _, grants := range [][]string{

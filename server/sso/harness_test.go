@@ -83,7 +83,7 @@ func (n *fakeNode) Propose(_ context.Context, c *fsmpb.Command) (fsm.Result, lea
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.entries++
-	e := &fsm.Entry{Header: fsm.Header{Level: feature.Newest, Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{c}}
+	e := &fsm.Entry{Level: feature.Newest, Term: 1, Now: time.Now().UnixNano(), Commands: []*fsmpb.Command{c}}
 	return n.m.Apply(n.entries, 1, e).Results[0], leader.Position{}, nil
 }
 

@@ -128,8 +128,7 @@ func (r *Report) replay(log []Entry) {
 			r.add("vacuity", "%v", err)
 			return
 		}
-		var violation *model.Violation
-		if errors.As(err, &violation) {
+		if violation, ok := errors.AsType[*model.Violation](err); ok {
 			r.add(violation.ID, "%v", err)
 			return
 		}

@@ -63,7 +63,7 @@ func newCluster(t *testing.T, c conditions) *cluster {
 }
 
 func (c *cluster) apply(cmd *fsmpb.Command) fsm.Result {
-	data, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: c.now}, Commands: []*fsmpb.Command{cmd}})
+	data, err := fsm.EncodeEntry(nil, &fsm.Entry{Level: 1, Term: 1, Now: c.now, Commands: []*fsmpb.Command{cmd}})
 	if err != nil {
 		c.Fatal(err)
 	}

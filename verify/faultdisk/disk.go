@@ -53,11 +53,9 @@ func Mount(backing, mountPoint string) (*Disk, error) {
 	root.RootNode = top
 	noCache := time.Duration(0) // disables the kernel's caches, because a power cut changes the backing files directly
 	server, err := fs.Mount(mountPoint, top, &fs.Options{
-		MountOptions: fuse.MountOptions{
-			DirectMountStrict: true, FsName: filepath.Base(backing), Name: "faultdisk", DisableXAttrs: true, MaxWrite: 1 << 20,
-			DisabledCapabilities: fuse.CAP_PASSTHROUGH,
-		}, // passthrough would let the kernel write to the backing file directly
-		EntryTimeout: &noCache, AttrTimeout: &noCache, NegativeTimeout: &noCache,
+		DirectMountStrict: true, FsName: filepath.Base(backing), Name: "faultdisk", DisableXAttrs: true, MaxWrite: 1 << 20,
+		DisabledCapabilities: fuse.CAP_PASSTHROUGH, // passthrough would let the kernel write to the backing file directly
+		EntryTimeout:         &noCache, AttrTimeout: &noCache, NegativeTimeout: &noCache,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", mountPoint, err)

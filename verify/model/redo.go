@@ -256,7 +256,7 @@ func (m *Machine) resumeChildren(caller *Task) {
 // the handler has not received, and the published values and answers.
 func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	c := i.GetRestart()
-	steps := []step{{stepKey: stepKey{kind: stepKindRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
+	steps := []step{{kind: stepKindRestart, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
 	for _, s := range withoutSupersededValues(t.steps) {
 		received := slices.ContainsFunc(c.GetReceived(), func(r *fsmpb.Amount) bool { return r.GetName() == s.name && uint64(s.index) < r.GetAmount() })
 		pending := s.kind == stepKindSignal && s.error == "" && !received

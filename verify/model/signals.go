@@ -34,7 +34,7 @@ func (m *Machine) signal(c *fsmpb.Signal, withStart bool) Result {
 		return Result{Outcome: m.missingTaskOutcome(id)}
 	}
 	var r Result
-	s := step{stepKey: stepKey{kind: stepKindSignal, name: c.GetName()}, result: string(c.GetPayload()), requestID: c.GetRequestId()}
+	s := step{kind: stepKindSignal, name: c.GetName(), result: string(c.GetPayload()), requestID: c.GetRequestId()}
 	s.passesOn = withStart && m.level >= 8 && !c.GetAsk()
 	if m.level >= 4 {
 		if !m.maySend(t, c) {
@@ -231,7 +231,7 @@ func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) 
 // cancelled after all.
 func (m *Machine) sendCancelSignal(t *Task) bool {
 	started := t.Attempts > 0 || t.isWorkflow()
-	s, from := step{stepKey: stepKey{kind: stepKindSignal, name: t.cancelSignal}, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)
+	s, from := step{kind: stepKindSignal, name: t.cancelSignal, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)
 	if t.cancelSignal == "" || !started {
 		return false
 	}

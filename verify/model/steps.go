@@ -217,7 +217,7 @@ func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	if i.GetPublish() > 0 {
 		return m.publish(t, i)
 	}
-	s := step{stepKey: stepKey{kind: stepKindResult, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	s := step{kind: stepKindResult, name: i.GetName(), result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if i.GetError() != "" {
 		s.kind = stepKindFailedTry
 		s.index = i.GetIndex()

@@ -27,7 +27,7 @@ func DescribeReplay(calls uint32) string {
 // duplicate if the same attempt has already published this value, or a later one with the same
 // name.
 func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
-	s := step{stepKey: stepKey{kind: stepKindValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	s := step{kind: stepKindValue, index: 1, name: i.GetName(), result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if !i.GetNested() {
 		s.skips = i.GetPublish()
 	}
@@ -68,7 +68,7 @@ func (m *Machine) answerRequest(t *Task, i *fsmpb.StepDone) string {
 		return "DUPLICATE"
 	}
 	return m.addPublished(t, step{
-		stepKey: stepKey{kind: stepKindAnswer, name: i.GetName()}, requestID: i.GetAnswers(), binding: i.GetBinding(),
+		kind: stepKindAnswer, name: i.GetName(), requestID: i.GetAnswers(), binding: i.GetBinding(),
 		result: string(i.GetResult()), blob: i.GetResultBlob(), error: i.GetError(), fence: i.GetFence(), at: m.now,
 	})
 }

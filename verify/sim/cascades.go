@@ -103,7 +103,7 @@ func (env *simEnv) runCascades(shape treeShape) {
 // apply applies an entry, and returns the result of its last command.
 func (run *cascadeRun) apply(commands ...*fsmpb.Command) (r fsm.Result) {
 	run.index, run.now = run.index+1, run.now+millisecond
-	e := &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: run.now}, Commands: commands}
+	e := &fsm.Entry{Level: 1, Term: 1, Now: run.now, Commands: commands}
 	for _, m := range run.machines {
 		r = m.Apply(run.index, 1, e).Results[len(commands)-1]
 		checkCost(m, e)

@@ -68,7 +68,7 @@ func (run *archiveComparison) setRetention(m *fsm.Machine, d int64) {
 // apply applies a command to one state machine.
 func (run *archiveComparison) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result {
 	run.index++
-	done := m.Apply(run.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: run.now}, Commands: []*fsmpb.Command{proto.CloneOf(c)}})
+	done := m.Apply(run.index, 1, &fsm.Entry{Level: 1, Term: 1, Now: run.now, Commands: []*fsmpb.Command{proto.CloneOf(c)}})
 	if m == run.archiving {
 		run.archive.record(done)
 	}

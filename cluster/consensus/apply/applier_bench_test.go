@@ -27,7 +27,7 @@ func BenchmarkApplyLifecycle(b *testing.B) {
 			var index uint64
 			apply := func(commands ...*fsmpb.Command) {
 				index++
-				data, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: int64(index) * fsm.Millisecond}, Commands: commands})
+				data, err := fsm.EncodeEntry(nil, &fsm.Entry{Level: 1, Term: 1, Now: int64(index) * fsm.Millisecond, Commands: commands})
 				if err != nil {
 					b.Fatal(err)
 				}

@@ -56,8 +56,8 @@ func TestApplyBatch(t *testing.T) {
 	a, applied, faults := newTestApplier()
 	out := a.ApplyBatch([]*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration},
-		entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{submitCommand("a")}}),
-		entryLog(t, 4, 3, fsm.Entry{Header: fsm.Header{Term: 2, Now: 6}, Commands: []*fsmpb.Command{submitCommand("b")}}),
+		entryLog(t, 2, 2, fsm.Entry{Term: 2, Now: 5, Commands: []*fsmpb.Command{submitCommand("a")}}),
+		entryLog(t, 4, 3, fsm.Entry{Term: 2, Now: 6, Commands: []*fsmpb.Command{submitCommand("b")}}),
 	})
 	if len(*faults) > 0 {
 		t.Fatal(*faults)
@@ -96,7 +96,7 @@ func TestTokensArePublishedBeforeResponse(t *testing.T) {
 		}}},
 		{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: "ci"}}},
 	} {
-		b, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 5}, Commands: []*fsmpb.Command{cmd}})
+		b, err := fsm.EncodeEntry(nil, &fsm.Entry{Level: 2, Term: 1, Now: 5, Commands: []*fsmpb.Command{cmd}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +113,7 @@ func TestTokensArePublishedBeforeResponse(t *testing.T) {
 
 func TestApplyStopsAtUndecodableEntry(t *testing.T) {
 	newer := func(t *testing.T) []byte {
-		b := entryLog(t, 3, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 6}}).Data
+		b := entryLog(t, 3, 2, fsm.Entry{Term: 2, Now: 6}).Data
 		binary.BigEndian.PutUint16(b[1:], fsm.Level+1)
 		return b
 	}
@@ -128,8 +128,8 @@ func TestApplyStopsAtUndecodableEntry(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			a, applied, faults := newTestApplier()
-			good := entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}})
-			later := entryLog(t, 4, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 7}})
+			good := entryLog(t, 2, 2, fsm.Entry{Term: 2, Now: 5})
+			later := entryLog(t, 4, 2, fsm.Entry{Term: 2, Now: 7})
 			bad := &raft.Log{Index: 3, Term: 2, Type: raft.LogCommand, Data: tt.data(t)}
 			out := a.ApplyBatch([]*raft.Log{good, bad, later})
 			out = append(out, a.ApplyBatch([]*raft.Log{later})...)
@@ -153,7 +153,7 @@ func TestApplyStopsAtUndecodableEntry(t *testing.T) {
 
 func TestFailedRestoreKeepsOldState(t *testing.T) {
 	a, _, faults := newTestApplier()
-	a.ApplyBatch([]*raft.Log{entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{submitCommand("a")}})})
+	a.ApplyBatch([]*raft.Log{entryLog(t, 2, 2, fsm.Entry{Term: 2, Now: 5, Commands: []*fsmpb.Command{submitCommand("a")}})})
 	before := a.State.Unguarded()
 	var good bytes.Buffer
 	if err := (snapshots.StateWriter{Frozen: before.Snapshot()}).WriteFull(&good); err != nil {

@@ -34,8 +34,8 @@ func TestFailedTriesCountOnce(t *testing.T) {
 		task.Error, task.Reason = message, fsm.ReasonPermanent
 		return task
 	}
-	try := fsm.Step{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: "charge"}, Error: "declined", Fence: 1, At: 5}
-	call := fsm.Step{StepKey: fsm.StepKey{Kind: fsm.StepCall, Name: "mail"}, Error: "DEAD: no mailbox", Task: 7}
+	try := fsm.Step{Kind: fsm.StepFailure, Name: "charge", Error: "declined", Fence: 1, At: 5}
+	call := fsm.Step{Kind: fsm.StepCall, Name: "mail", Error: "DEAD: no mailbox", Task: 7}
 	var e attemptCounter
 	e.countEvents([]fsm.Event{
 		{Kind: fsm.StepRecorded, Fence: 1, Name: "charge", Task: withStep(&fsm.Task{Options: options, Attempt: &fsm.Attempt{Worker: "w"}}, try)},

@@ -45,7 +45,7 @@ func TestEntryWithoutCommands(t *testing.T) {
 	w := eventWriter{ring: newMemoryRing()}
 	apply := func(commands ...*fsmpb.Command) *fsm.Applied {
 		index++
-		done := m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: now}, Commands: commands})
+		done := m.Apply(index, 1, &fsm.Entry{Level: 2, Term: 1, Now: now, Commands: commands})
 		w.writeEntry(done, commands, now)
 		return done
 	}
@@ -70,7 +70,7 @@ func TestRepeatEncodingMatchesFullEncoding(t *testing.T) {
 	apply := func(commands ...*fsmpb.Command) *fsm.Applied {
 		index++
 		now := int64(1_750_000_000+index) * fsm.Second
-		done := m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: now}, Commands: commands})
+		done := m.Apply(index, 1, &fsm.Entry{Level: 1, Term: 1, Now: now, Commands: commands})
 		quick.writeEntry(done, commands, now)
 		for i := range done.Events {
 			if done.Events[i].Ordinary {

@@ -16,7 +16,7 @@ func TestEntriesDecodedAhead(t *testing.T) {
 	entry := func(index, term uint64, size int) *raft.Log {
 		c := submitCommand("")
 		c.GetSubmit().Tasks[0].Payload = bytes.Repeat([]byte{byte(16*term + index)}, size)
-		return entryLog(t, index, term, fsm.Entry{Header: fsm.Header{Level: 1, Term: term, Now: 1}, Commands: []*fsmpb.Command{c}})
+		return entryLog(t, index, term, fsm.Entry{Level: 1, Term: term, Now: 1, Commands: []*fsmpb.Command{c}})
 	}
 	var lost, logs []*raft.Log
 	sizes := []int{largeEntryBytes, largeEntryBytes, 1, largeEntryBytes, 1, 1, largeEntryBytes, largeEntryBytes, largeEntryBytes, largeEntryBytes}

@@ -73,7 +73,7 @@ func TestRestoreStage(t *testing.T) {
 					l.Term++
 				}
 				if e.Commit && tt.used {
-					table.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{submitCommand("b")}})
+					table.Apply(1, 1, &fsm.Entry{Level: 1, Term: 1, Now: 1, Commands: []*fsmpb.Command{submitCommand("b")}})
 				}
 				err := log.StoreLog(l)
 				if err == nil {
@@ -94,7 +94,7 @@ func buildBackup(t *testing.T, cmds ...*fsmpb.Command) []byte {
 	t.Helper()
 	m := fsm.New()
 	for i, c := range cmds {
-		m.Apply(uint64(i+1), 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{c}})
+		m.Apply(uint64(i+1), 1, &fsm.Entry{Level: 1, Term: 1, Now: 1, Commands: []*fsmpb.Command{c}})
 	}
 	var file bytes.Buffer
 	if err := backup.Write(&file, backup.Info{}, m.Snapshot()); err != nil {

@@ -88,7 +88,7 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 		commands = append(commands, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{task}}}})
 	}
 	for i, c := range commands {
-		m.Apply(uint64(i+1), 1, &fsm.Entry{Header: fsm.Header{Level: m.FeatureLevel(), Term: 1, Now: 1}, Commands: []*fsmpb.Command{c}})
+		m.Apply(uint64(i+1), 1, &fsm.Entry{Level: m.FeatureLevel(), Term: 1, Now: 1, Commands: []*fsmpb.Command{c}})
 	}
 	whole, err := os.Create(filepath.Join(t.TempDir(), "whole"))
 	if err == nil {

@@ -67,7 +67,7 @@ func TestAppendEntriesAreBounded(t *testing.T) {
 	id, addr := raft.ServerID("n2/b"), raft.ServerAddress(to.Addr())
 	request := func() *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: 3}, Term: 1, Entries: entriesOfSizes(1<<20, 900<<10, 1<<20, 1<<20),
+			ProtocolVersion: 3, Term: 1, Entries: entriesOfSizes(1<<20, 900<<10, 1<<20, 1<<20),
 		}
 	}
 	args := request()

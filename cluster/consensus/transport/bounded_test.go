@@ -85,7 +85,7 @@ func TestLargeSnapshotIsNotBounded(t *testing.T) {
 	var answer raft.InstallSnapshotResponse
 	err := a.leaderTransport.InstallSnapshot("n1/a", a.addr, &raft.InstallSnapshotRequest{
 		// the term is 0, so Raft ignores the snapshot
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Size: size,
+		ProtocolVersion: raft.ProtocolVersionMax, Size: size,
 	}, &answer, bytes.NewReader(make([]byte, size)))
 	if err != nil {
 		t.Error(err)

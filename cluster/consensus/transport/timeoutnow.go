@@ -38,7 +38,7 @@ func (r *Raft) SendTimeoutNow(to raft.Server) error {
 }
 
 func (r *Raft) newTimeoutNowRequest() *raft.TimeoutNowRequest {
-	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+	return &raft.TimeoutNowRequest{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.id), Addr: []byte(r.addr),
-	}}
+	}
 }

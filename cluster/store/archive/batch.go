@@ -55,7 +55,7 @@ type recordBatch struct {
 }
 
 func newBatch(covers Span) *recordBatch {
-	return &recordBatch{blockInfo: blockInfo{Span: covers}, lastNumber: covers.From}
+	return &recordBatch{Span: covers, lastNumber: covers.From}
 }
 
 // recordPacker holds the reusable buffers for encoding records.

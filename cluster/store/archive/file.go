@@ -226,7 +226,7 @@ func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
 		// No intact filter block precedes this block, so rebuild its blockInfo from its records.
 		// The blocks of the trailer also get here, and are skipped because they do not unpack.
 		if e.recordsAt != offset || len(k.Body) == 0 {
-			e = blockInfo{Span: Span{From: k.From, To: k.To}, recordsAt: offset}
+			e = blockInfo{From: k.From, To: k.To, recordsAt: offset}
 			raw, err := x.unpack(k)
 			if err != nil || forEachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) { e.add(r.Task) }) != nil {
 				return

@@ -41,7 +41,7 @@ func newTestEnv(t testing.TB) *testEnv {
 
 func (w *testEnv) apply(c *fsmpb.Command) fsm.Result {
 	w.index++
-	done := w.m.Apply(w.index, 1, &fsm.Entry{Header: fsm.Header{Level: w.m.FeatureLevel(), Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{c}})
+	done := w.m.Apply(w.index, 1, &fsm.Entry{Level: w.m.FeatureLevel(), Term: 1, Now: time.Now().UnixNano(), Commands: []*fsmpb.Command{c}})
 	var events []fsm.Event
 	for _, e := range done.Events {
 		if e.Archived {

@@ -65,7 +65,7 @@ func (a *Archive) readBatchContaining(x *blockReader, seriesID fsm.Series, numbe
 		}
 	}
 	if p.noErasures && within.From <= p.covers.From && p.covers.To <= within.To {
-		return &recordBatch{blockInfo: blockInfo{Span: p.covers}, raw: p.raw}, nil
+		return &recordBatch{Span: p.covers, raw: p.raw}, nil
 	}
 	return a.filterRecords(x, p.raw, p.covers, within)
 }

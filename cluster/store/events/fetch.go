@@ -35,7 +35,7 @@ func (r *Ring) Extents(context.Context) (list []Extent, _ error) {
 		list = append(list, Extent{format.Span{From: seg.from, To: seg.to}, seg.size})
 	}
 	if len(list) == 0 {
-		list = []Extent{{Span: format.Span{From: r.oldestIndex()}}}
+		list = []Extent{{From: r.oldestIndex()}}
 	}
 	list[len(list)-1].To = r.lastIndex
 	return list, nil

@@ -41,7 +41,7 @@ func inspect(path string) (*inspectResult, error) {
 	if !info.Mode().IsRegular() {
 		return nil, diskError(path, "the log store is not a file: choose another --data-dir")
 	}
-	in := inspector{inspectResult: inspectResult{fileBytes: info.Size(), stable: map[string][]byte{}}}
+	in := inspector{fileBytes: info.Size(), stable: map[string][]byte{}}
 	in.decoder = codec.NewDecoderBytes(nil, &codec.MsgpackHandle{})
 	if err := recoverAsError(func() error { return in.run(f) }); err != nil {
 		return nil, diskError(path, "check log store: %w", err)

@@ -37,7 +37,7 @@ type extent struct {
 func (e *extent) end() uint64 { return e.offset + e.length }
 
 func newRun(c Chunk) outputRun {
-	r := outputRun{extent: extent{task: c.Task, fence: c.Fence, attempt: c.Attempt, offset: c.Offset}}
+	r := outputRun{task: c.Task, fence: c.Fence, attempt: c.Attempt, offset: c.Offset}
 	r.extend(c)
 	return r
 }

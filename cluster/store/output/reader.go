@@ -170,7 +170,7 @@ func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []C
 	}
 	for id, extents := range written {
 		for _, e := range extents {
-			add(locatedRun{outputRun: outputRun{extent: e}, file: id})
+			add(locatedRun{extent: e, file: id})
 		}
 	}
 	for _, src := range r.remote {

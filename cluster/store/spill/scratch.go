@@ -17,7 +17,7 @@ type Scratch struct {
 
 // NewScratch returns a Scratch whose files come from spool.
 func NewScratch(spool func() (*datadir.Spool, error)) *Scratch {
-	s := &Scratch{Store: Store{Log: slog.New(slog.DiscardHandler)}}
+	s := &Scratch{Log: slog.New(slog.DiscardHandler)}
 	s.Spool = func() (*datadir.Spool, error) {
 		f, err := spool()
 		if err == nil {

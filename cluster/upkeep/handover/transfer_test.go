@@ -137,7 +137,7 @@ func newRaftCluster(t *testing.T) *raftCluster {
 }
 
 func (r *raftCluster) timeoutNow(from, to raft.ServerID) error {
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	req := &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax}
 	return r.transports[from].TimeoutNow(to, raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
 }
 
@@ -174,11 +174,11 @@ func (noopFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
 func TestOrderOfSuccessors(t *testing.T) {
 	eligible := []successor{
-		{Server: raft.Server{ID: "full"}, diskLow: true},
-		{Server: raft.Server{ID: "slow"}, diskSlow: true},
-		{Server: raft.Server{ID: "behind"}, lag: 3},
-		{Server: raft.Server{ID: "first"}},
-		{Server: raft.Server{ID: "second"}},
+		{ID: "full", diskLow: true},
+		{ID: "slow", diskSlow: true},
+		{ID: "behind", lag: 3},
+		{ID: "first"},
+		{ID: "second"},
 	}
 	var got []raft.ServerID
 	for _, s := range rankSuccessors(eligible) {

@@ -118,7 +118,7 @@ func TestCopyWaitsForAMasterThatIsDown(t *testing.T) {
 func TestHistoryRestoreSurvivesStoreOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bucket := &upkeeptest.BackupStore{Dir: chain.Dir(t.TempDir())}
-		backups := chain.Config{Repository: chain.Repository{Store: bucket}, Retention: time.Hour, History: true}
+		backups := chain.Config{Store: bucket, Retention: time.Hour, History: true}
 		origin := startMaster(t)
 		archiveTask(origin, "a")
 		uploader := mirror.NewUploader(backups, origin.Dir.Identity().ClusterID, new(mirror.DeletionBuffer), new(chain.Counters), origin.Log, origin.History.Sources()...)

@@ -12,7 +12,7 @@ import (
 
 func TestLevelThatDeletesDeadLettersIsRejected(t *testing.T) {
 	m := fsm.New()
-	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: fsm.Hour}, Commands: []*fsmpb.Command{
+	m.Apply(1, 1, &fsm.Entry{Level: 1, Term: 1, Now: fsm.Hour, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "mail", Settings: &fsmpb.QueueSettings{RetainBytes: new(uint64(1 << 30))}}}},
 		{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "mail", Payload: make([]byte, fsm.DefaultRetainBytes+1)}}}}},
 		{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{1}}}},

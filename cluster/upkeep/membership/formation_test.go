@@ -13,7 +13,7 @@ func TestDecideFormation(t *testing.T) {
 	list := []peers.Peer{{Name: "n1", Raft: "a:1"}, {Name: "n2", Raft: "b:1"}, {Name: "n3", Raft: "c:1"}}
 	formed := []datadir.Peer{{Name: "n1", Incarnation: "i1", Raft: "a:1"}, {Name: "n2", Incarnation: "i2", Raft: "b:1"}, {Name: "n3", Incarnation: "i3", Raft: "c:1"}}
 	who := func(name, incarnation, cluster string) *peers.Identity {
-		a := &peers.Identity{Info: peers.Info{Name: name}, Incarnation: incarnation, ClusterID: cluster, List: list}
+		a := &peers.Identity{Name: name, Incarnation: incarnation, ClusterID: cluster, List: list}
 		if cluster != "" {
 			a.Formed = formed
 		}

@@ -69,11 +69,11 @@ func (d *Decoder) Entry(b []byte) (*Entry, error) {
 	if len(b) < headerSize || len(b) > base.MaxEntry {
 		return nil, fmt.Errorf("entry of %d bytes: %w", len(b), base.ErrCorrupt)
 	}
-	e := &Entry{Header: Header{
+	e := &Entry{
 		Level: binary.BigEndian.Uint16(b[1:]),
 		Term:  binary.BigEndian.Uint64(b[3:]),
 		Now:   int64(binary.BigEndian.Uint64(b[11:])),
-	}}
+	}
 	if e.Level > Level {
 		return nil, fmt.Errorf("entry of feature level %d: %w", e.Level, base.ErrNewer)
 	}

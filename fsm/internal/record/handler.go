@@ -112,10 +112,8 @@ func handlerStateFromProto(r *fsmpb.KeptRecord) HandlerState {
 	}
 	return HandlerState{
 		Fence: r.Fence, Session: r.Session, Asked: r.Asked, Reserved: r.Reserved, Lapses: r.Lapses, AdvisedFrom: r.AdvisedFrom,
-		HandlerReports: HandlerReports{
-			Reported: r.Reported, Dropped: r.Dropped, Settled: r.Settled, CutOff: r.CutOff, ReplayAt: r.ReplayAt, TimedOut: r.TimedOut,
-			ReplayLimit: r.ReplayLimit,
-		},
+		Reported: r.Reported, Dropped: r.Dropped, Settled: r.Settled, CutOff: r.CutOff, ReplayAt: r.ReplayAt, TimedOut: r.TimedOut,
+		ReplayLimit: r.ReplayLimit,
 	}
 }
 

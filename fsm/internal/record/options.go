@@ -133,7 +133,7 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 // a snapshot. It must agree with Task.NeedsBlobs, or a restarted master would assign tasks
 // differently from the others.
 func handlerNeedsBlob(r *fsmpb.StepRecord) bool {
-	step := Step{StepKey: StepKey{Kind: StepKind(r.Kind)}}
+	step := Step{Kind: StepKind(r.Kind)}
 	return r.Blob != "" && !step.IsPublished()
 }
 

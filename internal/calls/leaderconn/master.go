@@ -125,7 +125,7 @@ func newCancelScope(parent context.Context) (s cancelScope) {
 }
 
 func newMaster(tracker *Tracker, addr string) (*master, error) {
-	m := &master{tracker: tracker, addr: addr, rewatch: make(chan struct{}, 1), reachability: reachability{firstTryDone: make(chan struct{})}}
+	m := &master{tracker: tracker, addr: addr, rewatch: make(chan struct{}, 1), firstTryDone: make(chan struct{})}
 	m.relay.Store(new(tracker.defaultRelay(addr)))
 	m.route.Store(tracker.lastRoute.Add(1))
 	conn, err := m.dial()

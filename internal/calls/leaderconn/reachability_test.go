@@ -269,7 +269,7 @@ func TestLossOfQuorumIsExplained(t *testing.T) {
 		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `msg="no leader answers" err="`+addresses) {
 			t.Errorf("the log is:\n%s", got)
 		}
-		call := retryState{tracker: tracker, lastErr: refused, errorClass: errorClass{noLeader: true}}
+		call := retryState{tracker: tracker, lastErr: refused, noLeader: true}
 		if err := call.newGaveUpError(context.DeadlineExceeded); !strings.Contains(err.Error(), addresses) {
 			t.Errorf("a call fails with: %v", err)
 		}

@@ -100,7 +100,7 @@ func TestTokenFailsAfterItsKeyIsReplaced(t *testing.T) {
 }
 
 func TestFailedHandshakeIsReportedBeforeTheWatcherNotices(t *testing.T) {
-	m := &master{addr: "n1:7400", reachability: reachability{up: true}}
+	m := &master{addr: "n1:7400", up: true}
 	m.trustFailure.Store(new("has another key"))
 	tracker := &Tracker{rotation: []*master{m}}
 	if err := tracker.Unreachable(); err == nil || err.Error() != "n1:7400 has another key" {

@@ -73,7 +73,7 @@ func (w *Workflow) summarizeRange(s entryRange) Entry {
 	if len(entries) == 1 {
 		return entries[0].WithFewTries()
 	}
-	f := Entry{Part: Part{Kind: Fold, From: entries[0].From, To: entries[0].To, Cause: "completed"}, Position: s.from}
+	f := Entry{Kind: Fold, From: entries[0].From, To: entries[0].To, Cause: "completed", Position: s.from}
 	var failed, open []Entry
 	states, kinds := make(map[string]int), make(map[string]bool)
 	for i := range entries {
@@ -136,10 +136,11 @@ func (e Entry) WithFewTries() Entry {
 		return e
 	}
 	middle := e.Below[1 : n-maxTriesShown+2]
-	f := Entry{State: "failed", Part: Part{
-		Kind: Run, From: middle[0].From, To: middle[len(middle)-1].To, What: fmt.Sprintf("tries 2 to %d", len(middle)+1), Bad: true,
-	}}
-	f.Why = "with the same error"
+	f := Entry{
+		State: "failed",
+		Kind:  Run, From: middle[0].From, To: middle[len(middle)-1].To, What: fmt.Sprintf("tries 2 to %d", len(middle)+1), Bad: true,
+		Why: "with the same error",
+	}
 	if slices.ContainsFunc(middle, func(try Entry) bool { return try.Text != e.Below[0].Text }) {
 		f.Why = "with different errors"
 	}

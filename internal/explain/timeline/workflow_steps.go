@@ -49,7 +49,7 @@ type workflowBuilder struct {
 
 func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
 	wb := &workflowBuilder{
-		Workflow: Workflow{Life: l}, task: t, latestStepTime: l.From,
+		Life: l, task: t, latestStepTime: l.From,
 		attemptStart: make(map[uint64]time.Time),
 		senders:      make(map[int64]string), stepIndex: make(map[string]int), signalIndex: make(map[signalReplyKey]int), valueIndex: make(map[string]int), finishedBackoffs: make(map[string]uint32),
 	}
@@ -87,7 +87,7 @@ func isBookkeepingStep(kind taskraftv1.StepKind, name string) bool {
 // addStep adds the step at a position of the history.
 func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 	at := s.GetTime().AsTime()
-	e := Entry{Part: Part{From: at, To: at, Name: s.GetName(), Text: s.GetError(), Fence: s.GetFence()}, Step: s, Position: position}
+	e := Entry{From: at, To: at, Name: s.GetName(), Text: s.GetError(), Fence: s.GetFence(), Step: s, Position: position}
 	if s.GetSince() != nil {
 		e.From = s.GetSince().AsTime()
 	}
@@ -237,7 +237,7 @@ func (wb *workflowBuilder) addValue(e Entry) {
 // addUnfinishedEntries adds the unfinished waits and the running steps.
 func (wb *workflowBuilder) addUnfinishedEntries() {
 	for _, w := range openWaits(wb.task) {
-		e := Entry{Part: Part{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask()}, State: "unfinished", Redo: w.GetTask() != 0}
+		e := Entry{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask(), State: "unfinished", Redo: w.GetTask() != 0}
 		if wb.Life.Live {
 			e.Open = true
 			e.State = "waiting"
@@ -261,9 +261,10 @@ func (wb *workflowBuilder) addUnfinishedEntries() {
 	}
 	attempt := wb.task.GetAttempt()
 	for _, s := range wb.task.GetRunningSteps() {
-		try := Entry{State: "running", Part: Part{
-			Kind: Run, From: s.GetStartTime().AsTime(), To: wb.Life.To, Open: true, Name: s.GetName(), Worker: attempt.GetWorkerId(), Fence: attempt.GetFence(),
-		}}
+		try := Entry{
+			State: "running",
+			Kind:  Run, From: s.GetStartTime().AsTime(), To: wb.Life.To, Open: true, Name: s.GetName(), Worker: attempt.GetWorkerId(), Fence: attempt.GetFence(),
+		}
 		// Skip a step that has completed since the worker reported it as running.
 		if i, known := wb.stepIndex[try.Name]; !known || wb.Entries[i].Cause != "completed" {
 			wb.attachTry(try)

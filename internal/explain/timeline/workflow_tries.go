@@ -137,7 +137,7 @@ func (wb *workflowBuilder) addTimeOutsideSteps() {
 		start, known := wb.attemptStart[try.fence]
 		from := slices.MaxFunc([]time.Time{start, busyUntil, latestAtOrBefore(wb.attemptStepTimes, try.from)}, time.Time.Compare)
 		if known && try.startIsExact && try.from.Sub(from) >= minShownDuration && !from.Before(wb.retriedAt) {
-			wb.Entries = append(wb.Entries, Entry{Part: Part{Kind: Run, From: from, To: try.from, What: outsideStepsTitle, Cause: "completed", Fence: try.fence}})
+			wb.Entries = append(wb.Entries, Entry{Kind: Run, From: from, To: try.from, What: outsideStepsTitle, Cause: "completed", Fence: try.fence})
 		}
 		if try.to.After(busyUntil) {
 			busyUntil = try.to

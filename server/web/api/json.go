@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/internal/codec/jsoncodec"
@@ -30,7 +29,7 @@ type jsonMarshaler struct {
 }
 
 var (
-	jsonpb          = runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{UseProtoNames: true}}
+	jsonpb          = runtime.JSONPb{UseProtoNames: true}
 	plainMarshaler  = &jsonMarshaler{JSONPb: jsonpb, media: mimeJSON, delimiter: "\n"}
 	ndjsonMarshaler = &jsonMarshaler{JSONPb: jsonpb, media: mimeNDJSON, delimiter: "\n", multiMessage: true}
 	sseMarshaler    = &jsonMarshaler{JSONPb: jsonpb, media: mimeSSE, prefix: "data: ", delimiter: "\n\n"}

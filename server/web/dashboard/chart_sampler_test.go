@@ -73,7 +73,7 @@ func (n *fakeNode) TakeAttemptStats() []cluster.AttemptStats {
 func (n *fakeNode) apply(tb testing.TB, c *fsmpb.Command) {
 	tb.Helper()
 	n.index++
-	a := n.m.Apply(n.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{c}})
+	a := n.m.Apply(n.index, 1, &fsm.Entry{Level: 1, Term: 1, Now: time.Now().UnixNano(), Commands: []*fsmpb.Command{c}})
 	if got := a.Results[0].Outcome; got != fsm.Accepted {
 		tb.Fatalf("%v: %v", c, got)
 	}

@@ -90,7 +90,7 @@ func (h *Handler) newKindErrorList(r *http.Request, place queueKind) *errorList 
 	shown := causes[:min(len(causes), pageSize)]
 	h.addMessages(r.Context(), shown)
 	window := chooseErrorWindow(shown)
-	list := &errorList{Queue: place.Queue, Span: window.String(), listRange: listRange{Noun: "errors", From: 1, To: len(shown), All: len(causes)}}
+	list := &errorList{Queue: place.Queue, Span: window.String(), Noun: "errors", From: 1, To: len(shown), All: len(causes)}
 	for _, c := range shown {
 		list.Rows = append(list.Rows, newErrorRow(c, requestViewer(r), window))
 	}

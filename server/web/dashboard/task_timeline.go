@@ -75,7 +75,7 @@ func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f timelin
 	var rows []timelineRow
 	for i := range parts {
 		p := &parts[i]
-		row := timelineRow{Entry: timeline.Entry{Part: *p, State: p.Outcome()}, Bars: partBars(p, scale)}
+		row := timelineRow{Part: *p, State: p.Outcome(), Bars: partBars(p, scale)}
 		l.Hidden += len(p.Parts)
 		l.Uneven = l.Uneven || (p.Kind != timeline.Moment && p.Took().Seconds() < minBarFraction*l.To.Sub(l.From).Seconds())
 		rows = append(rows, row)

@@ -12,7 +12,7 @@ func TestAuditAllowsOverdueBlobUntilNextTick(t *testing.T) {
 	apply := func(after int64, wantBlob bool, commands ...*fsmpb.Command) {
 		t.Helper()
 		index, _, now := m.Position()
-		m.Apply(index+1, 1, &fsm.Entry{Header: fsm.Header{Term: 1, Now: now + after}, Commands: commands})
+		m.Apply(index+1, 1, &fsm.Entry{Term: 1, Now: now + after, Commands: commands})
 		if err := new(simEnv).auditBlobs(m); err != nil || (m.BlobUsage().Used > 0) != wantBlob {
 			t.Fatalf("entry %d: blobs take %d bytes: %v", index+1, m.BlobUsage().Used, err)
 		}

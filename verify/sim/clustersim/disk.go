@@ -219,8 +219,7 @@ func (d *disk) copyTo(to string, powerCut bool) (lost bool, err error) {
 			return false, fmt.Errorf("go back to the durable names: %w", err)
 		}
 	}
-	for i := len(d.unsynced) - 1; i >= 0; i-- { // newest first, because writes may overlap
-		p := d.unsynced[i]
+	for _, p := range slices.Backward(d.unsynced) { // newest first, because writes may overlap
 		from := 0 // the write is lost from this offset on
 		switch d.rng.IntN(10) {
 		case 0:

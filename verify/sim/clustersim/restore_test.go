@@ -66,7 +66,7 @@ func backupFile(t *testing.T) []byte {
 	for i := range uint64(backupTasks) {
 		payload := make([]byte, 60_000)
 		_, _ = random.Read(payload)
-		m.Apply(i+1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{submitCommand(payload)}})
+		m.Apply(i+1, 1, &fsm.Entry{Level: 1, Term: 1, Now: 1, Commands: []*fsmpb.Command{submitCommand(payload)}})
 	}
 	var file bytes.Buffer
 	if err := backup.Write(&file, backup.Info{}, m.Snapshot()); err != nil {

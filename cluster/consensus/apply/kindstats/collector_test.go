@@ -34,7 +34,7 @@ func newTestCluster(t testing.TB) *testCluster {
 func (c *testCluster) apply(cmd *fsmpb.Command) fsm.Result {
 	c.t.Helper()
 	c.index++
-	done := c.m.Apply(c.index, 1, &fsm.Entry{Header: fsm.Header{Level: fsm.Level, Term: 1, Now: c.now}, Commands: []*fsmpb.Command{cmd}})
+	done := c.m.Apply(c.index, 1, &fsm.Entry{Level: fsm.Level, Term: 1, Now: c.now, Commands: []*fsmpb.Command{cmd}})
 	c.collector.Record(done.Events, c.now)
 	if done.Results[0].Outcome != fsm.Accepted {
 		c.t.Fatalf("%v: %v", cmd, done.Results[0].Outcome)

@@ -76,7 +76,7 @@ func (n *Network) NewMember(t testing.TB, own datadir.State, addr string) *Membe
 	m.Adopt(own, datadir.Members{})
 	m.Answer(peers.Pong{Running: true})
 	transport.Handle(port, transport.Anyone, peers.MethodIdentify, func(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
-		return peers.Identity{Info: peers.Info{Name: own.Name, Raft: addr}, Incarnation: own.Incarnation, ClusterID: own.ClusterID}, nil
+		return peers.Identity{Name: own.Name, Raft: addr, Incarnation: own.Incarnation, ClusterID: own.ClusterID}, nil
 	})
 	transport.Handle(port, transport.Members, peers.MethodPing, func(ctx context.Context, _ transport.Caller, _ struct{}) (peers.Pong, error) {
 		return (*m.pong.Load())(ctx), nil

@@ -41,7 +41,7 @@ type testEnv struct {
 func withTestEnv(t *testing.T, test func(*testing.T, *testEnv)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &testEnv{t: t, dir: t.TempDir(), machine: fsm.New(), files: make(map[string][]byte)}
-		w.cfg = Config{Repository: Repository{Store: w}, FullInterval: time.Hour, LogInterval: 15 * time.Second, Retention: 24 * time.Hour}
+		w.cfg = Config{Store: w, FullInterval: time.Hour, LogInterval: 15 * time.Second, Retention: 24 * time.Hour}
 		test(t, w)
 	})
 }
@@ -161,7 +161,7 @@ func advance(d time.Duration) {
 func (w *testEnv) submitTasks(n int) {
 	for range n {
 		advance(7 * time.Second)
-		e := &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{
+		e := &fsm.Entry{Level: 1, Term: 1, Now: time.Now().UnixNano(), Commands: []*fsmpb.Command{
 			{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "default", Kind: "test"}}}}},
 		}}
 		data, err := fsm.EncodeEntry(nil, e)

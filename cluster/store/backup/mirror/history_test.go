@@ -76,7 +76,7 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 		source := new(fakeSource)
 		counters := new(chain.Counters)
 		erased := uint64(0)
-		cfg := chain.Config{Repository: chain.Repository{Store: chain.Dir(dir)}, Retention: time.Hour}
+		cfg := chain.Config{Store: chain.Dir(dir), Retention: time.Hour}
 		u := NewUploader(cfg, "c", new(DeletionBuffer), counters, discardLogger, source)
 		pass := func(complete bool) (files []string) {
 			t.Helper()

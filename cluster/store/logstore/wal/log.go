@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -190,8 +191,8 @@ func (l *Log) Get(index uint64, out *raft.Log) (found bool, err error) {
 
 // segmentFor returns the segment that holds an entry, or nil. The caller must hold mu.
 func (l *Log) segmentFor(index uint64) *segment {
-	for i := len(l.segments) - 1; i >= 0; i-- { // most reads are of recent entries
-		if s := l.segments[i]; len(s.offsets) > 0 && index >= s.firstLiveIndex {
+	for _, s := range slices.Backward(l.segments) { // most reads are of recent entries
+		if len(s.offsets) > 0 && index >= s.firstLiveIndex {
 			if index > s.last() {
 				return nil
 			}

@@ -14,7 +14,7 @@ import (
 // The tests build thousands of command trees. If the trees stay reachable, each garbage collection
 // takes seconds.
 func TestCommandTreeIsCollected(t *testing.T) {
-	a := &app.App{Program: newProgram(), IO: app.IO{Out: io.Discard, Err: io.Discard}}
+	a := &app.App{Program: newProgram(), Out: io.Discard, Err: io.Discard}
 	if err := a.Execute(t.Context(), []string{"version"}); err != nil {
 		t.Fatal(err)
 	}

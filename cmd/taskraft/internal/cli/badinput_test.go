@@ -340,7 +340,7 @@ func TestBindFailures(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var out strings.Builder
-			code := (&app.App{Program: newProgram(), IO: app.IO{Err: &out}}).Report(bind.ListenFailure("grpc-addr", tt.addr, &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", tt.err)}))
+			code := (&app.App{Program: newProgram(), Err: &out}).Report(bind.ListenFailure("grpc-addr", tt.addr, &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", tt.err)}))
 			runResult{code: code, errOut: out.String()}.wantCode(t, exit.Bind, tt.want, "hint:")
 		})
 	}

@@ -84,7 +84,7 @@ func TestCorrections(t *testing.T) {
 		"schedule create n --cron '30 0 2 * * *'": "",
 		"schedule create n --cron 0 2 a.json b.txt a.json b.txt MON": "schedule create n --cron '0 2 * * MON'",
 	} {
-		a := &app.App{Program: newProgram(), IO: app.IO{In: strings.NewReader(""), Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
+		a := &app.App{Program: newProgram(), In: strings.NewReader(""), Out: new(bytes.Buffer), Err: new(bytes.Buffer), CheckOnly: true}
 		if code := a.Report(a.Execute(t.Context(), shellWords(t, typed))); code != exit.Usage {
 			t.Errorf("%s: exit code %d, want %d", typed, code, exit.Usage)
 		}

@@ -23,7 +23,7 @@ import (
 func renderHint(t *testing.T, typed, hint, arg string) string {
 	t.Helper()
 	var out bytes.Buffer
-	(&app.App{Program: newProgram(), IO: app.IO{Err: &out}, Args: shellWords(t, typed)}).PrintHint(hint, arg)
+	(&app.App{Program: newProgram(), Err: &out, Args: shellWords(t, typed)}).PrintHint(hint, arg)
 	return out.String()
 }
 
@@ -67,7 +67,7 @@ func TestExamplesAreValid(t *testing.T) {
 			if slices.Contains(words, "--config") || cmd.Name() == "validate" { // validating the command would read the file
 				continue
 			}
-			a := &app.App{Program: newProgram(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
+			a := &app.App{Program: newProgram(), Out: new(bytes.Buffer), Err: new(bytes.Buffer), CheckOnly: true}
 			if err := a.Execute(t.Context(), words); err != nil {
 				t.Errorf("%s: %v", m[0], err)
 			}
@@ -79,7 +79,7 @@ func TestExamplesAreValid(t *testing.T) {
 func TestExamplesInErrorsAreValid(t *testing.T) {
 	example := regexp.MustCompile(`for example taskraft ([^(\n]*)`)
 	forEachCommand(t, func(cmd *cobra.Command) {
-		a := &app.App{Program: newProgram(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
+		a := &app.App{Program: newProgram(), Out: new(bytes.Buffer), Err: new(bytes.Buffer), CheckOnly: true}
 		if err := a.Execute(t.Context(), app.CommandWords(cmd)); err != nil && cmd.Name() != "validate" {
 			if m := example.FindStringSubmatch(err.Error()); m != nil && !a.IsValidCommand(shellWords(t, m[1])) {
 				t.Errorf("%s: %s is not valid", cmd.CommandPath(), m[0])

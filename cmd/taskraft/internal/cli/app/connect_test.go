@@ -24,7 +24,7 @@ func TestWaitNoticeComesAfterASecond(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var errOut strings.Builder
-			a := &App{IO: IO{Err: &errOut}}
+			a := &App{Err: &errOut}
 			a.Config.CallTimeout = 3 * time.Second
 			stop := a.startWaitNotice(func() error { return tt.unreachable })
 			time.Sleep(tt.runsFor)

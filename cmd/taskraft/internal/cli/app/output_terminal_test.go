@@ -18,7 +18,7 @@ func TestColorsAreResetAfterError(t *testing.T) {
 		}}
 	}
 	var terminal strings.Builder
-	a := &App{Program: Program{Root: failing}, IO: IO{Out: io.Discard, Err: show.NewScreen(&terminal, func() int { return defaultTerminalWidth })}}
+	a := &App{Program: Program{Root: failing}, Out: io.Discard, Err: show.NewScreen(&terminal, func() int { return defaultTerminalWidth })}
 	a.Run(t.Context(), nil)
 	if got := terminal.String(); !strings.Contains(got, "sold out") || !strings.HasSuffix(got, "\x1b[0m") {
 		t.Errorf("the terminal got %q, want the error and then a reset", got)

@@ -65,7 +65,7 @@ func TestDigestUnderLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 		var stderr strings.Builder
-		a := &app.App{IO: app.IO{Out: io.Discard, Err: &stderr}}
+		a := &app.App{Out: io.Discard, Err: &stderr}
 		a.Config.Output, a.Config.CallTimeout = "table", time.Minute
 		err = compareDigests(t.Context(), a, c, masters)
 		c.Close()

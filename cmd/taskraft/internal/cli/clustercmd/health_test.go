@@ -76,7 +76,7 @@ func TestHealthFindings(t *testing.T) {
 			w := &taskraftv1.Worker{WorkerId: "w1", State: taskraftv1.WorkerState_WORKER_ONLINE, Held: 2, Ttl: durationpb.New(10 * time.Second)}
 			c.damage(v, ms, w)
 			var out strings.Builder
-			a := &app.App{IO: app.IO{Out: &out}}
+			a := &app.App{Out: &out}
 			a.Config.Output = "table"
 			err := a.PrintFindings(checkHealth(v, ms, []*taskraftv1.Worker{w}, new(app.DeniedReads)))
 			if (err == nil) != c.healthy || !strings.HasPrefix(out.String(), c.want) {
@@ -97,7 +97,7 @@ func TestHealthSkipsDeniedReads(t *testing.T) {
 		t.Errorf("another error became %v", err)
 	}
 	var out strings.Builder
-	a := &app.App{IO: app.IO{Out: &out}}
+	a := &app.App{Out: &out}
 	a.Config.Output = "table"
 	if err := a.PrintFindings(checkHealth(&survey.Cluster{Leader: "n1"}, nil, nil, &denied)); err != nil {
 		t.Error(err)

@@ -74,7 +74,7 @@ func recoverState(ctx context.Context, a *app.App, dir, confirm, file string, ke
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	v := &recoverView{Dir: dir, BackupView: snapshotcmd.BackupView{Info: s.Info, Counts: new(snapshotcmd.BackupCounts)}}
+	v := &recoverView{Dir: dir, Info: s.Info, Counts: new(snapshotcmd.BackupCounts)}
 	v.Counts.Tasks, v.Counts.Sessions, v.Counts.Queues = s.Counts()
 	switch {
 	case confirm == "":

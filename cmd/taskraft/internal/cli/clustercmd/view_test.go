@@ -45,7 +45,7 @@ func TestDeadMastersAreNamed(t *testing.T) {
 			v := &survey.Cluster{Masters: tt.masters}
 			v.MergeMembers(members)
 			var out bytes.Buffer
-			a := &app.App{IO: app.IO{Out: show.NewScreen(&out, func() int { return 59 }), Env: []string{"NO_COLOR=1"}}}
+			a := &app.App{Out: show.NewScreen(&out, func() int { return 59 }), Env: []string{"NO_COLOR=1"}}
 			a.Config.Output = string(show.Tabular)
 			if err := printCluster(a, v); err != nil {
 				t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 
 func TestEvenNumberOfMastersOnlyWarns(t *testing.T) {
 	var errOut strings.Builder
-	a := &app.App{IO: app.IO{Err: &errOut}}
+	a := &app.App{Err: &errOut}
 	m := new(masterConfig)
 	m.rows()
 	m.name = "n1"

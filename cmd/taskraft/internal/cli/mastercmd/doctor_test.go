@@ -43,7 +43,7 @@ func TestDoctorFindings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			a := &app.App{IO: app.IO{Out: &out}}
+			a := &app.App{Out: &out}
 			a.Config.Output = "table"
 			m := new(masterConfig)
 			m.dataDir, m.raftTiming = t.TempDir(), "wan"
@@ -55,7 +55,7 @@ func TestDoctorFindings(t *testing.T) {
 			}
 			var code int
 			if err := a.PrintFindings(diagnose(t.Context(), a, m)); err != nil {
-				code = (&app.App{Program: app.Program{Root: func(*app.App) *cobra.Command { return new(cobra.Command) }}, IO: app.IO{Err: &out}}).Report(err)
+				code = (&app.App{Program: app.Program{Root: func(*app.App) *cobra.Command { return new(cobra.Command) }}, Err: &out}).Report(err)
 			}
 			if code != c.code || !strings.Contains(out.String(), c.want) {
 				t.Errorf("ended with %d, want %d and %q in:\n%s", code, c.code, c.want, out.String())

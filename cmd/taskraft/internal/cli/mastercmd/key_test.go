@@ -18,7 +18,7 @@ func TestListenAddressesFollowPeersWithClusterKey(t *testing.T) {
 		{"taskraft-0.taskraft:8401", ":7400", ":8401", ":7402"},
 		{"[fd00::1]:7401", "[fd00::1]:7400", "[fd00::1]:7401", "[fd00::1]:7402"},
 	} {
-		a := &app.App{IO: app.IO{Err: new(strings.Builder)}}
+		a := &app.App{Err: new(strings.Builder)}
 		a.Config.KeyFile = "key"
 		m := new(masterConfig)
 		rows := m.rows()

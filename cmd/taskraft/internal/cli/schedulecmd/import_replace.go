@@ -109,14 +109,15 @@ func (t *importedCrontab) buildSchedule(j crontab.Job, name string) (fileSchedul
 	if t.source.account != "" {
 		labels[sourceLabel] = t.source.String()
 	}
-	return fileSchedule{location: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
-		Name: name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
+	return fileSchedule{
+		location: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line},
+		Name:     name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
 		Overlap: taskraftv1.OverlapPolicy_OVERLAP_ALLOW, // as in cron
 		Task: client.Task{
 			Queue: t.queue, Kind: taskcmd.ProgramKind, Payload: payload, ContentType: taskcmd.JSONType,
 			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: labels,
 		},
-	}}, nil
+	}, nil
 }
 
 // importedJob reconstructs the crontab job that a schedule runs. The job's command is empty if the

@@ -24,7 +24,7 @@ func TestIDsAreKeptOnlyForWaiting(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out strings.Builder
-			a := &app.App{IO: app.IO{Out: &out}, Config: app.Config{Output: string(show.Name)}}
+			a := &app.App{Out: &out, Config: app.Config{Output: string(show.Name)}}
 			s := newSubmitter(a, nil, tt.flags)
 			if err := s.recordReceipts([]client.Receipt{{ID: 7}, {ID: 8}}); err != nil {
 				t.Fatal(err)

@@ -15,7 +15,7 @@ func taskDeleteCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	return a.Command(app.Spec{
 		Use: "delete ID… [flags]", Short: "Delete the records of finished tasks",
-		Long:    `Delete the records of finished tasks and of their child tasks, also from the archive. Their
+		Long: `Delete the records of finished tasks and of their child tasks, also from the archive. Their
 idempotency keys stay until they expire. A deletion runs no compensation: cancel a DEAD
 workflow first if it is inside a saga.`,
 		Example: "  taskraft task delete $(taskraft task list --state dead -o name)",

@@ -65,7 +65,7 @@ func TestPrintRecordedResult(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out, errOut bytes.Buffer
-			a := &app.App{IO: app.IO{Out: &out, Err: &errOut}}
+			a := &app.App{Out: &out, Err: &errOut}
 			tt.task.Spec = &taskraftv1.TaskSpec{Kind: ProgramKind}
 			if err := printRecordedResult(a, tt.task); err != nil {
 				t.Fatal(err)
@@ -103,7 +103,7 @@ func TestBinaryResults(t *testing.T) {
 		"--raw":      {true, true, "\x89PNG\r\n\x1a\n"},
 	} {
 		var out, errOut bytes.Buffer
-		a := &app.App{IO: app.IO{Out: &out, Err: &errOut}, Raw: tt.raw}
+		a := &app.App{Out: &out, Err: &errOut, Raw: tt.raw}
 		if tt.screen {
 			a.Out = show.NewScreen(&out, func() int { return 80 })
 		}

@@ -12,7 +12,7 @@ import (
 
 func TestMissingResultIsNotPrintedAsEmpty(t *testing.T) {
 	var stderr strings.Builder
-	a := &app.App{IO: app.IO{Out: io.Discard, Err: &stderr}}
+	a := &app.App{Out: io.Discard, Err: &stderr}
 	a.Config.Output = "table"
 	err := printResult(t.Context(), a, nil, &taskraftv1.Task{State: taskraftv1.TaskState_SUCCEEDED, ResultRestricted: true})
 	if err == nil || exit.Classify(err).Code != exit.Conflict {
