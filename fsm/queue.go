@@ -269,7 +269,14 @@ func (m *Machine) ensureQueue(name string) *queueState {
 	if q := m.queueStates[name]; q != nil {
 		return q
 	}
-	rec := &queueRecord{snapshotEpoch: m.snapshotEpoch, name: name, settings: &fsmpb.QueueSettings{}}
+	// A deadline that has passed since the backup can submit a callback to a queue that the backup lacks.
+	return m.addQueue(name, m.awaitsResumption())
+}
+
+func (m *Machine) addQueue(name string, isPausedByRestore bool) *queueState {
+	rec := &queueRecord{
+		snapshotEpoch: m.snapshotEpoch, name: name, settings: &fsmpb.QueueSettings{}, isPaused: isPausedByRestore, isPausedByRestore: isPausedByRestore,
+	}
 	q := newQueueState(m, rec)
 	m.queueStates[name] = q
 	m.queues.Set(name, rec)

@@ -290,7 +290,7 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 	if (found && last >= r.Name) || r.Name == "" || r.Settings == nil || l.m.queues.Len() >= l.m.maxQueues() {
 		return base.ErrInconsistent
 	}
-	q := l.m.ensureQueue(r.Name)
+	q := l.m.addQueue(r.Name, r.PausedByRestore)
 	if q.rec.isReportedByName && !r.Named {
 		l.m.queuesReportedByNameCount--
 	}

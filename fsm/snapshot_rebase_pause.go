@@ -37,6 +37,17 @@ func (m *Machine) pauseAll() {
 	}
 }
 
+// awaitsResumption reports whether a restore has paused the cluster, and no queue has been resumed since.
+func (m *Machine) awaitsResumption() (isPausedByRestore bool) {
+	for _, q := range m.queueStates {
+		if !q.rec.isPaused && !q.rec.deleting {
+			return false
+		}
+		isPausedByRestore = isPausedByRestore || q.rec.isPausedByRestore
+	}
+	return isPausedByRestore
+}
+
 // resumeRestored applies a ResumeRestored command. Result.IDs holds how many queues and how many
 // schedules it has resumed.
 func (m *Machine) resumeRestored() Result {

@@ -65,3 +65,25 @@ func TestResumingARestoredClusterKeepsOtherPauses(t *testing.T) {
 	w.advance(24 * Hour)
 	wantPaused("after a day", lasting, lasting)
 }
+
+func TestNewQueuesWaitForTheResumption(t *testing.T) {
+	w := newTestMachine(t)
+	w.raiseLevel()
+	startsPaused := func(name string) bool {
+		w.do(submitCmd(&fsmpb.TaskSpec{Queue: name}))
+		return w.m.queueStates[name].rec.isPaused
+	}
+	startsPaused("charges")
+	point := w.m.RebasePoint()
+	point.Index, point.Term, point.Now, point.Paused = w.m.index, w.m.term, w.now, true
+	w.m.Rebase(point)
+
+	if !startsPaused("refunds") {
+		t.Error("a new queue runs before the cluster is resumed")
+	}
+	w.m = mustRestore(t, snapshotBytes(t, w.m))
+	w.do(resumeRestoredCmd())
+	if w.m.queueStates["refunds"].rec.isPaused || startsPaused("mail") {
+		t.Error("a new queue is paused after the cluster was resumed")
+	}
+}

@@ -31,3 +31,16 @@ func (l *List) checkLongHold(q *taskraftv1.Queue) {
 		held, quantity.FormatApproxDuration(max(time.Since(since), 0)), task, until.Format(time.RFC3339))
 	l.Findings[len(l.Findings)-1].Queue = q.GetName()
 }
+
+// checkRestorePauses reports the queues that nobody has resumed since a restore.
+func (l *List) checkRestorePauses(queues []*taskraftv1.Queue) {
+	paused := 0
+	for _, q := range queues {
+		if q.GetRetentionPaused() {
+			paused++
+		}
+	}
+	if paused > 0 {
+		l.Add(Note, "restore", "", "cancel the work that has finished since the backup, and run taskraft cluster resume", "a restore has paused %s", plural(paused, "queue"))
+	}
+}

@@ -32,3 +32,11 @@ func TestLongHoldsNameTheirTask(t *testing.T) {
 		t.Errorf("found %q, want %q", got, want)
 	}
 }
+
+func TestPausesOfARestoreAreOneFinding(t *testing.T) {
+	var l healthcheck.List
+	l.CheckQueues([]*taskraftv1.Queue{{Name: "a", Paused: true, RetentionPaused: true}, {Name: "b", Paused: true, RetentionPaused: true}, {Name: "c", Paused: true}})
+	if len(l.Findings) != 1 || l.Findings[0].Text != "a restore has paused 2 queues" {
+		t.Errorf("got %+v, want one finding about two queues", l.Findings)
+	}
+}

@@ -75,7 +75,9 @@ func (l *List) checkStuckSlots(w *taskraftv1.Worker) {
 //   - Dead letters were evicted before their retention expired.
 //   - A dead task blocks the later tasks with its key.
 //   - It has many idempotency keys, and a master is short of memory or disk space.
+//   - A restore has paused it.
 func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
+	l.checkRestorePauses(queues)
 	for _, q := range queues {
 		l.checkEvictedDeadLetters(q)
 		l.checkBlockedKeys(q)
