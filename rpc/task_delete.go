@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -34,11 +35,12 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 	if err != nil {
 		return nil, err
 	}
-	pos, err := s.deleteOne(ctx, cmd, req.GetId())
-	if err != nil {
-		return nil, err
+	// Children can outlive the record of their parent.
+	pos, rejection := s.deleteOne(ctx, cmd, req.GetId())
+	if rejection != nil && !isTaskMissing(rejection) {
+		return nil, rejection
 	}
-	if err := s.deleteDescendants(ctx, descendants); err != nil {
+	if err := cmp.Or(s.deleteDescendants(ctx, descendants), rejection); err != nil {
 		return nil, err
 	}
 	return &taskraftv1.DeleteTaskResponse{Position: pos}, nil
@@ -99,7 +101,7 @@ func (s *Server) findDescendants(ctx context.Context, id uint64, isRepeat bool) 
 		r, _, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, parent)
 		var children []uint64
 		switch {
-		case isTaskMissing(err) && next == 0 && isRepeat:
+		case errorReason(err) == reason.Forgotten && next == 0 && (isRepeat || s.deletedError(ctx, id) == nil):
 			children, err = s.searchChildren(ctx, parent, 0)
 		case isTaskMissing(err):
 			continue

@@ -20,6 +20,12 @@ func TestDeletionReachesAllDescendants(t *testing.T) {
 		"dead": func(t *testing.T, m *testMaster, a *v1.Assignment) {
 			failAttempt(t, m, "flows", a, &v1.Failure{Error: "broken", Permanent: true})
 		},
+		"forgotten": func(t *testing.T, m *testMaster, a *v1.Assignment) {
+			if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: "flows", Settings: &v1.QueueSettings{RetainCount: new(uint64(0))}}); err != nil {
+				t.Fatal(err)
+			}
+			complete(t, m, "flows", a)
+		},
 		"restarted": func(t *testing.T, m *testMaster, a *v1.Assignment) {
 			failAttempt(t, m, "flows", a, &v1.Failure{Restart: new(v1.Restart)})
 			complete(t, m, "flows", startAttempt(t, m, "flows", 3))
@@ -44,13 +50,13 @@ func TestDeletionReachesAllDescendants(t *testing.T) {
 			loser := startAttempt(t, m, "losers", 1)
 			end(t, m, startAttempt(t, m, "flows", 2))
 
-			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); errorReason(err) != reason.NotTerminal || len(listIDs(t, m, "")) != 5 {
+			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); errorReason(err) != reason.NotTerminal || len(listIDs(t, m, "id>=2")) != 4 {
 				t.Errorf("while a child is stopping: got %v, and the tasks %v", err, listIDs(t, m, ""))
 			}
 			if _, err := m.FailTask(t.Context(), &v1.FailTaskRequest{WorkerId: "losers", BootId: "losers-boot", Failure: &v1.Failure{Task: loser.GetTask(), Fence: loser.GetFence()}}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); err != nil {
+			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); err != nil && (name != "forgotten" || errorReason(err) != reason.Forgotten) {
 				t.Fatal(err)
 			}
 			if left := listIDs(t, m, ""); !slices.Equal(left, []uint64{stranger}) {
