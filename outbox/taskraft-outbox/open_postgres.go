@@ -72,6 +72,8 @@ func postgresConfig(rest string, p parameters) (cfg *pgx.ConnConfig, searchPath 
 	if err := p.checkRemaining(); err != nil {
 		return nil, "", err
 	}
+	// Frameworks end a password at the last @. pgx would take the first, and show the rest as a host name.
+	rest = strings.Replace(rest, "@", "%40", max(strings.Count(rest, "@")-1, 0))
 	cfg, err = pgx.ParseConfig("postgres:" + rest + "?" + strings.ReplaceAll(query.Encode(), "+", "%20"))
 	if file, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, "", fmt.Errorf("read a file that the URL names: %w", file)

@@ -47,6 +47,7 @@ func TestFrameworkURLsAreParsed(t *testing.T) {
 		must(t, os.WriteFile(file, nil, 0o600))
 	}
 	for _, tt := range []struct{ url, want string }{
+		{"postgres://u:p@w@127.0.0.1/app", "u:p@w 127.0.0.1 5432 app path= map[]"},
 		{"postgis://u:p%23w@127.0.0.1/app?conn_max_age=600&currentSchema=a,b", "u:p#w 127.0.0.1 5432 app path=a,b map[]"},
 		{"postgres://u:p@%2Fvar%2Flib%2Fpostgresql/app", "u:p /var/lib/postgresql 5432 app path= map[]"},
 		{"postgresql://u:p@localhost/app?host=/run/postgresql&schema=My", `u:p /run/postgresql 5432 app path="My" map[]`},

@@ -11,6 +11,8 @@ func TestURL(t *testing.T) {
 		"https://host/?to=a@b&key=secret":            "https://xxxxx",
 		"user:secret@host:1":                         "xxxxx@host:1",
 		"https://host:1/path":                        "https://host:1/path",
+		"https://user:secret":                        "https://xxxxx",
+		"https://[::1]:1":                            "https://[::1]:1",
 		"ada@example.org":                            "ada@example.org",
 		"0 9 ? * MON":                                "0 9 ? * MON",
 		"":                                           "",
