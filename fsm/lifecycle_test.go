@@ -247,7 +247,7 @@ func lifeState(m *Machine) string {
 		return "PARK"
 	case t.IsBlocked():
 		return "KIDS"
-	case wasCancelledWithParent(t):
+	case WasCancelledWithParent(t):
 		return "ORPH"
 	case t.Attempts == 0 && !t.State.Terminal():
 		return [...]string{Scheduled: "SCHD", Ready: "REDY"}[t.State]

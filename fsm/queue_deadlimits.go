@@ -175,7 +175,7 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
 			t, _ := m.tasks.Get(id)
-			if t.Target() != nil || (state == Cancelled && !wasCancelledWithParent(t)) || m.recordClassOf(t) == pinnedRecord {
+			if t.Target() != nil || (state == Cancelled && !WasCancelledWithParent(t)) || m.recordClassOf(t) == pinnedRecord {
 				continue
 			}
 			if dead[t.Queue] == nil {

@@ -46,7 +46,7 @@ func classifyFinish(t *Task) finishKind {
 	switch {
 	case t.State == Succeeded:
 		return finishedSucceeded
-	case t.State == Dead, wasCancelledWithParent(t):
+	case t.State == Dead, WasCancelledWithParent(t):
 		return finishedDeadLetter
 	}
 	return finishedCancelled

@@ -56,7 +56,7 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 		return pinnedRecord
 	case t.State == Dead:
 		return deadLetter
-	case wasCancelledWithParent(t):
+	case WasCancelledWithParent(t):
 		return cancelledDependent
 	case pin == pinForRetry:
 		return keptForRetry

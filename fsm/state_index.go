@@ -111,7 +111,7 @@ func (m *Machine) removeFinishedTask(q *queueState, t *Task) {
 	if !t.Extras.IsPlain() {
 		m.broadcasts.removeTask(t)
 		m.uniqueKeys.removeTask(t)
-		m.dependencies.indexCancelledDependent(wasCancelledWithParent(t), false, t)
+		m.dependencies.indexCancelledDependent(WasCancelledWithParent(t), false, t)
 	}
 	m.indexRetained(q, t, &record.Absent)
 	if t.State == Dead {
@@ -193,7 +193,7 @@ func (m *Machine) updateOptionalFeatureIndexes(old, t *Task) {
 	m.indexPins(old, t)
 	m.indexBlobs(old, t)
 	m.dependencies.countTasksNeedingSuccess(old, t)
-	m.dependencies.indexCancelledDependent(wasCancelledWithParent(old), wasCancelledWithParent(t), t)
+	m.dependencies.indexCancelledDependent(WasCancelledWithParent(old), WasCancelledWithParent(t), t)
 	if old.IsBlocked() && !t.IsBlocked() {
 		delete(m.dependencies.pendingParentCountByTask, t.ID)
 	}

@@ -150,9 +150,9 @@ func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	return m.checkRetryOrMove(t, opts.change, opts.requesterToken)
 }
 
-// wasCancelledWithParent reports whether t was cancelled before it started, because a parent did
+// WasCancelledWithParent reports whether t was cancelled before it started, because a parent did
 // not succeed.
-func wasCancelledWithParent(t *Task) bool {
+func WasCancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 

@@ -111,3 +111,23 @@ func TestBulkRetriesCoverEvictedDeadLetters(t *testing.T) {
 		})
 	}
 }
+
+func TestBulkRetryBringsBackEvictedDependents(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "mail", true)
+	const chains = 6
+	for range chains {
+		parent := submit(t, m, &v1.TaskSpec{Queue: "mail"})
+		child := submit(t, m, &v1.TaskSpec{Queue: "mail", After: []uint64{parent}})
+		submit(t, m, &v1.TaskSpec{Queue: "mail", After: []uint64{child}})
+		if _, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: parent}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if resp, err := m.RetryDead(t.Context(), &v1.RetryDeadRequest{Filter: &v1.DeadFilter{Queue: "mail"}}); resp.GetCount() != chains || err != nil {
+		t.Fatalf("got %v, %v, want %d retried tasks", resp, err, chains)
+	}
+	if left := listIDs(t, m, "state=CANCELLED"); len(left) > 0 {
+		t.Errorf("the dependents %v are still cancelled", left)
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -32,6 +31,8 @@ type evictedTask struct {
 	id uint64
 	// followsOthers means that the retry depends on those of earlier tasks, which must come first.
 	followsOthers bool
+	// cancelledWith has the task's dependencies, if the failure of one has cancelled it.
+	cancelledWith []fsm.Parent
 }
 
 // retryEvicted retries the evicted tasks that match a filter, oldest first, and returns their number. With
@@ -47,30 +48,66 @@ func (s *Server) retryEvicted(ctx context.Context, f *taskFilter, each *taskraft
 	if countOnly {
 		return uint64(len(tasks)), nil
 	}
-	var retried atomic.Uint64
+	var retried []uint64
 	for len(tasks) > 0 {
 		n := 1
 		for n < min(len(tasks), commandsInFlight) && !tasks[n].followsOthers {
 			n++
 		}
 		var group errgroup.Group
-		for _, t := range tasks[:n] {
-			group.Go(func() error {
-				_, err := s.RetryTask(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
-				if err == nil {
-					retried.Add(1)
-				} else if !isSkippedInBulk(err) {
-					return err
-				}
-				return nil
+		wasRetried := make([]bool, n)
+		for i, t := range tasks[:n] {
+			group.Go(func() (err error) {
+				wasRetried[i], err = s.retryInBulk(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
+				return err
 			})
 		}
 		if err := group.Wait(); err != nil {
 			return 0, err
 		}
+		for i, t := range tasks[:n] {
+			if wasRetried[i] {
+				retried = append(retried, t.id)
+			}
+		}
 		tasks = tasks[n:]
 	}
-	return retried.Load(), nil
+	if len(retried) > 0 && s.retriesDependents(ctx, each.Dependents) {
+		err = s.retryEvictedDependents(ctx, retried, f.GetQueue(), start)
+	}
+	return uint64(len(retried)), err
+}
+
+// retryEvictedDependents retries the evicted tasks that were cancelled with one of the sorted parents, and
+// theirs. It stays within queue unless that is empty, because the caller's rights cover only the filter.
+func (s *Server) retryEvictedDependents(ctx context.Context, parents []uint64, queue string, start time.Time) error {
+	cancelled := &taskFilter{TaskFilter: &fsmpb.TaskFilter{States: []uint32{uint32(fsm.Cancelled)}, Queue: queue, First: parents[0] + 1}}
+	tasks, err := s.findEvicted(ctx, cancelled, s.node.ToStateTime(start.UnixNano()))
+	if err != nil {
+		return s.toStatus(err)
+	}
+	isRetried := make(map[uint64]bool, len(parents))
+	for _, id := range parents {
+		isRetried[id] = true
+	}
+	for _, t := range tasks {
+		if !slices.ContainsFunc(t.cancelledWith, func(p fsm.Parent) bool { return isRetried[p.Task] }) {
+			continue
+		}
+		if isRetried[t.id], err = s.retryInBulk(ctx, &taskraftv1.RetryTaskRequest{Id: t.id}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// retryInBulk retries one task, and reports whether it was not skipped.
+func (s *Server) retryInBulk(ctx context.Context, req *taskraftv1.RetryTaskRequest) (bool, error) {
+	_, err := s.RetryTask(ctx, req)
+	if isSkippedInBulk(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // isSkippedInBulk reports whether the error of a retry concerns only its task.
@@ -96,7 +133,11 @@ func (s *Server) findEvicted(ctx context.Context, f *taskFilter, start int64) (t
 					continue
 				}
 				followsOthers := r.Extras != nil && (len(r.Extras.After) > 0 || r.IsChild() || r.Extras.ConcurrencyKey != "")
-				tasks = append(tasks, evictedTask{r.ID, followsOthers})
+				t := evictedTask{id: r.ID, followsOthers: followsOthers}
+				if fsm.WasCancelledWithParent(r.Task) {
+					t.cancelledWith = r.Extras.After
+				}
+				tasks = append(tasks, t)
 			}
 		})
 		return err
