@@ -347,7 +347,7 @@ func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion)
 		old = m.passSignalsOn(old, unreceived)
 	}
 	t := old.WithAttemptEnded(EndedAttempt{Cause: cause, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
-	if old.State == Stopping {
+	if old.State == Stopping && old.StopCause == CauseTimedOut {
 		t.Failures-- // the timeout was counted when it passed
 	}
 	if pending {

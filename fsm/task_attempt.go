@@ -29,7 +29,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 	for i, it := range c.GetItems() {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbComplete, it.GetDigest()}
 		t, o := m.checkFence(r)
-		if o == StaleTimedOut && m.maySucceedLate(t, it) {
+		if (o == StaleTimedOut || o == TaskCancelled) && m.maySucceedLate(t, it) {
 			o = Accepted
 		}
 		switch {
@@ -52,12 +52,13 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// maySucceedLate reports whether a completion counts although its attempt has timed out. t is the
-// task of the completion, or nil. The work is then done, and no other attempt has started, so a
-// retry would only repeat it. A worker that does not supervise its handlers may also complete a
+// maySucceedLate reports whether a completion counts although its attempt has to stop. t is the
+// task of the completion, or nil. After a timeout, the work is then done, and no other attempt has started, so a
+// retry would only repeat it. A cancelled saga has to learn of its child's success, in order to undo it. A worker that does not supervise its handlers may also complete a
 // handler that has noticed the stop and left its work unfinished.
 func (m *Machine) maySucceedLate(t *Task, c *fsmpb.Completion) bool {
 	return t != nil && t.State == Stopping && t.Fence == c.GetFence() && t.Supervised &&
+		(t.StopCause != CauseCancelled || (m.isAwaitedByCancelledSaga(t) && len(c.GetSignals()) == 0)) && // a signal could make it run again
 		m.blobs.attemptOwns(t, c.GetResultBlob()) && m.blobs.attemptOwns(t, c.GetAttachments()...)
 }
 

@@ -153,6 +153,16 @@ func awaitsCancelledChildren(t *Task) bool {
 	return len(calls) > 0 && hasCancelledCall(t, calls[0])
 }
 
+// isAwaitedByCancelledSaga reports whether t was cancelled only because its workflow was, which waits
+// for t before it compensates. A child that compensates by itself does not count.
+func (m *Machine) isAwaitedByCancelledSaga(t *Task) bool {
+	if !t.IsChild() || t.Reason != ReasonCaller || t.MustCompensate() || t.AfterKill != 0 {
+		return false
+	}
+	caller, w := m.findWaitingCaller(t.Extras.Follows, t.ID)
+	return w != nil && hasCancelledCall(caller, w)
+}
+
 // graceOfStoppingChildren returns for how long a workflow has to wait at most, because the attempt with
 // this fence has cancelled running child tasks inside a saga. Otherwise a child's effect could follow
 // its compensation. It returns 0 if no such child is running any more.

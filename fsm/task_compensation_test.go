@@ -136,6 +136,34 @@ func TestChildrenCompensateFirst(t *testing.T) {
 	w.wantHistory(parent, "charge saga (cancelled) mail! hotel!")
 }
 
+func TestACancelledSagaLearnsOfItsChildsLateSuccess(t *testing.T) {
+	for name, tt := range map[string]struct {
+		stop *fsmpb.Command
+		want State
+	}{
+		"the saga is cancelled":  {cancelCmd("", 1), Succeeded},
+		"the saga is killed":     {killCmd("", 1), Cancelled},
+		"the child is cancelled": {cancelCmd("", 2), Cancelled},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorkflowTest(t)
+			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
+			parent := w.submit(&fsmpb.TaskSpec{})
+			w.suspendInSaga(parent, callWait("ship"))
+			child := parent + 1
+			fence := w.startAttempt(child)
+			w.do(tt.stop)
+			w.wantState(child, Stopping)
+			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: fence}))
+			w.wantState(child, tt.want)
+			if tt.want == Succeeded {
+				w.wantState(parent, Ready)
+				w.wantHistory(parent, "charge saga (cancelled) ship")
+			}
+		})
+	}
+}
+
 func TestAKillRunsNoCompensation(t *testing.T) {
 	for name, kill := range map[string]*fsmpb.Command{
 		"by id":     killCmd("", 1),

@@ -121,6 +121,8 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		if isLateSuccess && !t.onlyCompensates() {
 			t.Failures--
 		}
+		// A cancelled saga must hear that its child has done its work, or it would not undo that work.
+		isLateSuccess = isLateSuccess || (hasBlobs && t.Supervised && len(i.GetSignals()) == 0 && m.stopsForCancelledSaga(t))
 		switch {
 		case !current:
 		case t.State == Stopping && !isLateSuccess:

@@ -99,6 +99,16 @@ func (t *Task) precedesCancellation(w *wait) bool {
 	return t.onlyCompensates() && w.fence <= t.findStep(sagaSignal).fenceAtArrival
 }
 
+// stopsForCancelledSaga reports whether t is a child without a saga of its own, which is being stopped
+// because its parent has to compensate.
+func (m *Machine) stopsForCancelledSaga(t *Task) bool {
+	if t.State != Stopping || t.Stop != "cancelled" || t.Reason != "caller" || t.onlyCompensates() || t.AfterKill != "" {
+		return false
+	}
+	w := m.findCallWait(t.Follows, t.ID)
+	return w != nil && m.tasks[t.Follows].precedesCancellation(w)
+}
+
 // awaitCompensation queues a task without an attempt for its compensating run. That run waits for the
 // children that were cancelled with the task.
 func (m *Machine) awaitCompensation(t *Task) {
