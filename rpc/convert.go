@@ -279,6 +279,7 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 			a.FireTime = toTimestamp(x.FireTime)
 			a.Gpus = x.GPUs.Numbers()
 			a.Revision = x.Revision
+			a.IsChild = t.IsChild()
 			a.Traceparent, a.Tracestate = s.cfg.Tracing.attemptContext(t)
 			a.PayloadBlob = t.InputBlob()
 			a.TimeoutIsFinal = t.IsPastTimeLimit(t.Deadline)

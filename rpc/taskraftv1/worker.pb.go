@@ -2664,7 +2664,10 @@ type Assignment struct {
 	// The task runs to compensate, and the attempt before its cancellation was cut off by a crash or a shutdown. The saga's
 	// steps that the handler calls before it gets anything later than the cancellation may have had their effects. Run them
 	// again, so that they are recorded and compensated.
-	CutOff        bool `protobuf:"varint,81,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	CutOff bool `protobuf:"varint,81,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	// A workflow has started the task. If that workflow is cancelled inside a saga, it has to learn of finished work. So complete
+	// the task after a cancellation too, unless its handler has noticed the stop.
+	IsChild       bool `protobuf:"varint,82,opt,name=is_child,json=isChild,proto3" json:"is_child,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2947,6 +2950,13 @@ func (x *Assignment) GetRunsAlone() bool {
 func (x *Assignment) GetCutOff() bool {
 	if x != nil {
 		return x.CutOff
+	}
+	return false
+}
+
+func (x *Assignment) GetIsChild() bool {
+	if x != nil {
+		return x.IsChild
 	}
 	return false
 }
@@ -5459,7 +5469,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xb7\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xd2\n" +
 	"\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
@@ -5506,7 +5516,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x12timeout_is_default\x18O \x01(\bR\x10timeoutIsDefault\x12\x1d\n" +
 	"\n" +
 	"runs_alone\x18P \x01(\bR\trunsAlone\x12\x17\n" +
-	"\acut_off\x18Q \x01(\bR\x06cutOff\x1a9\n" +
+	"\acut_off\x18Q \x01(\bR\x06cutOff\x12\x19\n" +
+	"\bis_child\x18R \x01(\bR\aisChild\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +

@@ -186,6 +186,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.RunsAlone = f.Number() != 0
 		case 81:
 			m.CutOff = f.Number() != 0
+		case 82:
+			m.IsChild = f.Number() != 0
 		default:
 			return false
 		}
@@ -236,6 +238,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Bool(79, m.TimeoutIsDefault)
 	w.Bool(80, m.RunsAlone)
 	w.Bool(81, m.CutOff)
+	w.Bool(82, m.IsChild)
 	return true
 }
 
@@ -268,7 +271,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 309
+	return n + 312
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

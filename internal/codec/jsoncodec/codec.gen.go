@@ -258,6 +258,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"cut_off":`)
 		w.flag(m.CutOff)
 	}
+	if m.IsChild {
+		w.key(`"is_child":`)
+		w.flag(m.IsChild)
+	}
 	w.close('}')
 }
 

@@ -65,6 +65,32 @@ def test_slow_handler_runs_once_and_succeeds(task, platform, monkeypatch):
     assert (effects, submitted.record_sync().failures) == ([1], 0)
 
 
+@taskraft.task(queue="stopping")
+def ships_blindly() -> None:
+    effects.append(taskraft.attempt())
+    while not peer.wait(0.05):
+        pass
+
+
+@taskraft.task(queue="stopping")
+async def orders_shipping() -> None:
+    async with taskraft.Saga() as saga:
+        await ships_blindly.step("ship")
+        saga.on_failure("recall", effects.append, "recalled")
+
+
+def test_cancelled_saga_compensates_a_child_that_finishes():
+    with working(ships_blindly, orders_shipping):
+        order = orders_shipping.submit_sync()
+        until(lambda: effects, "the child runs")
+        order.cancel_sync()
+        until(lambda: effects[0]._stopping, "the child is stopped")  # reading `stopping` would count as noticing it
+        peer.set()
+        with pytest.raises(taskraft.TaskCancelled):
+            order.result_sync(30)
+    assert effects[1:] == ["recalled"]
+
+
 def sleep_in_steps(report=lambda: None) -> None:
     for _ in range(20):
         time.sleep(0.1)

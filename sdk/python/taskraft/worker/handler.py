@@ -113,7 +113,8 @@ def _forfeit(attempt: Attempt) -> Stopped | None:
     why = attempt._stopping
     if not why:
         return None
-    is_rejected = why == "cancelled" or (why == "timed_out" and attempt._feature_level < SUPERVISION)
+    may_be_compensated = attempt.assignment.get("is_child", False)  # a cancelled saga has to learn of its child's success
+    is_rejected = (why == "cancelled" and not may_be_compensated) or (why == "timed_out" and attempt._feature_level < SUPERVISION)
     return Stopped(why) if is_rejected or attempt._saw_stop or attempt._abandoned else None
 
 
