@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { type Attempt, Client, client, Permanent, type Submitted, type Task, task, TaskCancelled, TaskDead, type Wait } from "taskraft";
+import { type Attempt, Client, client, NoAnswer, Permanent, type Submitted, type Task, task, TaskCancelled, TaskDead, type Wait } from "taskraft";
 import { inline, replay } from "taskraft/testing";
 import { HUNG } from "../dist/worker/watchdog.js";
 import { flow, newKeys, PATIENCE, serve, useMaster } from "./flows.js";
@@ -131,6 +131,19 @@ const raced: Record<string, [Handler, string[]]> = {
   ],
 };
 
+/** Returns once the running attempt knows that its task is cancelled. Call it in a saga's step. */
+async function cancelSelf(attempt: Attempt): Promise<void> {
+  await client().task(attempt.task).cancel();
+  await until(() => (attempt as { deferral?: { until?: number } }).deferral?.until, "the cancellation");
+}
+
+/** Calls that are neither steps nor waits. */
+const sideCalls: Record<string, (attempt: Attempt) => unknown> = {
+  publish: (a) => a.publish("status", "charged"),
+  mayFinish: (a) => a.mayFinish("approve"),
+  progress: (a) => a.progress(0.5),
+};
+
 type Start = (t: TestContext, tasks: Task<any, unknown>[]) => void;
 
 const starts: Record<string, Start> = {
@@ -183,6 +196,66 @@ for (const [mode, start] of Object.entries(starts)) {
         });
         await shop.step(attempt, "ship");
       });
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["charge", "refund"]);
+    });
+
+    for (const [name, call] of Object.entries(sideCalls)) {
+      test(`a cancellation does not strike at ${name}`, async (t) => {
+        const shop = new Shop();
+        const sent = await submit(t, (attempt) =>
+          attempt.saga(async (onFailure) => {
+            await attempt.step("charge", () => cancelSelf(attempt).then(() => shop.effects.push("charge")));
+            await call(attempt);
+            onFailure("refund", () => shop.effects.push("refund"));
+            await shop.step(attempt, "ship");
+          }),
+        );
+        await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+        assert.deepEqual(shop.effects, ["charge", "refund"]);
+      });
+
+      test(`a failed saga does not stop a branch at ${name}`, async (t) => {
+        const shop = new Shop();
+        const sent = await submit(t, (attempt) =>
+          attempt.saga(async (onFailure) => {
+            const points = attempt.step("points", () => Promise.reject(new Permanent("no account")));
+            const pay = async (): Promise<void> => {
+              await attempt.step("charge", () => points.catch(() => setTimeout(20)).then(() => shop.effects.push("charge")));
+              await call(attempt);
+              onFailure("refund", () => shop.effects.push("refund"));
+            };
+            await Promise.all([pay(), points]);
+          }),
+        );
+        await assert.rejects(sent.result(PATIENCE), /no account/);
+        assert.deepEqual(shop.effects, ["charge", "refund"]);
+      });
+
+      test(`a saga that only ${name} follows is the last work of a cancelled task`, async (t) => {
+        const shop = new Shop();
+        const sent = await submit(t, async (attempt) => {
+          await shop.saga(attempt, "charge", () => 0);
+          await client().task(attempt.task).cancel();
+          await call(attempt);
+        });
+        await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+        assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+      });
+    }
+
+    test("a cancellation does not strike at an answer, and the caller does not get that answer", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, async (attempt) => {
+        const { answer } = await attempt.nextRequest("pay");
+        await attempt.saga(async (onFailure) => {
+          await attempt.step("charge", () => cancelSelf(attempt).then(() => shop.effects.push("charge")));
+          await answer("paid");
+          onFailure("refund", () => shop.effects.push("refund"));
+        });
+        await attempt.waitSignal("next");
+      });
+      await assert.rejects(sent.ask("pay", null, PATIENCE), NoAnswer);
       await assert.rejects(sent.result(PATIENCE), TaskCancelled);
       assert.deepEqual(shop.effects, ["charge", "refund"]);
     });
@@ -405,6 +478,52 @@ test("a cancelled task stops if a new step hides its saga, and compensates with 
   hasAudit = false;
   await sent.retry();
   await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+});
+
+/** Runs a step that has its effect, and in the first attempt lasts until a shutdown cuts it off. */
+function slowCharge(attempt: Attempt, shop: Shop): Promise<unknown> {
+  return attempt.step("charge", () => {
+    shop.effects.push("charge");
+    return setTimeout(attempt.number === 1 ? 600_000 : 0, undefined, { signal: attempt.signal });
+  });
+}
+
+test("a step that was cut off after a publish runs again, and is compensated", async (t) => {
+  const shop = new Shop();
+  const order = flow((attempt) =>
+    attempt.saga(async (onFailure) => {
+      await attempt.publish("status", "charging");
+      await slowCharge(attempt, shop);
+      onFailure("refund", () => shop.effects.push("refund"));
+      await shop.step(attempt, "ship");
+    }),
+  );
+  const first = serve(t, [order], { drainTimeout: 0.01 });
+  const sent = await order.submit();
+  await until(() => shop.effects.length > 0, "the step");
+  await first.stop();
+  await sent.cancel();
+  serve(t, [order]);
+  await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["charge", "charge", "refund"]);
+});
+
+test("a loop that only publishes does not keep a cancelled task from compensating", async (t) => {
+  const shop = new Shop();
+  const order = flow((attempt) =>
+    shop.saga(attempt, "charge", async () => {
+      while (!shop.effects.includes("undo charge")) {
+        await attempt.publish("status", "polling");
+        await setTimeout(20);
+      }
+    }),
+    { timeout: 3 },
+  );
+  serve(t, [order]);
+  const sent = await order.submit();
+  await until(() => shop.effects.length > 0, "the step");
+  await cancel(sent);
   assert.deepEqual(shop.effects, ["charge", "undo charge"]);
 });
 

@@ -75,11 +75,21 @@ export class Admission {
     }
   }
 
-  /** Resolves if the handler may publish a new value. That is no effect, so it may follow any error. */
-  async admitValue(): Promise<void> {
-    if (this.isEnding && this.#appliesTo(runningBlock())) {
-      await this.#holdForever();
+  /**
+   * Reports whether the calling branch skips a value or a reply, because its work is going to be undone. The branch
+   * continues to its next step or wait: it may have a compensation to add first, or a step that was cut off.
+   * `isNew`: no earlier run has got past this call.
+   */
+  skipsMessage(isNew: boolean): boolean {
+    const block = runningBlock();
+    if (!this.#appliesTo(block)) {
+      return block?.closed === true;
     }
+    if (this.session.history.cancelledAt !== undefined) {
+      block?.outwards.forEach((open) => (open.outlastsCancellation ||= isNew));
+      this.cancellation.reach(); // the branch may never get to a step or a wait
+    }
+    return this.isEnding;
   }
 
   /** The rules concern neither middleware nor the inside of a step. A closed block starts nothing anyway. */

@@ -11,7 +11,7 @@ export class Block {
   recorded: string | undefined;
   /** The position of the marker that has this error. */
   recordedAt: number | undefined;
-  /** Whether it has got a result that was recorded after the task's cancellation. */
+  /** Whether it was still running at the task's cancellation, as a later result or an unsent message shows. */
   outlastsCancellation = false;
   /** Called when `recorded` is set. */
   resume = (): void => undefined;

@@ -55,7 +55,9 @@ export class Publisher {
     this.#counts.set(name, number);
     const { count = 0, position = 0 } = this.#published.get(name) ?? {};
     if (number > count || this.flow.session.history.given >= position) {
-      await this.#send({ name, publish: number, ...result });
+      if (!this.#skips(number > count)) {
+        await this.#send({ name, publish: number, ...result });
+      }
     }
   }
 
@@ -146,28 +148,42 @@ export class Publisher {
     if (!this.#awaitsAnswer(signal)) {
       return;
     }
-    if (!runningStep() && runningBlock()?.closed) {
-      return never(); // the branch's saga has failed, and the code that handles that can still reply
+    const isUndone = (): boolean => runningBlock() !== undefined && this.#skips(true);
+    if (isUndone()) {
+      return; // the code that handles the failure of the branch's saga can still reply
     }
     this.#answered.add(signal);
     try {
-      await this.#afterRejections(signal.name, () => this.#recordReply(signal, outcome));
+      await this.#admitReply(signal.name);
+      if (isUndone()) {
+        this.#answered.delete(signal);
+        return;
+      }
+      await this.#skippedByReplays(signal.name, () => this.#recordReply(signal, outcome));
     } catch (e) {
       this.#answered.delete(signal); // the handler may try again, and only the first answer counts
       throw e;
     }
   }
 
-  async #send(message: Json): Promise<void> {
-    const { admission } = this.flow;
-    if (admission.isEnding) {
-      await admission.admitValue();
-    }
+  /** See Admission.skipsMessage. A saga that the handler has left open may also have to compensate. */
+  #skips(isNew: boolean): boolean {
+    const { admission, draining } = this.flow;
+    return admission.skipsMessage(isNew) || (draining && runningBlock() !== undefined);
+  }
+
+  #send(message: Json): Promise<void> {
     return this.#skippedByReplays(message.name, () => this.#record(message));
   }
 
-  /** Is `#skippedByReplays` for a new reply or verdict, which must not rest on a request that was rejected. */
+  /** Is `#skippedByReplays` for a new verdict. */
   async #afterRejections<T>(name: string, work: () => Promise<T>): Promise<T> {
+    await this.#admitReply(name);
+    return this.#skippedByReplays(name, work);
+  }
+
+  /** Resolves if the handler may give a new reply or verdict, which must not rest on a request that was rejected. */
+  async #admitReply(name: string): Promise<void> {
     const { replay, admission } = this.flow;
     if (replay.owes) {
       await replay.rejectionsRepeated();
@@ -175,7 +191,6 @@ export class Publisher {
     if (!admission.isOpen) {
       await admission.admit(`a reply to request "${name}"`);
     }
-    return this.#skippedByReplays(name, work);
   }
 
   /** Does work that a replay skips, and takes no time for. So no result may overtake the branch meanwhile. */

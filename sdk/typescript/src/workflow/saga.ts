@@ -349,12 +349,13 @@ export class Saga implements OpenSaga {
     if (this.#markerPosition !== undefined) {
       return replay.turn(this.#markerPosition);
     }
+    const patience = Math.min(TIMES.stall, (attempt.deadline - attempt.began) / 2);
     return replay.until(({ gap, quiet }) => {
       const passedBefore = gap && (undos.size > 0 ? undos.has(gap.name) : !session.history.compensates);
       if ((this.#compensating && !again) || passedBefore) {
         return true;
       }
-      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(TIMES.stall));
+      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(patience));
     });
   }
 

@@ -248,14 +248,14 @@ export class Workflow {
   }
 
   publish(name: string, value: unknown): Durable<any> {
-    return this.#operation(async () => {
+    return this.#sideOperation(async () => {
       this.#check("STEP_RUN", name);
       await this.publisher.publish(name, value);
     });
   }
 
   mayFinish(name: string): Durable<any> {
-    return this.#operation(async () => {
+    return this.#sideOperation(async () => {
       this.#check(SIGNAL, name);
       await this.replay.preparing(this.session.need("mayFinish", KEPT_HANDLERS));
       return this.replay.signals.mayFinish(name);
@@ -639,8 +639,13 @@ export class Workflow {
     }, name);
   }
 
+  /** Is `#operation` for a call that is no work of the handler, and so has no bearing on which sagas compensate. */
+  #sideOperation(run: () => Promise<unknown>): Durable<any> {
+    return this.#operation(run, undefined, false);
+  }
+
   /** `name` is that of a step or a wait of the handler. */
-  #operation(run: (promise: Durable<unknown>) => Promise<unknown>, name?: string): Durable<any> {
+  #operation(run: (promise: Durable<unknown>) => Promise<unknown>, name?: string, isWork = true): Durable<any> {
     const { running } = this.attempt;
     const { history } = this.session;
     if (!runningStep()) {
@@ -670,8 +675,10 @@ export class Workflow {
         act();
       }
     };
-    this.replay.progress();
-    if (this.hasSaga) {
+    if (isWork || !(this.admission.isEnding || promise.block?.closed)) {
+      this.replay.progress(); // otherwise, a loop that only publishes would keep the sagas from compensating
+    }
+    if (isWork && this.hasSaga) {
       this.sagas.noteOperation(promise.block, name);
     }
     void unobserved(() =>
