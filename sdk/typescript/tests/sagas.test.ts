@@ -200,6 +200,30 @@ for (const [mode, start] of Object.entries(starts)) {
       assert.deepEqual(shop.effects, ["charge", "refund"]);
     });
 
+    test("a cancellation lets a step run its nested steps, also after the step beside it has ended", async (t) => {
+      const shop = new Shop();
+      const sent = await submit(t, (attempt) =>
+        attempt.saga(async (onFailure) => {
+          const cancelling = Promise.withResolvers<void>();
+          const pay = async (): Promise<void> => {
+            await attempt.step("charge", () => cancelSelf(attempt).then(() => shop.effects.push("charge")));
+            cancelling.resolve();
+            await setTimeout(100);
+            attempt.signal.throwIfAborted();
+            await shop.step(attempt, "receipt");
+            await shop.step(attempt, "mail");
+          };
+          await Promise.all([
+            attempt.step("points", () => cancelling.promise).then(() => onFailure("undo points", () => shop.effects.push("undo points"))),
+            attempt.step("pay", pay).then(() => onFailure("refund", () => shop.effects.push("refund"))),
+          ]);
+          await shop.step(attempt, "ship");
+        }),
+      );
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["charge", "receipt", "mail", "refund", "undo points"]);
+    });
+
     for (const [name, call] of Object.entries(sideCalls)) {
       test(`a cancellation does not strike at ${name}`, async (t) => {
         const shop = new Shop();

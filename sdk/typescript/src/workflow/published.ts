@@ -224,7 +224,7 @@ export class Publisher {
     }
     const sealed = message.error ? message : (attempt.sealer?.seal(message) ?? message);
     const outcome = await attempt.request(isLarge(sealed.result) ? { ...sealed, result_blob: "" } : sealed);
-    if (outcome === "STEP_VOID" && session.sagaSteps.running > 0 && !attempt.stopReason) {
+    if (session.sagaSteps.mayBeCancellation(outcome)) {
       if (runningStep()) {
         return; // a cancelled task publishes nothing, but the step has to run to its end
       }

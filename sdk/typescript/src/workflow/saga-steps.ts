@@ -28,6 +28,11 @@ export class SagaSteps {
     }
   }
 
+  /** Reports whether the masters' answer to a request may be due to a cancellation that waits for the running steps. */
+  mayBeCancellation(outcome: string): boolean {
+    return outcome === "STEP_VOID" && this.running > 0 && !this.attempt.stopReason;
+  }
+
   /** Is called when the masters have rejected a request. A cancellation may be the cause, so the steps end first. */
   async outlast(): Promise<void> {
     if (this.running > 0 && !this.attempt.stopReason) {

@@ -208,10 +208,7 @@ export class Step {
       tried = await replay.running(() => this.flow.leftovers.during(this.promise, () => this.#try(index, index - first)));
     } finally {
       replay.barriers.delete(this.name);
-      if (this.#defersCancellation) {
-        this.#defersCancellation = false;
-        session.sagaSteps.end();
-      }
+      this.#endDeferral();
     }
     if (!tried) {
       return never();
@@ -234,6 +231,14 @@ export class Step {
     const requested = intention instanceof RetryAfter ? retrySeconds(intention.seconds) : undefined;
     await this.#backOff(index, requested ?? delay(policy!, index - first));
     return this.#run(index + 1, first);
+  }
+
+  /** Lets a cancellation proceed, as far as this step is concerned. */
+  #endDeferral(): void {
+    if (this.#defersCancellation) {
+      this.#defersCancellation = false;
+      this.flow.session.sagaSteps.end();
+    }
   }
 
   /** In a replay test, a new step is a wait that never ends, so that other branches get as far as they can. */
@@ -328,7 +333,7 @@ export class Step {
     flow.admission.unrecorded.delete(name);
     step.elapsed = duration(now() - began);
     step.concurrent_failures = flow.failed - failed || undefined;
-    return { step, error, ...(await record(flow, step)) };
+    return { step, error, ...(await record(flow, step, () => this.#endDeferral())) };
   }
 
   /**
@@ -449,8 +454,13 @@ export class Step {
   }
 }
 
-/** @internal Has the masters record a step. `turn` resolves when the handler may see it. */
-export async function record(flow: Workflow, step: Json): Promise<{ turn: Promise<void> }> {
+/**
+ * @internal Has the masters record a step. `turn` resolves when the handler may see it.
+ *
+ * The masters record the step of a cancelled task, but answer as if its attempt were lost. That must not stop the running
+ * steps of sagas. `endDeferral` takes the calling step out of those.
+ */
+export async function record(flow: Workflow, step: Json, endDeferral?: () => void): Promise<{ turn: Promise<void> }> {
   const { session, replay } = flow;
   const announcing = replay.over ? undefined : session.announceSaga();
   if (announcing) {
@@ -466,7 +476,16 @@ export async function record(flow: Workflow, step: Json): Promise<{ turn: Promis
   replay.unconfirmed.add(position);
   try {
     const sealed = step.error ? step : (attempt.sealer?.seal(step) ?? step);
-    session.confirm(step.name, await attempt.request(history.weigh(sealed, session.knows(LONG_HISTORIES))));
+    const outcome = await attempt.request(history.weigh(sealed, session.knows(LONG_HISTORIES)));
+    if (session.sagaSteps.mayBeCancellation(outcome)) {
+      if (runningStep()) {
+        return { turn: replay.turn(position) }; // the step around this one has to run to its end
+      }
+      endDeferral?.();
+      replay.unconfirmed.delete(position); // the nested steps of the others must get their turns
+      await session.sagaSteps.outlast();
+    }
+    session.confirm(step.name, outcome);
     return { turn: replay.turn(position) };
   } finally {
     replay.unconfirmed.delete(position);
