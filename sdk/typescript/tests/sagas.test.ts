@@ -533,6 +533,64 @@ test("a step that was cut off after a publish runs again, and is compensated", a
   assert.deepEqual(shop.effects, ["charge", "charge", "refund"]);
 });
 
+/** Ways in which a saga ends while its charge is running. `fail` is recorded before the attempt is cut off. */
+const besideCharge: Record<string, (attempt: Attempt, shop: Shop, fail: () => Promise<unknown>) => Promise<unknown>> = {
+  "fails in an async function": (a, shop, fail) =>
+    a.saga((onFailure) => {
+      const pay = async (): Promise<void> => {
+        await slowCharge(a, shop);
+        onFailure("refund", () => shop.effects.push("refund"));
+        await shop.step(a, "ship");
+      };
+      return Promise.all([pay(), fail()]);
+    }),
+  "fails in Promise.all": (a, shop, fail) =>
+    a.saga((onFailure) => Promise.all([fail(), slowCharge(a, shop).then(() => onFailure("refund", () => shop.effects.push("refund")))])),
+  "loses a race": (a, shop, fail) => {
+    const paying = a.saga((onFailure) => slowCharge(a, shop).then(() => onFailure("refund", () => shop.effects.push("refund"))));
+    return Promise.race([paying, fail().catch(() => undefined)]).then(() => a.sleep("next", 0));
+  },
+};
+
+for (const [how, handler] of Object.entries(besideCharge)) {
+  for (const isCancelled of [false, true]) {
+    test(`a saga that ${how} repeats and compensates the step that was cut off${isCancelled ? ", after a cancellation" : ""}`, async (t) => {
+      const shop = new Shop();
+      let hasFailed = false;
+      const order = flow((attempt) => {
+        const points = (): Promise<never> => until(() => shop.effects.length > 0, "the charge").then(() => Promise.reject(new Permanent("no account")));
+        return handler(attempt, shop, () => attempt.step("points", points).finally(() => (hasFailed = true)));
+      });
+      const first = serve(t, [order], { drainTimeout: 0.01 });
+      const sent = await order.submit();
+      await until(() => hasFailed, "the failure");
+      await first.stop();
+      if (isCancelled) {
+        await sent.cancel();
+      }
+      serve(t, [order]);
+      await sent.result(PATIENCE).catch((e: unknown) => assert.ok(e instanceof TaskCancelled || e instanceof TaskDead));
+      assert.deepEqual(shop.effects, ["charge", "charge", "refund"]);
+    });
+  }
+}
+
+test("a replay does not repeat the failed step of a saga after which the handler has continued", async (t) => {
+  const shop = new Shop();
+  const order = flow(async (attempt) => {
+    const charge = (): Promise<never> => setTimeout(50).then(() => Promise.reject(new Error(`down ${shop.effects.push("charge")}`)));
+    const points = (): Promise<never> => Promise.reject(new Permanent("no account"));
+    await attempt.saga(() => Promise.all([attempt.step("charge", charge), attempt.step("points", points)])).catch(() => undefined);
+    await attempt.waitSignal("next");
+  });
+  serve(t, [order], { maxKept: 0 });
+  const sent = await order.submit();
+  await waitsFor(sent, "next");
+  await sent.signal("next");
+  await sent.result(PATIENCE);
+  assert.deepEqual(shop.effects, ["charge"]);
+});
+
 test("a loop that only publishes does not keep a cancelled task from compensating", async (t) => {
   const shop = new Shop();
   const order = flow((attempt) =>

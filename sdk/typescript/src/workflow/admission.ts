@@ -44,6 +44,7 @@ export class Admission {
   /** Follows the races of a step or a call. Its result is going to be recorded, and would win those races in a replay. */
   watchRaces(promise: Durable<unknown>, isUnfinished: () => boolean, describe: () => string): void {
     promise.raceEnded = (isReplayable) => {
+      promise.lostAt = this.session.history.given;
       if (isReplayable) {
         this.#outrun.delete(promise);
       } else if (isUnfinished() && !this.session.attempt.stopReason) {

@@ -13,6 +13,10 @@ export class Block {
   recordedAt: number | undefined;
   /** Whether it was still running at the task's cancellation, as a later result or an unsent message shows. */
   outlastsCancellation = false;
+  /** The latest position that the handler had got when the block was stopped. */
+  stoppedAt = Infinity;
+  /** Whether its saga has finished waiting for its running steps. */
+  isCompensating = false;
   /** Called when `recorded` is set. */
   resume = (): void => undefined;
 
@@ -23,6 +27,11 @@ export class Block {
   /** Whether no step or wait may start here. */
   get closed(): boolean {
     return this.outwards.some((block) => block.stopped);
+  }
+
+  /** Whether it is closed, but no run has begun to compensate, so that the result of a step still counts. */
+  get awaitsSteps(): boolean {
+    return this.closed && this.outwards.every((block) => block.recorded === undefined && !block.isCompensating);
   }
 
   /** What the name of its marker says. */

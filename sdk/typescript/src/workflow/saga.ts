@@ -1,7 +1,7 @@
 /** Compensation: undoing earlier steps when a later one fails permanently, or the saga is cancelled. */
 
 import { cut } from "../core/describe.js";
-import { Permanent, Stopped } from "../core/errors.js";
+import { Permanent, Stopped, type StopReason } from "../core/errors.js";
 import { permanentIn } from "../core/intentions.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { CONTENT_TYPE, encode } from "../core/values.js";
@@ -29,7 +29,6 @@ type Body = (onFailure: OnFailure) => unknown;
 export class Saga implements OpenSaga {
   readonly block = new Block(runningBlock());
   readonly isNested = runningStep() !== undefined;
-  #compensating = false;
   /** Why the SDK has made it compensate. */
   #interruption: string | undefined;
   #wake = (): void => undefined;
@@ -278,14 +277,16 @@ export class Saga implements OpenSaga {
     const { flow } = this;
     const block = this.block;
     if (flow.attempt.stopping) {
-      const stopped = new Stopped(flow.attempt.stopping); // the next attempt decides
-      flow.sagas.failure ??= { error: stopped };
-      return stopped;
+      return this.#leaveToNextAttempt(flow.attempt.stopping);
     }
     const own = isFinal(error) ? (permanentIn(error) ?? error).message : undefined;
     // Of a step's own error, a replay has only the text.
     const fromStep = [...flow.permanent.values()].some((failure) => textOfTry(failure.error) === cut(own ?? "", MAX_ERROR));
-    await this.#stop(own ?? "");
+    await this.#stop();
+    if (flow.attempt.stopping) {
+      return this.#leaveToNextAttempt(flow.attempt.stopping); // a step may have been cut off, and has to run again first
+    }
+    await this.#recordFailure(own ?? "");
     if (block.undos.size === 0 && flow.cancelling && !this.isNested) {
       await flow.applyCancels("saga"); // a child that has succeeded unnoticed adds its compensation in the replay
     }
@@ -325,6 +326,12 @@ export class Saga implements OpenSaga {
     return same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
   }
 
+  #leaveToNextAttempt(reason: StopReason): Stopped {
+    const stopped = new Stopped(reason);
+    this.flow.sagas.failure ??= { error: stopped };
+    return stopped;
+  }
+
   /** Runs one compensation as a step. Once an outer saga has taken over, this saga only replays its recorded ones. */
   #undo(name: string, undo: () => unknown): Promise<unknown> {
     const { flow } = this;
@@ -352,18 +359,19 @@ export class Saga implements OpenSaga {
     const patience = Math.min(TIMES.stall, (attempt.deadline - attempt.began) / 2);
     return replay.until(({ gap, quiet }) => {
       const passedBefore = gap && (undos.size > 0 ? undos.has(gap.name) : !session.history.compensates);
-      if ((this.#compensating && !again) || passedBefore) {
+      if ((this.block.isCompensating && !again) || passedBefore) {
         return true;
       }
       return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(patience));
     });
   }
 
-  /** Ends the block's other branches, and records that the saga is compensating. */
-  async #stop(text: string): Promise<void> {
-    const { session, replay, permanent } = this.flow;
+  /** Ends the block's other branches. */
+  async #stop(): Promise<void> {
+    const { session, replay } = this.flow;
     const block = this.block;
     block.stopped = true;
+    block.stoppedAt = session.history.given;
     if (replay.suspender.suspended) {
       await replay.until(() => true);
     }
@@ -372,8 +380,14 @@ export class Saga implements OpenSaga {
       await this.#settled();
     }
     block.waits.forEach((wait) => wait.cancel());
-    this.#compensating = true;
+    block.isCompensating = true;
     replay.suspender.mustReplay ||= this.flow.cancelling; // only a replay finds a child that has succeeded unnoticed
+  }
+
+  /** Records the errors of the block's steps, and that the saga is compensating. */
+  async #recordFailure(text: string): Promise<void> {
+    const { session, replay, permanent } = this.flow;
+    const { block } = this;
     await replay.running(async () => {
       // A step without a policy could otherwise succeed in a later attempt.
       for (const [name, failure] of permanent) {

@@ -34,6 +34,8 @@ export class Session {
   readonly reruns = new Reruns(this.history);
   /** When the history was last brought up to date. */
   updated = now();
+  /** Whether the handler was kept, and has continued in a later attempt. */
+  hasResumed = false;
   /** Counts sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it. */
   compensating = 0;
   /** By name: the compensations that have been started. A saga that takes over from an inner one awaits the same step. */
@@ -54,6 +56,7 @@ export class Session {
     const { sealer } = this.attempt;
     const { steps = [], waits } = assignment;
     this.attempt.follow(assignment);
+    this.hasResumed = true;
     this.history.extend({ steps: sealer ? steps.map((step: Json) => sealer.openOwn(step)) : steps, waits });
     this.updated = now();
   }

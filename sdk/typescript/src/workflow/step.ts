@@ -45,6 +45,10 @@ export class Step {
   /** Whether it was called after the handler was told to stop, as for a cleanup. */
   #afterStop = false;
   #defersCancellation = false;
+  /** Whether it belongs to a saga, and an earlier attempt may have been running it. */
+  #mayHaveRun = false;
+  /** Whether its next try starts although its saga has failed. */
+  #isOwedToSaga = false;
   /** The failed tries that another try has followed. */
   readonly #retried: Json[] = [];
   /** The position of the marker of reruns.ts that names it. */
@@ -144,7 +148,12 @@ export class Step {
     const { replay, attempt, session } = this.flow;
     const { running } = attempt;
     if (!this.#nested && replay.behind) {
+      this.#mayHaveRun ||= this.#followsLostAttempt();
       await replay.caughtUp();
+    }
+    this.#isOwedToSaga = attempt.running === running && this.#isAwaitedBySaga();
+    if (this.#isOwedToSaga) {
+      return;
     }
     if (!this.#nested && session.history.steps.length > 0 && promise.abandoned) {
       replay.detours.delete(this.name);
@@ -153,6 +162,29 @@ export class Step {
     if (promise.block?.closed || attempt.running !== running) {
       await never();
     }
+  }
+
+  /** Is called in a replay. It reports whether the step's saga is open here, and an earlier attempt may have got this far. */
+  #followsLostAttempt(): boolean {
+    const { history, hasResumed, attempt } = this.flow.session;
+    if (this.promise.block?.closed !== false || hasResumed) {
+      return false;
+    }
+    return history.cancelledAt === undefined || (attempt.assignment.cut_off === true && history.given < history.cancelledAt);
+  }
+
+  /**
+   * Reports whether the step's saga has failed in the replay, and may have been waiting for this step when an attempt was
+   * cut off. The step then runs again, so that its branch can add a compensation.
+   */
+  #isAwaitedBySaga(): boolean {
+    const { session, replay } = this.flow;
+    const { block, lostAt } = this.promise;
+    if (!this.#mayHaveRun || !block?.awaitsSteps) {
+      return false;
+    }
+    const hadLostBefore = this.promise.abandoned && block.outwards.every(({ stoppedAt }) => lostAt < stoppedAt);
+    return !hadLostBefore && new Frontier(session, replay.signals).isEmpty;
   }
 
   /** Returns why the task has to be suspended for a moment before a try, if it has to. */
@@ -176,7 +208,7 @@ export class Step {
     const isDue = this.#marker !== undefined && (await this.#awaitRerun(this.#marker));
     while (!isDue && !this.#isClear()) {
       await this.#wanted();
-      if (replay.owes && this.#marker !== undefined) {
+      if (replay.owes ? this.#marker !== undefined : this.#isOwedToSaga) {
         break;
       }
       if (replay.owes) {
@@ -187,7 +219,7 @@ export class Step {
         await admission.admit(`step "${this.name}"`, this.promise, this.name);
         await this.#wanted();
       }
-      const reason = await this.#reasonToCatchUp();
+      const reason = this.#isOwedToSaga ? undefined : await this.#reasonToCatchUp();
       if (!reason) {
         break;
       }
@@ -289,11 +321,14 @@ export class Step {
         await held;
       }
     }
-    if (this.promise.block?.closed) {
+    const isOwed = this.#isOwedToSaga || this.#isAwaitedBySaga();
+    this.#isOwedToSaga = false;
+    this.#mayHaveRun = false;
+    if (this.promise.block?.closed && !isOwed) {
       session.history.count--;
       return undefined;
     }
-    if (flow.draining && !this.#nested && !this.compensation) {
+    if (flow.draining && !this.#nested && !this.compensation && !isOwed) {
       session.history.count--;
       throw new Error(`step "${name}" was not started: the handler has failed`);
     }

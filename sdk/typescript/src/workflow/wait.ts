@@ -35,6 +35,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   abandon = (): void => undefined;
   /** The saga in which it was made. */
   block: Block | undefined;
+  /** The latest position that the handler had got when its last race ended. */
+  lostAt = -1;
   /** Called when the handler may have begun to await it. */
   changed = (): void => undefined;
   /** Called when a combinator that depends on it has settled. See Trace.onSettled. */
