@@ -10,6 +10,7 @@ import { threw } from "../dist/worker/report.js";
 
 const group = (...errors: unknown[]): Error => new AggregateError(errors, "several");
 const causedBy = (cause: unknown): Error => new Error("wrapped", { cause });
+const alternatives = (...errors: unknown[]): Promise<Error> => Promise.any(errors.map((e) => Promise.reject(e))).catch((e: Error) => e);
 const circle = causedBy(undefined);
 circle.cause = causedBy(circle);
 
@@ -30,6 +31,11 @@ const effects: Record<string, [Error, object]> = {
   "the outer intention": [new RetryAfter(3, "later", { cause: new Permanent("no") }), { retry_after: "3s" }],
   "no cause of the SDK's errors": [new TaskraftError("a call has failed", { cause: new Permanent("no") }), {}],
   "no failed try's intention": [new StepFailed("charge", "429", { cause: new Snooze(5) }), { permanent: true }],
+  "an alternative that snoozes": [await alternatives(new Permanent("no"), new Snooze(5)), { snooze: true, retry_after: "5s" }],
+  "an alternative with an ordinary error": [causedBy(await alternatives(causedBy(new Permanent("no")), new Error())), {}],
+  "only permanent alternatives": [await alternatives(new Permanent("no"), group(new Error(), new Permanent("no"))), { permanent: true }],
+  "nested alternatives": [await alternatives(new Permanent("no"), await alternatives(new Permanent("no"), new RetryAfter(7))), { retry_after: "7s" }],
+  "Permanent beside alternatives": [group(await alternatives(new Snooze(5)), new Permanent("no")), { permanent: true }],
   "causes in a circle": [circle, {}],
 };
 

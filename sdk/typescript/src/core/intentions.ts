@@ -13,9 +13,15 @@ export const INTENTION = Symbol("intention");
 
 /**
  * @internal Returns the error if it is an intention, or else the strongest one among its `errors` and causes, at any
- * depth. The cause of a TaskraftError does not count, such as the last try's error behind a StepFailed. It never throws.
+ * depth. The cause of a TaskraftError does not count, such as the last try's error behind a StepFailed. The error of
+ * Promise.any is permanent only if all its members are. It never throws.
  */
 export function intentionIn(error: unknown): Error | undefined {
+  return searchIntention(error, new Map());
+}
+
+/** `alternatives` has the errors of Promise.any that the search has reached, with the intentions that count in each. */
+function searchIntention(error: unknown, alternatives: Map<Error, unknown[]>): Error | undefined {
   let strongest: Error | undefined;
   const reached = new Set([error]);
   for (const one of reached) {
@@ -29,7 +35,8 @@ export function intentionIn(error: unknown): Error | undefined {
         reached.add(one[INTENTION]);
       } else if (!(one instanceof TaskraftError) && reached.size < MAX_ERRORS) {
         const { errors } = one as Partial<AggregateError>;
-        for (const member of Array.isArray(errors) ? errors : []) {
+        const members = isFromPromiseAny(one) ? intentionsOfAlternatives(one, alternatives) : errors;
+        for (const member of Array.isArray(members) ? members : []) {
           reached.add(member);
         }
         reached.add(one.cause);
@@ -39,6 +46,22 @@ export function intentionIn(error: unknown): Error | undefined {
     }
   }
   return strongest;
+}
+
+/** Only the engine's message tells the error of Promise.any from a group of errors. Bun's engine gives it none. */
+function isFromPromiseAny(error: Error): error is AggregateError {
+  return error instanceof AggregateError && (error.message === "All promises were rejected" || (error.message === "" && "Bun" in globalThis));
+}
+
+/** Returns the intentions of the members, without the permanent ones if a retry may help another member. */
+function intentionsOfAlternatives(error: AggregateError, known: Map<Error, unknown[]>): unknown[] {
+  if (!known.has(error)) {
+    known.set(error, []); // a member may lead back to the error
+    const intentions = error.errors.map((member) => searchIntention(member, known));
+    const retryable = intentions.filter((intention) => !(intention instanceof Permanent));
+    known.set(error, retryable.length > 0 ? retryable : intentions);
+  }
+  return known.get(error)!;
 }
 
 /** @internal Returns the Permanent that rules out a retry after an error, if there is one. */
