@@ -295,6 +295,91 @@ for (const [when, people] of [["two children", ["ada", "bob"]], ["one child", ["
   });
 }
 
+type Branching = (attempt: Attempt, transfer: (to: string) => Promise<void>) => unknown;
+
+const PAYEES = ["ada", "bob"];
+
+const floatingSteps: Record<string, Branching> = {
+  "in forEach": (_, transfer) => PAYEES.forEach(transfer),
+  "in an awaited map": async (_, transfer) => void (await PAYEES.map(transfer)),
+  "after a step": ({ step }, transfer) => step("list", () => PAYEES).then((payees) => payees.forEach(transfer)),
+  "that fail": ({ step }) => PAYEES.forEach(async (to) => void (await step(to, () => Promise.reject(new Error("down"))))),
+  "in a saga": ({ saga }, transfer) => saga(() => PAYEES.forEach(transfer)),
+  "in sagas": ({ saga }, transfer) => PAYEES.forEach(async (to) => void (await saga(() => transfer(to)))),
+  "before a restart": ({ restart }, transfer) => {
+    PAYEES.forEach(transfer);
+    return restart();
+  },
+};
+
+const unanswered = flow(() => 0);
+
+/** Resolves with the first result of some functions. */
+function handWrittenRace(...racers: (() => Promise<unknown>)[]): Promise<unknown> {
+  return new Promise((resolve) => racers.forEach(async (racer) => resolve(await racer())));
+}
+
+const coordinatedBranches: Record<string, Branching> = {
+  "Promise.all": (_, transfer) => Promise.all(PAYEES.map(transfer)),
+  "a race with a value": (_, transfer) => Promise.race([...PAYEES.map(transfer), "cached"]),
+  "a hand-written race of steps": (_, transfer) => handWrittenRace(() => transfer("ada"), () => transfer("bob")),
+  "a hand-written race of a child": ({ callTask, sleep }) => handWrittenRace(() => callTask("slow", unanswered.call()), () => sleep("limit", 0)),
+  "a hand-written race that its first branch wins": (a) => handWrittenRace(() => a.sleep("limit", 0), () => a.callTask("slow", unanswered.call())),
+  "a hand-written race with then": ({ callTask, sleep }) =>
+    new Promise((resolve) => {
+      void (async () => resolve(await callTask("slow", unanswered.call())))();
+      void sleep("limit", 0).then(resolve);
+    }),
+  "a queue that starts the next branch": (_, transfer) =>
+    new Promise<void>((resolve) => {
+      const work = async (index: number): Promise<void> => {
+        await transfer(`payee ${index}`);
+        resolve();
+        void work(index + 1);
+      };
+      void work(0);
+    }),
+  "a queue with two branches": ({ step }) =>
+    new Promise<void>((resolve) => {
+      const work = async (index: number): Promise<void> => {
+        await step(`pay ${index}`, () => setTimeout(index === 0 ? 0 : 100));
+        resolve();
+        void work(index + 2);
+      };
+      [0, 1].forEach(work);
+    }),
+};
+
+/** Returns a workflow whose branches run two steps each. */
+function branching(handler: Branching): Task<undefined, unknown> {
+  return flow((attempt) =>
+    handler(attempt, async (to) => {
+      await attempt.step(`debit ${to}`, () => 0);
+      await attempt.step(`credit ${to}`, () => 0);
+    }),
+  );
+}
+
+for (const [where, handler] of Object.entries(floatingSteps)) {
+  test(`a handler stops that does not await its steps ${where}`, async (t) => {
+    const hasty = branching(handler);
+    serve(t, [hasty]);
+    for (let run = 0; run < 2; run++) {
+      await assert.rejects(hasty.run(undefined, PATIENCE), /has (returned|restarted) without awaiting the async function that runs (step|a saga)/);
+    }
+  });
+}
+
+for (const [how, handler] of Object.entries(coordinatedBranches)) {
+  test(`a handler passes that waits for its branches with ${how}`, async (t) => {
+    const careful = branching(handler);
+    serve(t, [careful]);
+    for (let run = 0; run < 3; run++) {
+      await careful.run(undefined, PATIENCE);
+    }
+  });
+}
+
 test("a child in an async function that loses a race passes, also beside a background branch", async (t) => {
   const unserved = flow(() => 0);
   for (const hasBackground of [false, true]) {

@@ -79,7 +79,7 @@ export class Execution {
     handlersWithWaits.add(this.#handler);
   }
 
-  /** Begins to follow races only if the step that is being called goes into one, so that a sequence of steps stays fast. */
+  /** Begins to follow races only if the step that is being called goes into one or floats, so that a sequence of steps stays fast. */
   expectStep(): void {
     if (this.#unhook) {
       return;
@@ -88,7 +88,8 @@ export class Execution {
     const release = left > 0 ? useHooks() : undefined;
     probesLeft.set(this.#handler, Math.max(left - 1, 0));
     afterRunningCode((hasCombined) => {
-      if (hasCombined && this.attempt.running === this) {
+      const hasBranches = hasCombined || this.attempt.workflow?.branches.hasFloatingWork === true;
+      if (hasBranches && this.attempt.running === this) {
         probesLeft.set(this.#handler, Infinity);
         this.expectWaits();
       }
@@ -144,10 +145,13 @@ export class Execution {
     const { attempt } = this;
     const flow = attempt.assignment.steps?.length > 0 ? attempt.flow : attempt.workflow;
     const again = (): void => this.#conclude(returned, outcome);
+    const floating = returned && !this.settled ? flow?.checkFloatingSteps("returned") : undefined;
     flow?.replay.suspender.noteActivity();
     if (!flow || attempt.finished) {
       this.leave();
       this.#settle(returned, outcome);
+    } else if (floating) {
+      this.#conclude(false, floating);
     } else if (flow.replay.suspender.suspended) {
       void flow.replay.until(() => true).then(again);
     } else if (flow.session.history.cancelledAt !== undefined) {

@@ -24,6 +24,7 @@ let unsubscribed: object[] = []; // pending promises since the microtask began, 
 let entered = 0; // how many of the last ones no `await` or `then` has followed
 let isDurableTurn = false;
 let areHooksOn = false;
+let areHooksNew = false; // they were turned on while the running code ran
 let combinatorsSeen = 0;
 let supported: boolean | undefined;
 
@@ -77,6 +78,7 @@ function forget(promise: object): void {
 
 /** Forgets the promises that the running code has made. */
 export function forgetAll(): void {
+  areHooksNew = false;
   entered = 0;
   if (unsubscribed.length > 0) {
     unsubscribed = [];
@@ -122,6 +124,7 @@ export function sharedHooks(create: () => Function): () => () => void {
 export const useHooks = sharedHooks(() => {
   const stop = v8.promiseHooks.createHook({ init, before: forgetAll, settled });
   areHooksOn = true;
+  areHooksNew = true;
   return () => {
     areHooksOn = false;
     stop();
@@ -189,4 +192,9 @@ export function traceOf(promise: object): Trace {
 /** Returns the traces of the async functions that the running code has entered, and that have not awaited anything yet. */
 export function enteredFunctions(): Trace[] {
   return entered === 0 ? [] : unsubscribed.slice(-entered).map(traceOf);
+}
+
+/** Reports whether `enteredFunctions` may lack a function, because the hooks were off when it was entered. */
+export function mayHaveMissedFunctions(): boolean {
+  return !areHooksOn || areHooksNew;
 }

@@ -80,6 +80,11 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     return this.#awaited || this.#lookedUp || this.#followers.findLast(wants) !== undefined;
   }
 
+  /** Whether it has been passed to a combinator, or its `then` was called. */
+  get hasFollowers(): boolean {
+    return this.#followers.length > 0;
+  }
+
   /** Whether it has been in a race that is over. */
   get lost(): boolean {
     return this.#followers.some((next) => (#followers in next ? next.lost : isOver(next)));

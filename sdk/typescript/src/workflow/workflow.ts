@@ -103,6 +103,7 @@ export class Workflow {
   readonly admission: Admission;
   readonly markers = new Markers(this);
   readonly leftovers = new Leftovers();
+  readonly branches = new Branches();
   readonly sagas: Sagas;
   readonly cancellation: Cancellation;
   /** By step: the index of its next failure. */
@@ -124,7 +125,6 @@ export class Workflow {
   readonly #openCalls = new Map<Durable<unknown>, () => Json[]>();
   /** The calls that no result and no I/O has followed. They cannot have lost a race yet. */
   readonly #newCalls = new Set<Durable<unknown>>();
-  readonly #branches = new Branches();
 
   constructor(readonly attempt: Owner) {
     this.session = new Session(attempt);
@@ -149,6 +149,7 @@ export class Workflow {
     });
     if (!compensation && !runningStep()) {
       this.leftovers.add(step, name);
+      this.branches.noteWork(step, `step "${name}"`);
     }
     return step;
   }
@@ -287,7 +288,7 @@ export class Workflow {
     const describe = (calls: typeof open): string | undefined => describeOpenCalls(ending, calls.flatMap(([, unfinished]) => unfinished()));
     const hasBranch = this.sagas.hasOpen || this.leftovers.isAwaited || suspender.awaited(signals.match()) !== undefined;
     const waitsOnlyForCalls = !this.leftovers.isAwaited && suspender.awaited(signals.match(), this.#openCalls) === undefined;
-    const hasFloatingCall = waitsOnlyForCalls && !this.sagas.hasOpen && this.#branches.isAnyFloating;
+    const hasFloatingCall = waitsOnlyForCalls && !this.sagas.hasOpen && this.branches.isAnyForgotten;
     const forgotten = describe(open.filter(([promise]) => hasFloatingCall || this.#newCalls.has(promise) || !(hasBranch || promise.awaited)));
     if (forgotten) {
       return new Permanent(forgotten);
@@ -297,6 +298,16 @@ export class Workflow {
       this.session.warn(left);
     }
     return undefined;
+  }
+
+  /** Returns the error for a handler that returns or restarts right after it has started steps in a branch that nothing awaits. */
+  checkFloatingSteps(ending: "returned" | "restarted"): Permanent | undefined {
+    const [first] = this.branches.forgottenWork();
+    if (first === undefined || this.replay.over || this.session.history.cancelledAt !== undefined) {
+      return undefined;
+    }
+    const problem = `the handler has ${ending} without awaiting the async function that runs ${first}, so its work would be left half done`;
+    return new Permanent(`${problem}: await the function, and replace forEach with a for loop or with Promise.all and map`);
   }
 
   /** Puts a signal's value, or its problem, into a map. A schema that throws, or a key that is missing, fails the attempt. */
@@ -435,6 +446,7 @@ export class Workflow {
       }
       cancelled = true;
       this.#openCalls.delete(promise);
+      this.branches.forget(promise);
       replay.suspender.cancel(promise);
     };
     promise.abandon = () => void (missing().length > 0 && promise.cancel());
@@ -568,7 +580,7 @@ export class Workflow {
         this.sagas.closing = false;
         throw e;
       });
-      const forgotten = this.checkOpenCalls("restarted");
+      const forgotten = this.checkOpenCalls("restarted") ?? (cutOff ? undefined : this.checkFloatingSteps("restarted"));
       if (forgotten) {
         session.fail(forgotten);
         return never();
@@ -601,7 +613,9 @@ export class Workflow {
   }
 
   saga(body: (onFailure: OnFailure) => unknown): Durable<any> {
-    return this.#operation((promise) => new Saga(this, promise).run(body));
+    const saga = this.#operation((promise) => new Saga(this, promise).run(body));
+    this.branches.noteWork(saga, "a saga");
+    return saga;
   }
 
   /** Ends the run, after its middleware. */
@@ -648,10 +662,7 @@ export class Workflow {
   #operation(run: (promise: Durable<unknown>) => Promise<unknown>, name?: string, isWork = true): Durable<any> {
     const { running } = this.attempt;
     const { history } = this.session;
-    if (!runningStep()) {
-      this.#branches.note();
-    }
-    const promise = Durable.make();
+    const promise = runningStep() || !running ? Durable.make() : this.branches.begin();
     promise.block = runningBlock();
     promise.block?.outwards.forEach((block) => block.waits.push(promise));
     if (runningStep()) {
@@ -668,6 +679,7 @@ export class Workflow {
       if (continues()) {
         this.leftovers.delete(promise);
         this.#newCalls.clear();
+        this.branches.noteOutcome(promise);
         if (history.given > (history.cancelledAt ?? Infinity)) {
           promise.block?.outwards.forEach((block) => (block.outlastsCancellation = true));
         }
