@@ -617,6 +617,25 @@ test("a saga compensates when its deadline passes", async (t) => {
   assert.deepEqual(shop.effects, ["charge", "undo charge"]);
 });
 
+test("a deadline lets a saga's step run to its end", async (t) => {
+  const shop = new Shop();
+  const order = flow(
+    (attempt) =>
+      attempt.saga(async (onFailure) => {
+        await attempt.step("pay", async () => {
+          await attempt.step("charge", () => setTimeout(2000, undefined, { signal: attempt.signal }).then(() => shop.effects.push("charge")));
+          await shop.step(attempt, "receipt");
+        });
+        onFailure("refund", () => shop.effects.push("refund"));
+        await shop.step(attempt, "ship");
+      }),
+    { deadline: 1.5 },
+  );
+  serve(t, [order]);
+  await assert.rejects(order.run(undefined, PATIENCE), (e) => e instanceof TaskDead && e.reason === "deadline");
+  assert.deepEqual(shop.effects, ["charge", "receipt", "refund"]);
+});
+
 test("a worker without a stream compensates, and neither its middleware nor its listeners see a success", async (t) => {
   const shop = new Shop();
   const order = flow(shop.order);

@@ -57,7 +57,12 @@ export class Clock {
       if (attempt.timerPauses > 0) {
         attempt.extend(elapsed);
       }
-      if (now() >= attempt.deadline) {
+      const isExpired = now() >= attempt.deadline;
+      const defersDeadline = attempt.assignment.timeout_is_final === true && (attempt.deferral?.steps ?? 0) > 0;
+      if (isExpired && defersDeadline) {
+        attempt.stop("cancelled"); // as the masters do with a task that passes its deadline inside a saga
+      }
+      if (isExpired && !defersDeadline) {
         attempt.stop("timed_out");
       } else if (fenced && attempt.assignment.self_fence) {
         attempt.stop("lost");
