@@ -37,6 +37,7 @@ class Block:
         self.compensate = compensate  # for a block that was cancelled or left behind. Its argument is blocking.
         self.stopped = False
         self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
+        self.has_skipped_work = False  # it has skipped a value or a reply that no run had got to when the task was cancelled
         self.waits: set[Key] = set()
         self.undos: Undos = {}
         self.recorded: str | None = None  # the error for which an earlier attempt began to compensate

@@ -269,10 +269,13 @@ class History:
             self._publishes[name] = number
         return number
 
+    def count_published(self, name: str) -> int:
+        """Returns the number of the last call with this name that an earlier run has made."""
+        return int(self._published.get(name, {}).get("count", 0))
+
     def has_published(self, name: str, number: int) -> bool:
         """Reports whether an earlier run has made this call, or a later one."""
-        known = self._published.get(name, {})
-        return bool(number <= known.get("count", 0) and self._given < known.get("position", 0))
+        return number <= self.count_published(name) and self._given < self._published[name].get("position", 0)
 
     def unreached(self) -> list[str]:
         """Returns the names of the steps, sleeps and calls of earlier runs that the handler has not asked for."""

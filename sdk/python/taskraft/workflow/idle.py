@@ -204,9 +204,14 @@ def cancel_again() -> None:
     task.cancel()
 
 
+def is_cancellation_due() -> bool:
+    """Reports whether the current task gets a cancellation at its next await."""
+    return bool(getattr(asyncio.current_task(), "_must_cancel", False))
+
+
 async def receive_cancellation() -> None:
     """Raises the cancellation of cancel_again, if it is still due."""
-    if getattr(asyncio.current_task(), "_must_cancel", False):
+    if is_cancellation_due():
         await asyncio.sleep(0)
 
 

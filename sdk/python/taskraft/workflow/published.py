@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from .. import values
@@ -14,8 +15,8 @@ from ..errors import Permanent
 from ..feature import VALUES, VERDICTS
 from ..limits import DEFAULT_SIZE, largest
 from ..tracebacks import MAX_ERROR, cut
-from . import execute, going_on, outcomes, reruns
-from .block import block_of
+from . import execute, going_on, idle, outcomes, reruns
+from .block import awaiting_result, block_of
 from .context import VALIDATOR, inside
 from .history import RUN, Json, key_of, marker_name
 from .state import Steps
@@ -32,11 +33,41 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
         number = steps.history.count_publish(name, nested)
         if not nested and steps.history.has_published(name, number):
             return
-    if steps.history.cancellation is not None and not nested:
-        await steps.sagas.meet_cancellation(blocking)
+    if not nested and (steps.history.cancellation is not None or _is_saga_ending(steps, blocking)):
+        if number > steps.history.count_published(name):
+            steps.sagas.note_skipped_work()
+        return
     await steps.need_level(VALUES, "publish", blocking)
     message = {"name": name, "publish": number, **_result(steps, data, f"the value {name!r}")}
-    await _send(steps, {**message, "nested": True} if nested else message, blocking)
+    await _postpone_cancellation(steps, _send(steps, {**message, "nested": True} if nested else message, blocking), blocking)
+
+
+def _is_saga_ending(steps: Steps, blocking: bool) -> bool:
+    """Reports whether the running branch is in a saga that is going to compensate.
+
+    Such a branch skips its values and replies, and ends at its next step or wait. It may still have to
+    add the compensation of its last step.
+    """
+    block = block_of.get()
+    if block is None or inside.get():
+        return False
+    if steps.history.cancellation is not None or block.closed or any(each.is_cancelled for each in block.outwards()):
+        return True
+    return not blocking and (steps.replay().orphaned or idle.is_cancellation_due())
+
+
+async def _postpone_cancellation(steps: Steps, sending: Awaitable[None], blocking: bool) -> None:
+    """Awaits the record of a value or a reply. If the branch's saga is cancelled meanwhile, the branch learns that at its next await."""
+    if blocking or inside.get():
+        await sending
+        return
+    with awaiting_result():
+        try:
+            await sending
+        except asyncio.CancelledError:
+            if not await steps.sagas.lets_branch_take_result(is_replayed=False):
+                raise
+            idle.cancel_again()
 
 
 class Reply:
@@ -148,6 +179,9 @@ class Reply:
     async def _send(self, outcome: Json, blocking: bool) -> None:
         self._steps.check_not_unwinding()
         await self._compare(outcomes.REJECTED if "error" in outcome else outcomes.ANSWERED, blocking)
+        if self._awaited and _is_saga_ending(self._steps, blocking):
+            self._steps.sagas.note_skipped_work()
+            return
         with self._steps.lock:
             request_id, self._awaited = self._awaited, ""
         if not request_id:
@@ -167,7 +201,7 @@ class Reply:
         with _skipped_by_replays(steps, blocking):
             if await self._is_repeatable("error" in message, blocking):
                 message["binding"] = True
-            await _record(steps, message, blocking)
+            await _postpone_cancellation(steps, _record(steps, message, blocking), blocking)
 
 
 def _is_interrupted(steps: Steps) -> bool:

@@ -159,7 +159,7 @@ class Saga:
         if not steps.sagas.awaits_cancellation or self._block.closed or steps.undo_error is not None:
             return
         if error is None:
-            was_open = steps.history.has_passed_cancellation or self._block.recorded is not None
+            was_open = steps.history.has_passed_cancellation or self._block.has_skipped_work or self._block.recorded is not None
         else:  # every attempt may end with this error, and none would compensate
             was_open = isinstance(error, Exception) and final_in(error) is None and steps.went_on() is None
         if was_open:

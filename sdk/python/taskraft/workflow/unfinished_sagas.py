@@ -75,6 +75,13 @@ class UnfinishedSagas:
                 self._move(inner, None)
         self._move(block, None)
 
+    def note_skipped_work(self) -> None:
+        """Notes that the running branch skips a value or a reply that is not recorded. Its sagas were open at the cancellation."""
+        here = block_of.get()
+        if here is not None and self.awaits_cancellation and self._steps.went_on() is None:
+            for block in here.outwards():
+                block.has_skipped_work = True
+
     def keep_if_last_work(self, block: Block) -> None:
         """Is called before a block completes."""
         if self.awaits_cancellation and block.outer is None and not block.stopped:

@@ -1,0 +1,117 @@
+"""A saga compensates every effect, whatever stands between a step and its on_failure, and wherever its worker dies."""
+
+import pytest
+from interrupted_sagas import QUEUE, Ledger, interrupted_form, interrupted_form_in_a_def, run_in_a_pool, run_sync
+from workers import Workers, until
+
+import taskraft
+from taskraft import testing
+from taskraft.client import use
+
+every_handler = pytest.mark.parametrize("handler", [interrupted_form, interrupted_form_in_a_def], ids=["async", "def"])
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("workers")
+    (directory / "jobs.py").write_text("import interrupted_sagas\n")
+    with testing.Master(flags=["--raft-timing", "lan"]) as master, Workers([master.http], directory) as workers:
+        yield master, workers
+
+
+class Worker:
+    """A worker process. The masters requeue its tasks as soon as another process has its id."""
+
+    def __init__(self, workers):
+        self._workers = workers
+        self.start()
+
+    def start(self):
+        self._process = self._workers.start("--id", "only", "--queue", QUEUE)
+
+    def kill(self):
+        self._process.kill()
+        self._process.wait()
+
+
+@pytest.fixture(scope="module")
+def process(cluster):
+    return Worker(cluster[1])
+
+
+@pytest.fixture
+def worker(cluster, process):
+    before = use(cluster[0].client)
+    yield process
+    use(before)
+
+
+@pytest.fixture
+def ledger(tmp_path):
+    (tmp_path / "ledger").touch()
+    return Ledger(str(tmp_path / "ledger"))
+
+
+def start_charging(handler, ledger, form):
+    """Returns a task whose step "charge" has had its effect, and runs until the ledger releases it."""
+    ledger.hold("charge")
+    task = handler.submit_sync(ledger, form)
+    if form.startswith("answer"):
+        task.signal_sync("order", request_id="first")
+    until(lambda: "charge" in ledger.effects(), "the charge")
+    return task
+
+
+def outcome(task, ledger):
+    return task.wait_sync(30).state, ledger.effects()
+
+
+@pytest.mark.parametrize(
+    ("handler", "form"),
+    [
+        *((handler, form) for handler in (interrupted_form, interrupted_form_in_a_def) for form in ("publish_after", "answer_after")),
+        (run_sync, "publish_after"),
+        (run_in_a_pool, "publish_after"),
+    ],
+    ids=lambda value: getattr(value, "kind", value),
+)
+def test_a_cancellation_does_not_strike_before_on_failure(worker, ledger, handler, form):
+    task = start_charging(handler, ledger, form)
+    task.cancel_sync()
+    ledger.release("charge")
+    assert outcome(task, ledger) == ("CANCELLED", ["charge", "refund"])
+
+
+@pytest.mark.parametrize("handler", [interrupted_form, run_sync], ids=["async", "def"])
+@pytest.mark.parametrize("form", ["publish_before", "publish_after"])
+def test_a_step_that_was_cut_off_runs_again_beside_a_publish(worker, ledger, handler, form):
+    task = start_charging(handler, ledger, form)
+    worker.kill()
+    task.cancel_sync()
+    ledger.release("charge")
+    worker.start()
+    assert outcome(task, ledger) == ("CANCELLED", ["charge", "charge", "refund"])
+
+
+@every_handler
+@pytest.mark.parametrize(("form", "state"), [("publish_in_a_failed_saga", "DEAD"), ("publish_in_a_loser", "SUCCEEDED")])
+def test_a_failure_or_a_lost_race_does_not_strike_at_a_publish(worker, ledger, handler, form, state):
+    task = start_charging(handler, ledger, form)
+    until(lambda: "rival" in [step.name for step in task.record_sync().steps], "the rival's record")
+    ledger.release("charge")
+    assert outcome(task, ledger) == (state, ["charge", "refund"])
+
+
+@taskraft.task(queue="interrupted_inline")
+async def cancelled_before_its_last_publish(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await ledger.step("charge")
+        saga.on_failure("refund", ledger.do, "refund")
+        if taskraft.attempt().number == 1:
+            await taskraft.client().task(taskraft.attempt().task).cancel()
+        await taskraft.publish("status", "charged")
+    await ledger.step("ship")
+
+
+def test_a_saga_that_had_not_got_to_its_last_publish_compensates(taskraft_inline, ledger):
+    assert outcome(cancelled_before_its_last_publish.submit_sync(ledger), ledger) == ("CANCELLED", ["charge", "refund"])
