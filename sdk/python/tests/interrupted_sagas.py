@@ -1,6 +1,7 @@
 """The handlers of test_interrupted_sagas.py, for a worker that can be killed."""
 
 import asyncio
+import contextlib
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -93,6 +94,29 @@ async def publish_in_a_loser(ledger: Ledger) -> None:
     await taskraft.wait_any(publish_after(ledger), taskraft.step("rival", ledger.await_effect, "charge"))
 
 
+async def nested(ledger: Ledger) -> None:
+    async def pay() -> None:
+        await ledger.step("charge")
+        with contextlib.suppress(taskraft.StepFailed):
+            await taskraft.StepPolicy().step("points", refuse, ledger)
+        await ledger.step("receipt")
+
+    async with taskraft.Saga() as saga:
+        await taskraft.step("pay", pay)
+        saga.on_failure("refund", ledger.do, "refund")
+        await taskraft.wait_signal("never")
+
+
+async def side_by_side(ledger: Ledger) -> None:
+    async def branch(name: str, undo: str) -> None:
+        await ledger.step(name)
+        saga.on_failure(undo, ledger.do, undo)
+
+    async with taskraft.Saga() as saga:
+        await asyncio.gather(branch("charge", "refund"), branch("reserve", "release"))
+        await taskraft.wait_signal("never")
+
+
 @taskraft.task(queue=QUEUE)
 async def interrupted_form(ledger: Ledger, form: str) -> None:
     await globals()[form](ledger)
@@ -103,11 +127,19 @@ def interrupted_form_in_a_def(ledger: Ledger, form: str) -> None:
     taskraft.wait_all_sync(globals()[form](ledger))
 
 
+def _pay_sync(ledger: Ledger) -> None:
+    taskraft.step_sync("charge", ledger.do, "charge")
+    taskraft.step_sync("receipt", ledger.do, "receipt")
+
+
 def _run_sync(ledger: Ledger, form: str) -> None:
     with taskraft.Saga() as saga:
         if form == "publish_before":
             taskraft.publish_sync("status", "charging")
-        taskraft.step_sync("charge", ledger.do, "charge")
+        if form == "nested":
+            taskraft.step_sync("pay", _pay_sync, ledger)
+        else:
+            taskraft.step_sync("charge", ledger.do, "charge")
         if form == "publish_after":
             taskraft.publish_sync("status", "charged")
         saga.on_failure("refund", ledger.do, "refund")

@@ -1,5 +1,7 @@
 """A saga compensates every effect, whatever stands between a step and its on_failure, and wherever its worker dies."""
 
+import time
+
 import pytest
 from interrupted_sagas import QUEUE, Ledger, interrupted_form, interrupted_form_in_a_def, run_in_a_pool, run_sync
 from workers import Workers, until
@@ -115,3 +117,24 @@ async def cancelled_before_its_last_publish(ledger: Ledger) -> None:
 
 def test_a_saga_that_had_not_got_to_its_last_publish_compensates(taskraft_inline, ledger):
     assert outcome(cancelled_before_its_last_publish.submit_sync(ledger), ledger) == ("CANCELLED", ["charge", "refund"])
+
+
+@pytest.mark.parametrize("handler", [interrupted_form, interrupted_form_in_a_def, run_sync, run_in_a_pool], ids=lambda task: task.kind)
+def test_a_cancellation_lets_a_step_with_nested_steps_end(worker, ledger, handler):
+    task = start_charging(handler, ledger, "nested")
+    task.cancel_sync()
+    ledger.release("charge")
+    assert outcome(task, ledger) == ("CANCELLED", ["charge", "receipt", "refund"])
+
+
+@every_handler
+def test_the_first_step_that_ends_after_a_cancellation_does_not_interrupt_the_others(worker, ledger, handler):
+    ledger.hold("reserve")
+    task = start_charging(handler, ledger, "side_by_side")
+    until(lambda: "reserve" in ledger.effects(), "the reservation")
+    task.cancel_sync()
+    ledger.release("reserve")
+    until(lambda: "reserve" in [step.name for step in task.record_sync().steps], "the reservation's record")
+    time.sleep(0.2)  # in which the answer to that record could stop the attempt
+    ledger.release("charge")
+    assert (task.wait_sync(30).state, sorted(ledger.effects())) == ("CANCELLED", ["charge", "refund", "release", "reserve"])

@@ -53,7 +53,7 @@ class InlineAttempt(Attempt):
         else:
             kept = {field: value for field, value in step.items() if field != "elapsed"}
             self._history.add({"kind": "STEP_FAILURE" if step.get("error") else "STEP_RUN", **kept})
-            answer.set_result("STEP_VOID" if self._stopping else "STEP_RECORDED")
+            answer.set_result("STEP_VOID" if has_ended else "STEP_RECORDED")
         return answer
 
 

@@ -162,6 +162,8 @@ class _Step:
     lacks_record = True  # the history does not have the error that this call raises
     _rerun = ""  # RERUN, if it runs while a rejection is owed
     _running = False  # its function
+    _defers_cancellation = False  # SagaSteps counts the running try
+    _is_void = False  # its record has shown that the attempt has to stop, after the other steps of sagas
     _find_open_write: Callable[[], bool] | None = None  # of the running try
     _sent: tuple[Json, Future[str]] | None = None  # its result, and the masters' answer to it
     _began = _ended = 0.0  # when that was last called, and has ended
@@ -259,7 +261,7 @@ class _Step:
         return done, None
 
     async def _admit_and_try(self, index: int, earlier: int) -> tuple[Json, Exception | None]:
-        steps, defers_cancellation = self._steps, False
+        steps, self._defers_cancellation = self._steps, False
         try:
             try:
                 await self._mark_start()
@@ -267,15 +269,19 @@ class _Step:
                 if not (self._outer and steps.saga_steps.running):
                     await steps.suspension.flush(self._blocking)
                 if steps.sagas.would_compensate and not self._outer:
-                    defers_cancellation = await steps.saga_steps.admit(self._discard or block_of.get() is not None, self._blocking)
+                    self._defers_cancellation = await steps.saga_steps.admit(self._discard or block_of.get() is not None, self._blocking)
                 check_branch(steps, self._blocking)
             except BaseException:
                 steps.history.count -= 1
                 raise
-            return await self._try(index, earlier)
+            tried = await self._try(index, earlier)
         finally:
-            if defers_cancellation:
+            if self._defers_cancellation:
                 steps.saga_steps.end()
+        if self._is_void:
+            await steps.saga_steps.outlast(self._blocking)
+            steps.confirm(self._name, "STEP_VOID")
+        return tried
 
     async def _await_rerun(self) -> bool:
         """Reports whether the step runs now, because an owed rejection may need its error."""
@@ -394,7 +400,7 @@ class _Step:
                     steps.note_error(Try(self._name, self._began), self._outer, e)
                 if not interrupted and await self._is_replayable(e):
                     failure |= {"content_type": PLAIN_PERMANENT, "elapsed": self._elapsed}
-                    return await record(steps, failure, self._blocking), e
+                    return await self._record_failure(failure), e
                 with steps.lock:
                     steps.history.count -= 1
                     if self._binds_handler:
@@ -403,7 +409,7 @@ class _Step:
                     steps.history.permanent[self._name] = failure
                 raise
             self._log_failure(e, earlier + 1, last)
-            return await record(steps, failure | {"error": self._traced(e), "elapsed": self._elapsed}, self._blocking), e
+            return await self._record_failure(failure | {"error": self._traced(e), "elapsed": self._elapsed}), e
         finally:
             inside.reset(before)
             self._note_running(False)
@@ -518,8 +524,20 @@ class _Step:
 
     async def _record(self, value: Any, blocking: bool) -> Json:
         done, answer = self._sent = self._steps.record(self._encode(value))
-        self._steps.confirm(self._name, await outcome_of(self._steps, answer, blocking, self._outlast_cancellation))
+        self._confirm(await outcome_of(self._steps, answer, blocking, self._outlast_cancellation))
         return done
+
+    async def _record_failure(self, failure: Json) -> Json:
+        done, answer = self._steps.record(failure)
+        self._confirm(await outcome_of(self._steps, answer, self._blocking))
+        return done
+
+    def _confirm(self, answer: str) -> None:
+        """Raises what the masters' answer means, unless that would interrupt a saga's step around or beside this one."""
+        if self._steps.saga_steps.postpones(answer, own=self._defers_cancellation):
+            self._is_void = not self._outer
+        else:
+            self._steps.confirm(self._name, answer)
 
     def _encode(self, value: Any) -> Json:
         self._returned = True
@@ -597,7 +615,12 @@ async def mark(steps: Steps, marker: Json, blocking: bool) -> None:
 
 
 async def _confirm(steps: Steps, name: str, answer: Future[str], blocking: bool) -> None:
-    steps.confirm(name, await outcome_of(steps, answer, blocking))
+    outcome = await outcome_of(steps, answer, blocking)
+    if steps.saga_steps.postpones(outcome):
+        if inside.get():
+            return
+        await steps.saga_steps.outlast(blocking)
+    steps.confirm(name, outcome)
 
 
 async def outcome_of(steps: Steps, answer: Future[str], blocking: bool, on_cancel: OnCancel | None = None) -> str:

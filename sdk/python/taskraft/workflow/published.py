@@ -263,7 +263,7 @@ async def _record(steps: Steps, message: Json, blocking: bool) -> None:
     with steps.lock:
         answer = steps.attempt.record(message)
     outcome = await execute.outcome_of(steps, answer, blocking)
-    if outcome == "STEP_VOID" and steps.saga_steps.running and not steps.attempt._stopping:
+    if steps.saga_steps.postpones(outcome):
         if inside.get():  # a cancelled task publishes nothing, but the step has to run to its end
             return
         await steps.saga_steps.outlast(blocking)

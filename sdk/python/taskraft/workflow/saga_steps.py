@@ -37,6 +37,14 @@ class SagaSteps:
             self.running -= 1
         self._attempt._end_saga_step()
 
+    def postpones(self, answer: str, own: int = 0) -> bool:
+        """Reports whether an answer of the masters must not stop the attempt yet. own is how many of the running steps it ends.
+
+        The masters record the step of a cancelled task, but answer as if its attempt were lost. The
+        heartbeat stops an attempt that is really lost.
+        """
+        return answer == "STEP_VOID" and self.running > own and not self._attempt._stopping
+
     async def outlast(self, blocking: bool) -> None:
         """Is called when the masters have rejected a request. A cancellation may be the cause, so the steps end first."""
         await _poll(lambda: not self.running or bool(self._attempt._stopping), blocking)
