@@ -94,6 +94,34 @@ async def publish_in_a_loser(ledger: Ledger) -> None:
     await taskraft.wait_any(publish_after(ledger), taskraft.step("rival", ledger.await_effect, "charge"))
 
 
+async def charge(ledger: Ledger, saga: taskraft.Saga) -> None:
+    await ledger.step("charge")
+    saga.on_failure("refund", ledger.do, "refund")
+
+
+async def failed_saga(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await asyncio.gather(charge(ledger, saga), taskraft.step("rival", refuse, ledger))
+
+
+async def failed_saga_with_a_compensation(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("reserve", asyncio.sleep, 0)
+        saga.on_failure("release", asyncio.sleep, 0)
+        await asyncio.gather(taskraft.StepPolicy().step("rival", refuse, ledger), charge(ledger, saga))
+
+
+async def losing_saga(ledger: Ledger) -> None:
+    await taskraft.wait_any(publish_before(ledger), taskraft.step("rival", ledger.await_effect, "charge"))
+    await taskraft.sleep("replay", 0)
+
+
+async def losing_step(ledger: Ledger) -> None:
+    async with taskraft.Saga():
+        await taskraft.wait_any(ledger.step("charge"), taskraft.step("rival", ledger.await_effect, "charge"))
+        await taskraft.sleep("replay", 0)
+
+
 async def nested(ledger: Ledger) -> None:
     async def pay() -> None:
         await ledger.step("charge")

@@ -138,3 +138,24 @@ def test_the_first_step_that_ends_after_a_cancellation_does_not_interrupt_the_ot
     time.sleep(0.2)  # in which the answer to that record could stop the attempt
     ledger.release("charge")
     assert (task.wait_sync(30).state, sorted(ledger.effects())) == ("CANCELLED", ["charge", "refund", "release", "reserve"])
+
+
+@every_handler
+@pytest.mark.parametrize(
+    ("form", "state"),
+    [("failed_saga", "DEAD"), ("failed_saga_with_a_compensation", "DEAD"), ("failed_saga", "CANCELLED"), ("losing_saga", "SUCCEEDED")],
+)
+def test_a_step_for_which_a_saga_was_waiting_runs_again_after_a_crash(worker, ledger, handler, form, state):
+    task = start_charging(handler, ledger, form)
+    until(lambda: "rival" in [step.name for step in task.record_sync().steps], "the rival's record")
+    worker.kill()
+    if state == "CANCELLED":
+        task.cancel_sync()
+    ledger.release("charge")
+    worker.start()
+    assert outcome(task, ledger) == (state, ["charge", "charge", "refund"])
+
+
+@every_handler
+def test_a_step_that_has_lost_a_race_inside_a_saga_does_not_run_again(worker, ledger, handler):
+    assert outcome(start_charging(handler, ledger, "losing_step"), ledger) == ("SUCCEEDED", ["charge"])

@@ -29,5 +29,6 @@
     saga.py       compensation
     block.py      the state of one saga
     unfinished_sagas.py compensation after a cancellation or a lost race
+    cut_off.py    the steps of a saga that a crash may have cut off
     inputs.py     the tasks that came before
 """

@@ -28,7 +28,7 @@ from ..feature import WORKFLOWS
 from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
 from ..twins import finish
-from . import going_on, idle, resources, waits
+from . import cut_off, going_on, idle, resources, waits
 from .block import Compensating, awaiting_result, block_of
 from .context import inside
 from .failed_steps import Try
@@ -161,6 +161,7 @@ class _Step:
     details: Callable[[], str] | None = None
     lacks_record = True  # the history does not have the error that this call raises
     _rerun = ""  # RERUN, if it runs while a rejection is owed
+    _repeat: cut_off.Repeat | None = None  # set if it runs only so that its saga can compensate it
     _running = False  # its function
     _defers_cancellation = False  # SagaSteps counts the running try
     _is_void = False  # its record has shown that the attempt has to stop, after the other steps of sagas
@@ -199,8 +200,15 @@ class _Step:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
             await self._steps.need_level(WORKFLOWS, "a step's retry policy", self._blocking)
         await waits.check_moved(self._steps, (RUN, name, 0), self._blocking)
-        while (done := await self._run(index, first)) is None:
-            index += 1
+        try:
+            while (done := await self._run(index, first)) is None:
+                index += 1
+        except Exception as e:
+            if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
+                raise asyncio.CancelledError from e
+            raise
+        if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
+            idle.cancel_again()
         return done
 
     def _release_rejection(self, done: Json) -> None:
@@ -236,6 +244,8 @@ class _Step:
             history.failures += 1
             self._give_up(done, error)
         assert policy is not None
+        if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
+            raise asyncio.CancelledError
         self._retried.append(done)
         intention = intention_in(error)
         delay = intention.seconds if isinstance(intention, RetryAfter) else None
@@ -270,7 +280,8 @@ class _Step:
                     await steps.suspension.flush(self._blocking)
                 if steps.sagas.would_compensate and not self._outer:
                     self._defers_cancellation = await steps.saga_steps.admit(self._discard or block_of.get() is not None, self._blocking)
-                check_branch(steps, self._blocking)
+                if self._repeat is None or steps.is_interrupted:
+                    check_branch(steps, self._blocking)
             except BaseException:
                 steps.history.count -= 1
                 raise
@@ -294,6 +305,10 @@ class _Step:
     async def _await_start(self) -> None:
         """Returns when no known result can cancel this branch, no rejection holds it up, and the masters have the handler's cancels."""
         steps, history = self._steps, self._steps.history
+        if not self._blocking and not self._discard:
+            self._repeat = await cut_off.await_replay(steps)
+            if self._repeat is not None:
+                return
         while True:
             if not self._blocking:
                 await steps.awake(blocking=False)

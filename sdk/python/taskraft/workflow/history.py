@@ -308,6 +308,14 @@ class History:
         later = (wait for wait in self.open.values() if _sortable(wait.get("since", "")) >= self.seen[0])
         return next(filter(None, map(self._unasked, later)), None)
 
+    def has_rested_later(self) -> bool:
+        """Reports whether an earlier run has begun to compensate, or has caught up, after the point that this one has reached.
+
+        Both wait for running steps.
+        """
+        later = () if self._given == math.inf else self.steps[int(self._given) + 1 :]
+        return any(is_marker(step["name"]) and (step["kind"] == SLEEP or " (compensating" in step["name"]) for step in later)
+
     def follows_cancellation(self, key: Key) -> bool:
         """Reports whether a step was recorded after the task was cancelled."""
         return self.cancellation is not None and self.positions.get(key, -1) > self.cancellation

@@ -58,6 +58,7 @@ class _Waiter:
     block: Block | None  # its saga
     missing: set[Key] = field(default_factory=set)  # the waits that have to end first
     twin: Key | None = None  # a step or call that the handler has to ask for first
+    outlasts_saga: bool = False  # the failure of its saga does not cancel it
 
 
 class _Due(threading.local):
@@ -222,6 +223,19 @@ class Replay:
             end = len(steps)
             await self.turn(end)
 
+    async def caught_up_unless(self, condition: Callable[[], bool]) -> None:
+        """Returns when the handler has got the results of earlier attempts, or a condition holds, even if the branch's saga has failed."""
+        end = len(self._steps.history.steps)
+        if self.is_next(end):
+            return
+        waiter = self._waiter()
+        waiter.outlasts_saga = True
+        self._conditions[waiter] = condition
+        try:
+            await self._wait(self._enqueue(end, waiter))
+        finally:
+            self._conditions.pop(waiter, None)
+
     async def claimed(self, twin: Key) -> None:
         """Returns when the handler has asked for a step or a call, and fails the task if it does not."""
         waiter = self._waiter()
@@ -266,7 +280,7 @@ class Replay:
     def cancel_closed_waits(self) -> None:
         """Ends the branches that wait inside sagas which are compensating."""
         for waiter in (*self._blocked.values(), *self._signals, *self._held, *self._conditions):
-            if waiter.block is not None and waiter.block.closed and waiter.task not in self._sagas:
+            if waiter.block is not None and waiter.block.closed and waiter.task not in self._sagas and not waiter.outlasts_saga:
                 waiter.future.cancel()
 
     async def ends(self, keys: list[Key]) -> None:
