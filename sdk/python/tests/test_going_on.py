@@ -242,3 +242,53 @@ async def races_within_a_timeout() -> None:
 def test_the_loser_of_a_race_is_not_taken_for_a_timeout(taskraft_inline):
     races_within_a_timeout.run_sync()
     assert effects == ["invoice"]
+
+
+async def time_out_in_a_saga(place: str, fails: bool, on_thread: bool) -> None:
+    def give_up() -> None:
+        if fails:
+            raise taskraft.Permanent("too slow")
+
+    async def order() -> None:
+        async with taskraft.Saga() as saga:
+            await taskraft.step("reserve", effects.append, "reserve")
+            saga.on_failure("release", effects.append, "release")
+            work = taskraft.step("charge", charge_slowly_on_thread if on_thread else charge_slowly)
+            try:
+                await (work if place == "around the saga" else within_timeout(work))
+            except TimeoutError:
+                if place != "caught in the saga":
+                    raise
+                give_up()
+
+    try:
+        await (within_timeout(order()) if place == "around the saga" else order())
+    except TimeoutError:
+        give_up()
+
+
+@define
+async def saga_times_out(place: str, fails: bool, on_thread: bool) -> None:
+    await time_out_in_a_saga(place, fails, on_thread)
+
+
+@define
+def saga_times_out_in_a_def(place: str, fails: bool, on_thread: bool) -> None:
+    taskraft.wait_all_sync(time_out_in_a_saga(place, fails, on_thread))
+
+
+@pytest.mark.parametrize("handler", [saga_times_out, saga_times_out_in_a_def], ids=["async", "def"])
+@pytest.mark.parametrize("on_thread", [False, True])
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize("place", ["caught in the saga", "caught outside"])
+def test_a_saga_does_not_end_after_an_asyncio_timeout_around_its_step(taskraft_inline, handler, place, fails, on_thread):
+    with pytest.raises(taskraft.TaskDead, match="step 'charge' was cancelled by an asyncio or anyio timeout") as dead:
+        handler.submit_sync(place, fails, on_thread)
+    assert (dead.value.record.attempts, effects) == (1, ["reserve", "card"])
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_an_asyncio_timeout_around_a_saga_stops_the_task(taskraft_inline, fails):
+    with pytest.raises(taskraft.TaskDead, match="was cancelled by an asyncio or anyio timeout"):
+        saga_times_out.submit_sync("around the saga", fails, on_thread=False)
+    assert "release" not in effects

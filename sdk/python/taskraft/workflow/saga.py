@@ -139,6 +139,7 @@ class Saga:
             self._caught = error
             self._leave_unfinished(steps, steps.sagas.note_interrupted)
             return
+        await self._check_timeouts(steps, blocking)
         if error is None:
             steps.sagas.keep_if_last_work(block)
         try:
@@ -147,6 +148,11 @@ class Saga:
             self._note_finished(steps)
             raise
         self._note_finished(steps)
+
+    async def _check_timeouts(self, steps: Steps, blocking: bool) -> None:
+        """Stops the task with its saga open if a timeout has cancelled a step, whose effect the saga could not undo."""
+        if self._block.recorded is None and (explained := steps.explain_timeout(self._block, "the end of its saga")):
+            await steps.fail(explained, blocking)
 
     def _note_finished(self, steps: Steps) -> None:
         if steps.undo_error is None:  # otherwise the next attempt has compensations left
@@ -196,6 +202,7 @@ class Saga:
             await steps.sagas.cancel_inner(block)
         if block.closed and not block.stopped:  # the saga around it runs them
             return
+        await self._check_timeouts(steps, blocking)
         before = block_of.set(block.outer)
         with self._compensating(steps):
             try:

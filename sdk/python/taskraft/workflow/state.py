@@ -24,6 +24,7 @@ from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
 from . import allowance, awaited, outcomes, warned
+from .block import Block
 from .consumed import NEARLY_FULL, Consumed
 from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
@@ -146,6 +147,7 @@ class Steps:
                     value = handler(*args, **kwargs)
                 except BaseException as e:
                     finish(self._end_if_cancelled(e, blocking=True))
+                    self._check_failure(e)
                     raise
                 if self._has_history:
                     finish(self._prepare_success(blocking=True))
@@ -176,6 +178,7 @@ class Steps:
                     value = await handler
                 except BaseException as e:
                     await self._end_if_cancelled(e, blocking=False)
+                    self._check_failure(e)
                     raise
                 if self._has_history:
                     await self._prepare_success(blocking=False)
@@ -233,6 +236,21 @@ class Steps:
                 raise self.undo_error
             self.has_compensated = True
             raise Stopped("cancelled") from None
+
+    def explain_timeout(self, block: Block | None, going_on: str) -> Exception | None:
+        """Returns the error for a saga that ends although a timeout has cancelled one of its steps. None stands for any saga."""
+        if self._history is None or self.park or self.attempt._stopping:
+            return None
+        with self.lock:
+            timeout = self.unrecorded.find_timeout(block)
+        if timeout is None or self.went_on() is not None:  # an earlier SDK has gone on from here
+            return None
+        return timeout.explain(going_on)
+
+    def _check_failure(self, error: BaseException) -> None:
+        """Keeps a handler's permanent error from hiding a saga's step that a timeout has cancelled."""
+        if is_permanent(error) and (explained := self.explain_timeout(None, "its own error")):
+            raise explained from error
 
     def went_on(self) -> Key | None:
         """Returns what an earlier run did next from the point that this one has reached, unless it began to compensate."""

@@ -65,6 +65,15 @@ class UnrecordedErrors:
                 return one
         return None
 
+    def find_timeout(self, block: Block | None) -> UnrecordedError | None:
+        """Returns a step that a timeout has cancelled in a saga, which therefore cannot compensate it. None stands for any saga."""
+        for one in self.by_step.values():
+            if one.error is not None or one.block is None or not one.ahead.isdisjoint(self._history.asked):
+                continue
+            if block is None or block in one.block.outwards():
+                return one
+        return None
+
     def take_failures(self, block: Block) -> dict[str, Json]:
         """Removes the errors of a saga's steps, and returns their records by step."""
         found = [one for one in self.by_step.values() if one.block is not None and block in one.block.outwards()]
