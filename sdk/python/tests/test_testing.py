@@ -299,3 +299,43 @@ def test_an_endless_chain_of_successors_stops_at_a_waiting_task():
         tasks.drain_sync()
         tasks.drain_sync()
         assert [task.state for task in tasks.submitted] == ["SUCCEEDED"] * 42 + ["READY"]
+
+
+pages_read = []
+
+
+@taskraft.task(queue="local")
+def reads_page(page: int, bad: int) -> None:
+    pages_read.append(page)
+    if page == bad:
+        raise KeyError(page)
+    reads_page.submit_sync(page + 1, bad)
+
+
+@taskraft.task(queue="local")
+async def reads_page_async(page: int, bad: int) -> None:
+    pages_read.append(page)
+    if page == bad:
+        raise KeyError(page)
+    await reads_page_async.submit(page + 1, bad)
+
+
+@pytest.mark.parametrize("mode", [testing.inline, testing.record])
+@pytest.mark.parametrize("reader", [reads_page, reads_page_async], ids=["def", "async"])
+def test_each_successor_runs_once(mode, reader):
+    pages_read.clear()
+    limit = sys.getrecursionlimit()
+    with mode() as tasks:
+        reader.submit_sync(0, bad=-1)
+        if not tasks.inline:
+            tasks.drain_sync()
+    assert (pages_read, sys.getrecursionlimit()) == (list(range(501)), limit)
+
+
+@pytest.mark.parametrize("reader", [reads_page, reads_page_async], ids=["def", "async"])
+def test_a_dead_successor_fails_the_test_and_not_its_predecessors(reader):
+    pages_read.clear()
+    with testing.inline() as tasks, pytest.raises(taskraft.TaskDead) as dead:
+        reader.submit_sync(0, bad=3)
+    assert repr(dead.value.__cause__) == "KeyError(3)"
+    assert (pages_read, [task.state for task in tasks.submitted]) == ([0, 1, 2, 3, 3, 3], ["SUCCEEDED"] * 3 + ["DEAD"])

@@ -20,12 +20,13 @@ from ..records import TaskRecord
 from ..submitted import Submitted
 from ..task import Task, registry
 from ..twins import blocking
-from ..worker.attempt import DEFAULT_ATTEMPTS
+from ..worker.attempt import DEFAULT_ATTEMPTS, current
 from ..workflow.history import CANCELLATION
 from .attempts import InlineAttempt, run_handler
 from .checks import check_spec, limit_before_start
 from .history import CALL, History, now
 from .lineage import Lineage
+from .stack import recursion_limit
 
 if TYPE_CHECKING:
     from .modes import LocalClient
@@ -118,6 +119,34 @@ class LocalTask(Submitted[R]):
         """Runs attempts until the task has finished, snoozes, or waits for a signal."""
         if self.state not in ("READY", "SCHEDULED"):
             return
+        if self._lineage.is_successor:
+            with recursion_limit.counted_from_here():
+                await self._run_attempts()
+        else:
+            await self._run_attempts()
+        if raise_errors:
+            await self._raise_failure()
+
+    async def _raise_failure(self) -> None:
+        """Raises TaskDead if the task is DEAD, or a successor that has run inside it.
+
+        A successor's failure goes to the test. In the handler that has submitted it, it would cause retries,
+        and each of them would submit the rest of the chain again.
+        """
+        is_in_handler = isinstance(current.get(None), InlineAttempt)
+        unreported = self._lineage.dead_successors
+        if self.state == "DEAD":
+            error = TaskDead(await self.record())
+            error.__cause__ = self._error
+            if not (is_in_handler and self._lineage.is_successor):
+                raise error
+            unreported[self.id] = error
+        if unreported and not is_in_handler:
+            first = next(iter(unreported.values()))
+            unreported.clear()
+            raise first
+
+    async def _run_attempts(self) -> None:
         handler = registry.get(self.kind)
         if handler is None:
             raise TaskraftError(f"no task of kind {self.kind!r} is imported, so it cannot run here")
@@ -132,8 +161,6 @@ class LocalTask(Submitted[R]):
             raise TaskraftError(f"{self} has not finished in {_MAX_RUNS} runs: is it endless?")
         if self.state in FINISHED:
             await self._finish()
-        if self.state == "DEAD" and raise_errors:
-            raise TaskDead(await self.record()) from self._error
 
     async def _attempt(self, handler: Task[Any, Any]) -> str:
         """Runs the handler once, and returns the next state."""
@@ -297,6 +324,7 @@ class LocalTask(Submitted[R]):
     def read(self, record: dict[str, Any]) -> R:
         """Returns the result in the task's record. The cause of a TaskDead is the handler's exception."""
         if record["state"] == "DEAD":
+            self._lineage.dead_successors.pop(self.id, None)
             raise TaskDead(record) from self._error
         return super().read(record)
 
