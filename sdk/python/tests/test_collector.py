@@ -444,3 +444,36 @@ def test_a_call_has_a_span_with_links(serve):
     traces = {span.context.trace_id for span in spans.get_finished_spans() if span.name == "taskraft.run"}
     assert (call.parent, call.attributes["taskraft.tasks"]) == (None, 2)
     assert {link.context.trace_id for link in call.links} == traces and len(traces) == 2
+
+
+@pytest.fixture
+def quick_retries(monkeypatch):
+    """Shortens the time for which a handler that has timed out holds up its retry."""
+    monkeypatch.setattr("taskraft.worker.activity.HUNG", 0.3)
+    monkeypatch.setattr("taskraft.collector.queue.HUNG", 0.3)
+
+
+@both_forms
+def test_an_abandoned_call_that_holds_locks_kills_no_task(serve, gate, form, caplog, quick_retries):
+    caplog.set_level(logging.INFO, "taskraft")
+    table = threading.Lock()
+    calls = []
+
+    def update(items):
+        calls.append(sorted(items))
+        with table:
+            return gate(items)
+
+    task = serve(Collector(update, size=4, wait="1h"), form, slots=16, timeout=1, max_attempts=2, backoff=(0.001, 0.001))
+    tasks = submit(task, 0, 1, 2, 3)
+    until(lambda: caplog.text.count("an earlier call with this item is still running") >= 8, "two snoozes for each task")
+    assert [len(call) for call in calls] == [4, 1, 1]
+    gate.opened.set()
+    assert [outcome(one) for one in tasks] == [0, 2, 4, 6]
+
+
+def test_a_call_that_never_returns_kills_only_the_task_that_causes_it(serve, gate, quick_retries):
+    task = serve(Collector(gate, size=3, wait="1h"), "async", timeout=1, max_attempts=2, backoff=(0.001, 0.001))
+    guilty, *others = submit(task, 0, 1, 2)
+    assert [outcome(one) for one in others] == [2, 4]
+    assert guilty.wait_sync(60).state == "DEAD"

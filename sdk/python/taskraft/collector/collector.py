@@ -42,6 +42,9 @@ class Collector[T, R]:
     A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
     call waits for the function to return, but after a timeout only until it is retried. When all tasks of a call are
     stopped, an `async def` function is cancelled, and the call no longer counts towards `calls`.
+
+    A call that goes on after its tasks have timed out may hold locks. Meanwhile each of these tasks gets calls of its own,
+    and is snoozed instead of timing out, unless the items of all the others have got through.
     """
 
     @overload
