@@ -203,6 +203,38 @@ func TestASagasStepPublishesAndNestsAfterTheCancellation(t *testing.T) {
 	r.wantEnd("CANCELLED", "", "charge a, inner, book, refund a")
 }
 
+func TestACancelledSagaAddsTheCompensationAfterAReply(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
+		request, err := worker.NextRequest[int, int](ctx, "pay", 0).Get(ctx)
+		if err != nil {
+			return 0, err
+		}
+		ctx, saga := worker.NewSaga(ctx, "payment")
+		defer func() { err = saga.Finish(err) }()
+		err = runStep(ctx, "charge", func(ctx context.Context) error {
+			r.record("charge")
+			_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+		if err := request.Answer(ctx, 1); err != nil {
+			return 0, err
+		}
+		saga.OnFailure("refund", func(context.Context) error {
+			r.record("refund")
+			return nil
+		})
+		return 0, awaitApproval(ctx)
+	})
+	if _, err := r.master.Client().Ask(r.Context(), client.Signal{Task: r.id, Name: "pay", Value: 1}); err == nil {
+		r.Error("a payment that is refunded has got its answer")
+	}
+	r.wantEnd("CANCELLED", "", "charge, refund")
+}
+
 func TestRetryRunsAFailedCompensationAgain(t *testing.T) {
 	r := newWorkflowRig(t)
 	var isRepaired atomic.Bool
