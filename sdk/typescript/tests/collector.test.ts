@@ -99,6 +99,7 @@ test("a failed call fails every item", async () => {
 
 test("a row count and a fulfilled promise are successes", async () => {
   assert.deepEqual(await gather(collector((items: number[]) => items.length), [1, 2]), [undefined, undefined]);
+  assert.deepEqual(await gather(collector(() => ({ command: "INSERT", rowCount: 0 })), [1, 2]), [undefined, undefined]);
   const settled = collector((items: number[]) => Promise.allSettled(items.map(async (item) => 2 * item)));
   assert.equal((await settled(2)).value, 4);
 });

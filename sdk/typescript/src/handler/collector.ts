@@ -59,7 +59,7 @@ export function collector<Item, Outcome>(
   fn: CollectorFunction<Item, readonly Outcome[]>,
   options?: CollectorOptions,
 ): Collector<Item, WithoutErrors<Exclude<Outcome, PromiseRejectedResult>>>;
-export function collector<Item>(fn: CollectorFunction<Item, void | number | bigint>, options?: CollectorOptions): Collector<Item, void>;
+export function collector<Item>(fn: CollectorFunction<Item, void | number | bigint | { rowCount: number | null }>, options?: CollectorOptions): Collector<Item, void>;
 export function collector(fn: CollectorFunction<any, unknown>, options: CollectorOptions = {}): Collector<unknown, unknown> {
   if (typeof fn !== "function") {
     throw new TypeError(`collector(): function: got ${is.show(fn)}, want a function`);
@@ -123,7 +123,8 @@ async function runCall(fn: CollectorFunction<unknown, unknown>, values: unknown[
 
 /** Checks what the function has returned. */
 function toOutcomes(returned: unknown, count: number): unknown[] {
-  const isRowCount = Number.isInteger(returned) || typeof returned === "bigint";
+  const rows = (returned as { rowCount?: unknown } | undefined)?.rowCount ?? returned; // pg's result, which Knex passes on
+  const isRowCount = Number.isInteger(rows) || typeof rows === "bigint";
   if (returned === undefined || returned === null || isRowCount) {
     return Array<unknown>(count).fill(undefined);
   }
