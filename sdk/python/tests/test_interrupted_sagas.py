@@ -159,3 +159,12 @@ def test_a_step_for_which_a_saga_was_waiting_runs_again_after_a_crash(worker, le
 @every_handler
 def test_a_step_that_has_lost_a_race_inside_a_saga_does_not_run_again(worker, ledger, handler):
     assert outcome(start_charging(handler, ledger, "losing_step"), ledger) == ("SUCCEEDED", ["charge"])
+
+
+@pytest.mark.parametrize("handler", [interrupted_form, run_in_a_pool], ids=["async", "pool"])
+def test_a_step_outlasts_the_deadline_of_its_saga(worker, ledger, handler):
+    task = start_charging(handler.using(deadline=4), ledger, "nested")
+    until(lambda: task.record_sync().state == "STOPPING", "the deadline")
+    time.sleep(1)  # in which the worker's own timer expires
+    ledger.release("charge")
+    assert outcome(task, ledger) == ("DEAD", ["charge", "receipt", "refund"])

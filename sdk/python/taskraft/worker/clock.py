@@ -57,7 +57,11 @@ class Clock(SupervisedThread):
         for attempt in self._table.running():
             if attempt._pauses:
                 attempt.deadline += elapsed
-            if now >= attempt.deadline:
+            is_expired = now >= attempt.deadline
+            defers_deadline = attempt._saga_steps and attempt.assignment.get("timeout_is_final")
+            if is_expired and defers_deadline:
+                attempt.stop("cancelled")  # as the masters do with a task that passes its deadline inside a saga
+            if is_expired and not defers_deadline:
                 attempt.stop("timed_out")
             elif now >= lease and attempt.assignment.get("self_fence"):
                 attempt.stop("lost")
