@@ -39,7 +39,7 @@ func (m *Machine) pauseAll() {
 
 // awaitsResumption reports whether a restore has paused the cluster, and no queue has been resumed since.
 func (m *Machine) awaitsResumption() (isPausedByRestore bool) {
-	for _, q := range m.queueStates {
+	for _, q := range m.queueStates { // order-free: the result is a property of the whole set
 		if !q.rec.isPaused && !q.rec.deleting {
 			return false
 		}
