@@ -94,7 +94,8 @@ func (s *Server) retryEvictedDependents(ctx context.Context, parents []uint64, q
 		if !slices.ContainsFunc(t.cancelledWith, func(p fsm.Parent) bool { return isRetried[p.Task] }) {
 			continue
 		}
-		if isRetried[t.id], err = s.retryInBulk(ctx, &taskraftv1.RetryTaskRequest{Id: t.id}); err != nil {
+		isRetried[t.id], err = s.retryInBulk(ctx, &taskraftv1.RetryTaskRequest{Id: t.id})
+		if err != nil {
 			return err
 		}
 	}

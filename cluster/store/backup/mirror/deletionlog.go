@@ -74,7 +74,8 @@ func (l *DeletionBuffer) Trim(ctx context.Context, r chain.Repository, cluster s
 		return nil
 	}
 	files, err := r.List(ctx, Dir(cluster))
-	if files, _ = splitDeletionFiles(files); len(files) > 0 {
+	files, _ = splitDeletionFiles(files)
+	if len(files) > 0 {
 		l.lastSaved.Store(files[len(files)-1].Last)
 	}
 	return err

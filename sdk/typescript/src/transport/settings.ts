@@ -118,7 +118,7 @@ export function addressesOf(settings: Settings): Address[] {
   }
   // All are checked before any is quoted, because TASKRAFT_HTTP is also split at a comma in a password.
   if (settings.masters.some((text) => /[@?#]/.test(text))) {
-    throw new TypeError("a master's address has more than a host, a port and a path");
+    throw new TypeError("a master's address has more than a host, a port and a path: want no @, ? or # (in a path, write %40 for @)");
   }
   return settings.masters.map((text) => {
     const address = parseAddress(text, secure);
