@@ -177,6 +177,7 @@ def test_application_follows_its_code(ticks, taskraft_master, monkeypatch, polls
         worker = taskraft.Worker(tick, app="shop")
         worker.start()
         stack.callback(worker.stop)
+        assert worker.wait_known()  # only a session defends the worker's schedules
         until(lambda: crons.keys() <= schedules().keys(), "the worker has declared its schedules")
         return worker
 
