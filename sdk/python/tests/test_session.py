@@ -10,6 +10,7 @@ from workers import until
 
 import taskraft
 from taskraft.background import Threads
+from taskraft.streams import Stream
 from taskraft.worker.identity import Identity
 
 mine = taskraft.task(queue="session", max_attempts=1, require={"for": "session"})
@@ -78,6 +79,26 @@ def test_a_stopped_worker_hands_its_task_back(single):
     assert (task.record_sync().state, task.record_sync().failures) == ("READY", 0)
     assert taskraft.client().worker_sync(single.id).state == "WORKER_GONE"
     task.cancel_sync()
+
+
+def test_a_goodbye_does_not_overtake_the_attach(taskraft_master, monkeypatch):
+    send, note_answer, ask = Stream.send, Identity.note_answer, Identity.ask
+    is_attaching, events, one = threading.Event(), [], worker()
+
+    async def send_slowly(stream, message):
+        if isinstance(message, dict) and message.get("attach", {}).get("worker_id") == one.id:
+            is_attaching.set()
+            threading.Event().wait(0.2)  # in which the worker begins to stop
+        await send(stream, message)
+
+    monkeypatch.setattr(Stream, "send", send_slowly)
+    monkeypatch.setattr(Identity, "note_answer", lambda me, answer: events.append((me.id, "attached")) or note_answer(me, answer))
+    monkeypatch.setattr(Identity, "ask", lambda me, verb, body, **more: events.append((me.id, verb)) or ask(me, verb, body, **more))
+    one.start()
+    assert is_attaching.wait(30)
+    one.stop()
+    assert [event for id, event in events if id == one.id and event != "heartbeat"] == ["attached", "report"]
+    assert taskraft.client().worker_sync(one.id).state == "WORKER_GONE"
 
 
 def test_a_poller_acknowledges_a_short_timeout_before_the_handler_begins(taskraft_master, monkeypatch):

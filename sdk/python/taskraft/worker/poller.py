@@ -82,7 +82,7 @@ class Poller(SupervisedThread):
 
     def close(self) -> None:
         """Ends the thread. It gives up a request that waits."""
-        self._interrupt.set()
+        self._session.close()
         self.join()
         if self._asking:
             self._hand_back()

@@ -10,6 +10,7 @@ import time
 from typing import Any
 
 from ..errors import Refused
+from ..masters import Interrupted
 from ..streams import NoStream, Stream
 from ..twins import block
 from ..version import VERSION
@@ -22,6 +23,7 @@ from .table import Table
 
 PATH = "/v1/workers:work"
 STUCK = 1.0  # seconds after which the masters learn that a stopped handler still has its slot
+ATTACH_TIME = 5.0  # seconds for which a worker that stops waits for the answer to its attach
 MAX_REPORT = 64 << 10  # bytes: a larger one may be rejected, which would close the stream
 
 # After an attach these are the fault of one report, or of a reader that a handler has held up.
@@ -50,6 +52,9 @@ class Session:
         self._stream = Stream(me.masters, 3.0, self.interrupt)
         self._lock = threading.Lock()  # keeps messages for one connection off the next
         self._attached = False
+        self._closed = False
+        self._attach_ended = threading.Event()  # it is clear while an attach awaits its answer
+        self._attach_ended.set()
         self._doubtful: set[int] = set()  # fences whose reports were on a lost connection
         self._resume = 0.0  # the end of a pause
         self._slots: tuple[list[int], int] = ([], 0)  # stuck and withheld, as the masters know them
@@ -82,6 +87,7 @@ class Session:
                 self._attached = True
                 if self.draining:
                     self._stream.post({"draining": True})
+            self._attach_ended.set()
             self.tell_slots()
         if "assignments" in message and self._me.needs_acknowledgement(message["assignments"]):
             block(self._stream.send({}))
@@ -107,6 +113,10 @@ class Session:
             "pid": os.getpid(),
             "version": f"python/{VERSION}",
         }
+        with self._lock:
+            if self._closed:
+                raise Interrupted
+            self._attach_ended.clear()
         await self._stream.send({"attach": attach})
         await self._stream.send({})  # promises to acknowledge assignments
 
@@ -135,6 +145,14 @@ class Session:
             self._attached = False
             self._stream.close()
             self._doubtful.update(self._table.report_again())
+        self._attach_ended.set()
+
+    def close(self) -> None:
+        """Interrupts the receiver, once its attach is answered. A goodbye that overtook the attach would leave the session open."""
+        with self._lock:
+            self._closed = True
+        self._attach_ended.wait(ATTACH_TIME)
+        self.interrupt.set()
 
     def report(self, reports: list[tuple[Attempt, Report]]) -> bool:
         """Sends the reports that the table has given out. False: send them as a request."""
