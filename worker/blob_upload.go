@@ -59,11 +59,11 @@ func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 
 // withoutDrainCancel returns a context that is cancelled together with the handler's context,
 // unless the cause is ErrDraining, or a timeout that a successful handler has not noticed. Finished
-// work can thus be delivered for as long as the worker runs. The caller must call the returned
-// function to release the context.
+// work can thus be delivered during a shutdown. The caller must call the returned function to release
+// the context.
 func withoutDrainCancel(ctx context.Context) (context.Context, func()) {
 	handlerCtx := handlerContext(ctx)
-	out, cancel := context.WithCancelCause(recorderFrom(ctx).workerCtx)
+	out, cancel := recorderFrom(ctx).deliveryContext()
 	stop := context.AfterFunc(handlerCtx, func() {
 		cause := context.Cause(handlerCtx)
 		isLateSuccess := cause == ErrTimedOut && attemptFrom(ctx).hasSucceeded.Load()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -236,6 +237,59 @@ func TestDrainWithoutAMaster(t *testing.T) {
 	r.stop()
 	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A workflow that waits for a master to record its step must not outlive its worker (L5).
+func TestDrainWithoutAMasterEndsTheRecordingOfSteps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	ms := newFakeMasters(t, 1)
+	earlier := goleak.IgnoreCurrent()
+	sizes := map[uint64]int{1: 1, 2: 2 * maxInlineStepBytes}
+	begun, release, returned := make(chan struct{}), make(chan struct{}), make(chan error, len(sizes))
+	flow := Workflow(func(ctx context.Context, task *Task) (Result, error) {
+		_, err := Step(ctx, "work", func(context.Context) ([]byte, error) {
+			begun <- struct{}{}
+			<-release
+			return make([]byte, sizes[task.ID]), nil
+		})
+		return Result{}, err
+	})
+	r := startWorker(t, ms, Config{DrainTimeout: time.Millisecond, StopGrace: time.Millisecond, Default: func(ctx context.Context, task *Task) (Result, error) {
+		result, err := flow(ctx, task)
+		returned <- err
+		return result, err
+	}})
+	ms.accept().assign("", 1, 2)
+	for range sizes {
+		<-begun
+	}
+	ms.Masters[0].Kill()
+	close(release)
+	r.stop()
+	if err := r.awaitExit(); err != nil {
+		t.Fatal(err)
+	}
+	for range sizes {
+		select {
+		case err := <-returned:
+			if !errors.Is(err, ErrDraining) {
+				t.Errorf("got %v, want ErrDraining", err)
+			}
+		case <-time.After(testTimeout):
+			t.Fatal("a workflow still waits for a master")
+		}
+	}
+	for deadline := time.Now().Add(testTimeout); ; {
+		err := goleak.Find(earlier) // waits for a moment
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
 	}
 }
 

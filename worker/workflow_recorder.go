@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -27,6 +28,7 @@ const (
 type stepRecorder struct {
 	w         *worker
 	workerCtx context.Context // cancelled when the worker stops
+	graceCtx  context.Context // cancelled when a shutdown has waited for the handlers for StopGrace
 	masters   masterCaller
 	replay    *replayEnv // nil except in a Replay
 
@@ -57,8 +59,22 @@ func recorderFrom(ctx context.Context) *stepRecorder {
 	return ctx.Value(stepRecorderKey{}).(*stepRecorder)
 }
 
-// enqueue queues a step, which is recorded after all steps that were queued before it. The step is
-// resent until a master responds.
+// deliveryContext returns the context for a call that delivers a handler's finished work. The call is
+// retried until a master responds, but after a shutdown's grace only for minOutcomeTimeout. Otherwise a
+// worker without a master would never stop. The caller must cancel the context.
+func (r *stepRecorder) deliveryContext() (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(r.workerCtx)
+	stop := context.AfterFunc(r.graceCtx, func() {
+		_ = sleep.For(ctx, minOutcomeTimeout)
+		cancel(ErrDraining)
+	})
+	return ctx, func(cause error) {
+		stop()
+		cancel(cause)
+	}
+}
+
+// enqueue queues a step, which is recorded after all steps that were queued before it.
 func (r *stepRecorder) enqueue(step *taskraftv1.StepDone) *pendingStep {
 	p := &pendingStep{step, make(chan error, 1)}
 	r.mu.Lock()
@@ -116,10 +132,15 @@ func (r *stepRecorder) sendBatch(batch []*pendingStep) {
 		req.Steps = append(req.Steps, p.step)
 	}
 	var resp *taskraftv1.RecordStepsResponse
-	err := r.masters.Do(r.workerCtx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	ctx, cancel := r.deliveryContext()
+	defer cancel(nil)
+	err := r.masters.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).RecordSteps(ctx, req)
 		return err
 	})
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
 	if status.Code(err) == codes.InvalidArgument && len(batch) > 1 { // retry individually, so that only the invalid step fails
 		for i := range batch {
 			r.sendBatch(batch[i : i+1])

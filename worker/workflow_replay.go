@@ -73,7 +73,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	w.handlerReporter = handlerReporter{w: w, wakeup: make(chan struct{}, 1)}
 	workerCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	recorder := &stepRecorder{w: w, workerCtx: workerCtx, masters: masters, replay: masters}
+	recorder := &stepRecorder{w: w, workerCtx: workerCtx, graceCtx: workerCtx, masters: masters, replay: masters}
 	recorder.level.Store(feature.Verdicts)
 	base := context.WithValue(workerCtx, stepRecorderKey{}, recorder)
 	w.table = newAttemptTable(base, w.cfg.ID, 1, w.execute)

@@ -24,6 +24,10 @@ type sdkRunner struct {
 	results map[uint64]string // the result of every started execution, by fencing token
 }
 
+// lastReportsTime is how long a worker may go on after its Run has returned, because it still tries
+// to deliver the work of its last handlers to a master.
+const lastReportsTime = 30 * time.Second
+
 // run runs one process. When processCtx is done, the process is either killed or stopped
 // gracefully.
 func (r *sdkRunner) run(ctx, processCtx context.Context) {
@@ -47,6 +51,7 @@ func (r *sdkRunner) run(ctx, processCtx context.Context) {
 	}
 	exited := make(chan struct{})
 	r.wg.Go(func() {
+		defer time.Sleep(lastReportsTime)
 		defer close(exited)
 		err := sdk.Run(processCtx, cfg)
 		if code := leaderconn.Reason(err); err != nil && code != reason.WorkerIDInUse && code != reason.BootReplaced {
