@@ -445,6 +445,8 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 			m.failAttempt(q, old, failureReport{verb: VerbRelease, err: cmp.Or(detail, "worker unwell")})
 			return
 		}
+	default:
+		m.markCutOff(q, &t)
 	}
 	t.EndAttempt(EndedAttempt{Cause: cause, Verb: VerbRelease, At: m.now, Error: detail})
 	m.requeue(q, old, &t, cause)
@@ -504,7 +506,7 @@ func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason
 // run the attempt. If the worker has reported on the attempt, call confirmStop instead.
 func (m *Machine) finishStopping(q *queueState, old *Task) {
 	if !old.Unconfirmed || old.StopCause != CauseTimedOut {
-		m.confirmStop(q, old)
+		m.confirmStop(q, old, true)
 		return
 	}
 	// The worker may never have run the attempt, so the timeout is no failure of the task.
@@ -512,6 +514,7 @@ func (m *Machine) finishStopping(q *queueState, old *Task) {
 	t.Failures--
 	t.EditResultFields().Error = notReceivedError
 	countCrash(&t)
+	m.markCutOff(q, &t)
 	t.EndAttempt(EndedAttempt{Cause: CauseExpired, At: m.now})
 	if isPoison(&t) {
 		m.finishTask(q, old, &t, Dead, CauseExpired, ReasonPoison)
@@ -536,14 +539,18 @@ func (m *Machine) takeBackAttempt(q *queueState, old *Task) {
 // notReceivedError is the error of a task whose last attempt was Unconfirmed to the end.
 const notReceivedError = "the assignment may not have reached the worker"
 
-// confirmStop is finishStopping for an attempt that counts as received by its worker.
-func (m *Machine) confirmStop(q *queueState, old *Task) {
+// confirmStop is finishStopping for an attempt that counts as received by its worker. isCutOff
+// is false if the worker has reported the outcome of the handler.
+func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 	cause := old.StopCause
 	ended := EndedAttempt{Cause: cause, At: m.now}
 	if cause == CauseTimedOut && m.now >= old.Deadline && m.atLevel(feature.StopGraces) {
 		ended.Error = notStoppedError
 	}
 	t := *old
+	if isCutOff || m.hasOutlastedTimeout(old) {
+		m.markCutOff(q, &t)
+	}
 	t.EndAttempt(ended)
 	switch {
 	case t.AfterKill != 0:
@@ -572,18 +579,18 @@ func (m *Machine) confirmStop(q *queueState, old *Task) {
 // another attempt starts. The attempt becomes invalid instead if a new process has taken over the
 // worker, an operator has removed the worker, or the worker's token has lost the work role.
 func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
+	t := *old
+	m.markCutOff(q, &t)
 	if old.State == Stopping {
 		m.emitAttemptInvalidated(old, cause)
-		if old.StopCause == CauseCancelled && old.MustCompensate() && old.AfterKill == 0 {
-			t := *old
-			t.EndAttempt(EndedAttempt{Cause: cause, At: m.now}) // for WasCutOffBeforeCancellation
-			m.queueForCompensation(q, old, &t)
+		if m.mustRepeatForSaga(&t) && m.isStoppingForSaga(old) {
+			t.EndAttempt(EndedAttempt{Cause: cause, At: m.now})
+			m.requeue(q, old, &t, cause)
 			return
 		}
 		m.finishStopping(q, old)
 		return
 	}
-	t := *old
 	if cause != CauseClosed && cause != CauseRemoved && cause != CauseLeft && cause != CauseRevoked && !base.Mutated("M15") { // an orderly end of the session does not count as a crash
 		countCrash(&t)
 	}
@@ -732,8 +739,11 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 // compensate. A Dead task is then retained like one whose attempts have failed.
 func (m *Machine) killTask(q *queueState, old *Task, s State, reason string) {
 	t := *old
-	if m.atLevel(feature.Compensations) && (t.IsHeldBySession() || t.MustCompensate() || len(t.Steps().Calls) > 0) {
+	if m.atLevel(feature.Compensations) && (t.IsHeldBySession() || t.Saga != NoSaga || len(t.Steps().Calls) > 0) {
 		q.editOptions(&t, func(o *Options) { o.AfterKill = s })
+		if t.MustCompensate() {
+			q.clearCutOff(&t)
+		}
 		q.withdrawCancellation(&t)
 	}
 	m.stopTask(q, old, &t, s, reason)

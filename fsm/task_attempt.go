@@ -54,11 +54,12 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 
 // maySucceedLate reports whether a completion counts although its attempt has to stop. t is the
 // task of the completion, or nil. After a timeout, the work is then done, and no other attempt has started, so a
-// retry would only repeat it. A cancelled saga has to learn of its child's success, in order to undo it. A worker that does not supervise its handlers may also complete a
-// handler that has noticed the stop and left its work unfinished.
+// retry would only repeat it. A saga has to learn of its cancelled child's success, in order to undo it.
+// A worker that does not supervise its handlers may also complete a handler that has noticed
+// the stop and left its work unfinished.
 func (m *Machine) maySucceedLate(t *Task, c *fsmpb.Completion) bool {
 	return t != nil && t.State == Stopping && t.Fence == c.GetFence() && t.Supervised &&
-		(t.StopCause != CauseCancelled || (m.isAwaitedByCancelledSaga(t) && len(c.GetSignals()) == 0)) && // a signal could make it run again
+		(t.StopCause != CauseCancelled || (m.isStoppingForSaga(t) && len(c.GetSignals()) == 0)) && // a signal could make it run again
 		m.blobs.attemptOwns(t, c.GetResultBlob()) && m.blobs.attemptOwns(t, c.GetAttachments()...)
 }
 
@@ -239,7 +240,7 @@ func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, re
 		old = &t
 	}
 	if confirms {
-		m.confirmStop(q, old)
+		m.confirmStop(q, old, r.reportKind == VerbRelease)
 	}
 }
 

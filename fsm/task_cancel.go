@@ -18,10 +18,13 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 		switch {
 		case t == nil:
 			outcomes[i] = o
+		case m.cancelStoppedSaga(t, reason):
+			if t.CutOff && t.MustCompensate() {
+				m.giveUpCutOffSteps(id)
+			}
+			outcomes[i] = Accepted
 		case t.State == Cancelled, t.Cancelling():
 			outcomes[i] = Duplicate
-		case m.cancelDeadSaga(t, reason):
-			outcomes[i] = Accepted
 		case t.State.Terminal():
 			outcomes[i] = AlreadyTerminal
 		case base.Mutated("M19") && t.State == Ready:

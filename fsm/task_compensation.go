@@ -18,6 +18,9 @@ import (
 //  3. When the children have finished, the task runs again, only to compensate. That attempt may
 //     fail or suspend like any other.
 //  4. Its completion makes the task Cancelled, or Dead for a deadline.
+//
+// A handler adds a compensation only for work whose success is recorded. task_compensation_children.go
+// and task_cut_off.go see to it that the history has the work that was in progress.
 
 // editOptions replaces t's options with a changed copy. t must be a copy of the stored task.
 func (q *queueState) editOptions(t *Task, edit func(*Options)) {
@@ -116,87 +119,6 @@ func (m *Machine) beginCompensationAtDeadline(q *queueState, t *Task) bool {
 	return t.IsPastTimeLimit(m.now) && m.beginCompensation(q, t, SagaExpired, ReasonDeadline)
 }
 
-// WasCutOffBeforeCancellation reports whether a workflow that has to compensate may have run a step that
-// its history lacks, because an attempt was lost or released. The compensating run then repeats that
-// step. It does so only until one such run has failed, because the step may fail or hang forever.
-func WasCutOffBeforeCancellation(t *Task) bool {
-	if !t.MustCompensate() {
-		return false
-	}
-	s := t.Steps()
-	cancellation := s.Find(record.CancellationKey)
-	for _, e := range slices.Backward(t.Ended) {
-		isRecordedByAttempt := func(d Step) bool { return d.Fence == e.Fence }
-		switch {
-		case cancellation == nil, e.Cause == CauseFailed, e.Cause == CauseTimedOut:
-			return false
-		case e.Fence > cancellation.LastFence: // an earlier compensating run
-		case e.WasCutOff():
-			return true
-		case e.Cause != CauseCancelled || slices.ContainsFunc(s.Done, isRecordedByAttempt):
-			return false // the attempt has got past the steps of those before it
-		}
-	}
-	return false
-}
-
-// hasCancelledCall reports whether the workflow caller waits for a child task only until that child
-// has stopped. Children that a compensation has started are not affected by the cancellation.
-func hasCancelledCall(caller *Task, w *Wait) bool {
-	return caller.MustCompensate() && w.Fence <= caller.Steps().Find(record.CancellationKey).LastFence
-}
-
-// awaitsCancelledChildren reports whether t cannot compensate yet. Its children compensate first, and
-// one of them may still succeed and so add a compensation to t's saga.
-func awaitsCancelledChildren(t *Task) bool {
-	calls := t.Steps().Calls
-	return len(calls) > 0 && hasCancelledCall(t, calls[0])
-}
-
-// isAwaitedByCancelledSaga reports whether t was cancelled only because its workflow was, which waits
-// for t before it compensates. A child that compensates by itself does not count.
-func (m *Machine) isAwaitedByCancelledSaga(t *Task) bool {
-	if !t.IsChild() || t.Reason != ReasonCaller || t.MustCompensate() || t.AfterKill != 0 {
-		return false
-	}
-	caller, w := m.findWaitingCaller(t.Extras.Follows, t.ID)
-	return w != nil && hasCancelledCall(caller, w)
-}
-
-// graceOfStoppingChildren returns for how long a workflow has to wait at most, because the attempt with
-// this fence has cancelled running child tasks inside a saga. Otherwise a child's effect could follow
-// its compensation. It returns 0 if no such child is running any more.
-func (m *Machine) graceOfStoppingChildren(t *Task, fence uint64) (grace int64) {
-	if t.Saga == NoSaga {
-		return 0
-	}
-	for _, d := range t.Steps().AddedSince(fence) {
-		if d.Kind != StepCall || d.Fence != fence || m.searchIndex.HasFinished(d.Task) {
-			continue
-		}
-		if child, ok := m.tasks.Get(d.Task); ok && child.IsHeldBySession() && child.Extras.CancelSignal == "" {
-			grace = max(grace, stopGrace(child, m.queueStates[child.Queue].rec.settings))
-		}
-	}
-	return grace
-}
-
-// releaseCallerOfStoppedChild ends the delay of graceOfStoppingChildren when the last child has stopped.
-func (m *Machine) releaseCallerOfStoppedChild(child *Task) {
-	if !m.atLevel(feature.Compensations) || m.searchIndex.HasFinished(child.Extras.Follows) {
-		return
-	}
-	t, ok := m.tasks.Get(child.Extras.Follows)
-	if !ok || t.Saga == NoSaga || t.State != Scheduled || t.Steps().Parked || len(t.Ended) == 0 {
-		return
-	}
-	last := t.Ended[len(t.Ended)-1]
-	hasCancelledChild := slices.ContainsFunc(t.Steps().AddedSince(last.Fence), func(d Step) bool { return d.Task == child.ID && d.Fence == last.Fence })
-	if last.Cause == CauseParked && hasCancelledChild && !t.IsBlocked() && m.graceOfStoppingChildren(t, last.Fence) == 0 {
-		m.emit(Event{Kind: TaskReady, Task: m.reschedule(m.queueStates[t.Queue], t, m.now)})
-	}
-}
-
 // withdrawCancellation lets a later attempt of t continue its work, unless a compensation has begun.
 // t must be a copy of the stored task, and must not be suspended.
 func (q *queueState) withdrawCancellation(t *Task) {
@@ -215,20 +137,11 @@ func (q *queueState) withdrawCancellation(t *Task) {
 	q.setSagaState(t, SagaOpen)
 }
 
-// cancelDeadSaga makes a Dead workflow that is inside a saga compensate, and reports whether it does.
-// It cannot if a retry would be rejected, for example because a later task has its unique key.
-func (m *Machine) cancelDeadSaga(t *Task, reason string) bool {
-	return t.State == Dead && t.Saga != NoSaga && m.retryAndCancel(t, reason)
-}
-
-// cancelStoppedChildSaga makes a finished child compensate, if its saga is still open when its workflow
-// is cancelled. That is the case if the workflow was killed before. It reports whether the child does.
-func (m *Machine) cancelStoppedChildSaga(t *Task) bool {
-	return m.cancelDeadSaga(t, ReasonCaller) || (t.State == Cancelled && t.Saga == SagaOpen && m.retryAndCancel(t, ReasonCaller))
-}
-
-func (m *Machine) retryAndCancel(t *Task, reason string) bool {
-	if m.retryOne(t, retryOptions{ignoreDependencies: true}) != Accepted {
+// cancelStoppedSaga makes a workflow compensate that has died or was killed inside a saga, and reports
+// whether it does. It cannot if a retry would be rejected, for example because a later task has its unique key.
+func (m *Machine) cancelStoppedSaga(t *Task, reason string) bool {
+	hasStopped := t.State == Dead || (t.State == Cancelled && t.AfterKill != 0)
+	if t.Saga == NoSaga || !hasStopped || m.retryOne(t, retryOptions{ignoreDependencies: true}) != Accepted {
 		return false
 	}
 	retried, _ := m.tasks.Get(t.ID)

@@ -301,34 +301,36 @@ func TestASagaGoesOnWhenItsCancelledChildHasStopped(t *testing.T) {
 	}
 }
 
-func TestOnlyAnAttemptThatWasCutOffHasItsStepRepeated(t *testing.T) {
-	crash := func(w workflowTest, id, _ uint64) { w.do(expireCmd(w.task(id).Session)) }
-	fail := func(w workflowTest, id, fence uint64) {
-		w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: fence, Error: "declined"}))
-	}
-	cancel := func(w workflowTest, id, _ uint64) { w.do(cancelCmd("enough", id)) }
-	type event = func(w workflowTest, id, fence uint64)
-	for name, tt := range map[string]struct {
-		events []event
-		want   bool
-	}{
-		"a crash, then the cancellation":   {[]event{crash, cancel}, true},
-		"the cancellation, then a crash":   {[]event{cancel, crash}, true},
-		"a failure, then the cancellation": {[]event{fail, cancel}, false},
-		"the worker confirms the stop":     {[]event{cancel, fail}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newSagaTest(t)
-			id := w.submit(new(fsmpb.TaskSpec))
-			w.suspendInSaga(id, signalWait("approve", 0))
-			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"}))
-			fence := w.startAttempt(id)
-			for _, happen := range tt.events {
-				happen(w, id, fence)
-			}
-			if got := WasCutOffBeforeCancellation(w.task(id)); got != tt.want {
-				t.Errorf("got %v, want %v", got, tt.want)
-			}
-		})
+func TestASagaGetsTheResultOfAChildThatItHasCancelledTooLate(t *testing.T) {
+	w := newWorkflowTest(t)
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
+	id := w.submit(new(fsmpb.TaskSpec))
+	w.suspendInSaga(id, callWait("flight"), callWait("hotel"), callWait("car"), sleepWait("limit", Hour))
+	flight, hotel, car := id+1, id+2, id+3
+	hotelFence, carFence := w.startAttempt(hotel), w.startAttempt(car)
+	w.failPermanently(flight)
+	cancel := &fsmpb.Suspend{Cancel: []*fsmpb.Park{{Kind: uint32(StepCall), Name: "hotel"}, {Kind: uint32(StepCall), Name: "car"}}}
+	w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.startAttempt(id), Suspend: cancel}))
+	w.do(completeCmd("w01", &fsmpb.Completion{Task: hotel, Fence: hotelFence}))
+	w.wantState(hotel, Succeeded)
+	w.wantState(id, Scheduled)
+	w.do(failCmd("w01", &fsmpb.Failure{Task: car, Fence: carFence, Error: "stopped"}))
+	w.wantState(id, Ready)
+	w.wantHistory(id, "charge flight! car! hotel limit?")
+}
+
+func TestAKilledChildCompensatesWhenItIsCancelled(t *testing.T) {
+	w := newSagaTest(t)
+	parent := w.submit(new(fsmpb.TaskSpec))
+	w.suspend(parent, callWait("hotel"))
+	hotel := parent + 1
+	w.suspendInSaga(hotel, signalWait("confirm", 0))
+	w.do(killCmd("", parent))
+	w.wantEnd(hotel, Cancelled, ReasonCaller)
+	w.do(cancelCmd("undo it", hotel))
+	refund(w, hotel)
+	w.wantEnd(hotel, Cancelled, "undo it")
+	if r := w.do(cancelCmd("again", hotel)); r.Outcomes[0] != Duplicate {
+		t.Errorf("a second cancellation: got %v, want DUPLICATE", r.Outcomes)
 	}
 }

@@ -266,6 +266,7 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	if len(fresh) > 0 {
 		t.Crashes, t.SoloCrashes = 0, 0
 	}
+	q.clearCutOffAtSuspension(&t)
 	m.fireDueTimers(s)
 	q.updateRequiredWorkerFeatures(&t)
 	arrived = arrived || m.shouldWake(&t, s.AddedSince(old.Fence))

@@ -30,7 +30,7 @@ func (w workflowTest) submit(spec *fsmpb.TaskSpec) uint64 { return w.do(submitCm
 func (w workflowTest) startAttempt(id uint64) uint64 {
 	w.t.Helper()
 	w.now += Millisecond
-	w.do(assignCmd(1, MaxSlots))
+	w.do(assignCmd(w.m.SessionOf("w01").ID, MaxSlots))
 	w.wantState(id, Running)
 	return w.task(id).Fence
 }

@@ -95,6 +95,9 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 		out.DeadlineTime = toTimestamp(t.Extras.TimeLimitAt)
 		out.Compensating = t.IsCompensating() && t.AfterKill == 0
 		out.InSaga = isInSaga(t)
+		if hasDiedBeforeCompensating(t) {
+			out.Error += failedRepeatAdvice
+		}
 		out.Successor = t.SignalSuccessor()
 		out.ReplacedBy = t.Extras.ReplacedBy
 		if t.Extras.Called {
@@ -289,7 +292,7 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 				a.Payload, a.ContentType = t.Input()
 				a.SecondRun = t.IsSecondRun()
 				a.Retried = t.Generation > 1
-				a.CutOff = fsm.WasCutOffBeforeCancellation(t)
+				a.CutOff = t.CutOff && t.MustCompensate()
 				addHistory(a, t)
 			}
 			keep, allowed := t.KeepAdvice()

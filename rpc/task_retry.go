@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 
@@ -117,18 +116,3 @@ func checkCompensatedSteps(t *fsm.Task, from string) error {
 	return nil
 }
 
-// isInSaga reports whether cancelling t would run compensations. A saga that has failed is still open
-// in the state of its Dead task, although it has compensated.
-func isInSaga(t *fsm.Task) bool {
-	return t.Saga == fsm.SagaOpen && (t.Unfinished() || (t.State == fsm.Dead && countFailedSagas(t.Steps().Done) == 0))
-}
-
-// countFailedSagas counts the marker steps that the SDKs record before a saga's first compensation.
-func countFailedSagas(steps []fsm.Step) (n int) {
-	for i := range steps {
-		if steps[i].Kind == fsm.StepRun && strings.Contains(steps[i].Name, " (compensating") {
-			n++
-		}
-	}
-	return n
-}

@@ -2661,11 +2661,11 @@ type Assignment struct {
 	TimeoutIsDefault bool                 `protobuf:"varint,79,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"` // Neither the task nor its queue has set the timeout. Always false below feature level 8.
 	// The task has lost several workers, so this worker gets no other task during the attempt. Do not wait for more to batch it with.
 	RunsAlone bool `protobuf:"varint,80,opt,name=runs_alone,json=runsAlone,proto3" json:"runs_alone,omitempty"`
-	// The task runs to compensate, and the attempt before its cancellation was cut off by a crash or a shutdown. The saga's
-	// steps that the handler calls before it gets anything later than the cancellation may have had their effects. Run them
-	// again, so that they are recorded and compensated.
+	// The task runs to compensate, and a crash, a shutdown or a timeout has cut off an attempt before its cancellation. The
+	// saga's steps that the handler calls before it gets anything later than the cancellation may have had their effects. Run
+	// them again, with their retries, so that they are recorded and compensated.
 	CutOff bool `protobuf:"varint,81,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
-	// A workflow has started the task. If that workflow is cancelled inside a saga, it has to learn of finished work. So complete
+	// A workflow has started the task. If that workflow's saga cancels the task, it has to learn of finished work. So complete
 	// the task after a cancellation too, unless its handler has noticed the stop.
 	IsChild       bool `protobuf:"varint,82,opt,name=is_child,json=isChild,proto3" json:"is_child,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -65,16 +65,24 @@ func (m *Machine) staleOutcome(t *Task) string {
 func (m *Machine) confirmStop(t *Task) string {
 	cause := t.Stop
 	t.Unconfirmed = false
-	m.finishStopping(t)
+	if cause == "timed_out" || t.Saga == SagaExpired || m.now-t.Started >= t.Timeout {
+		m.noteCutOff(t)
+	}
+	m.leaveStopping(t)
 	if cause == "cancelled" {
 		return "TASK_CANCELLED"
 	}
 	return "STALE_TIMED_OUT"
 }
 
-// finishStopping moves a task out of STOPPING, because the worker has confirmed the stop, the grace
-// period has passed or the session is gone.
+// finishStopping moves a task out of STOPPING, because the grace period has passed or the session is gone.
 func (m *Machine) finishStopping(t *Task) {
+	m.noteCutOff(t)
+	m.leaveStopping(t)
+}
+
+// leaveStopping ends the attempt of a STOPPING task.
+func (m *Machine) leaveStopping(t *Task) {
 	if t.Unconfirmed && t.Stop == "timed_out" {
 		m.loseUnconfirmed(t)
 		return
@@ -121,8 +129,8 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		if isLateSuccess && !t.onlyCompensates() {
 			t.Failures--
 		}
-		// A cancelled saga must hear that its child has done its work, or it would not undo that work.
-		isLateSuccess = isLateSuccess || (hasBlobs && t.Supervised && len(i.GetSignals()) == 0 && m.stopsForCancelledSaga(t))
+		// A saga must hear that its cancelled child has done its work, or it would not undo that work.
+		isLateSuccess = isLateSuccess || (hasBlobs && t.Supervised && len(i.GetSignals()) == 0 && m.stopsForSaga(t))
 		switch {
 		case !current:
 		case t.State == Stopping && !isLateSuccess:
@@ -243,6 +251,7 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 		switch {
 		case !current:
 		case t.State == Stopping:
+			m.noteCutOff(t)
 			outcome = m.confirmStop(t)
 		case t.Redeemable:
 			outcome = "ACCEPTED" // the task is already back in its queue

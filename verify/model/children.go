@@ -86,7 +86,7 @@ func (m *Machine) reconcileChild(id uint64) bool {
 	case !due:
 	case m.inheritsKill(t):
 		m.stopWithoutCompensating(t, Cancelled, "caller")
-	case active && !m.isAwaited(t):
+	case active && !m.isAwaited(t) && !m.runsAgainForSaga(t):
 		if !m.sendCancelSignal(t) {
 			m.cancelOne(id, "caller")
 		}
@@ -94,7 +94,7 @@ func (m *Machine) reconcileChild(id uint64) bool {
 		m.updateNestingRecursively(t)
 	case w == nil:
 	case m.tasks[resumedBy].precedesCancellation(w) && t != nil && !t.Terminal():
-	case m.tasks[resumedBy].precedesCancellation(w) && m.reviveChildForCompensation(t):
+	case m.tasks[resumedBy].precedesCancellation(w) && m.reviveForCompensation(t):
 		m.cancelOne(id, "caller")
 	case !m.tasks[resumedBy].precedesCancellation(w) && m.tasks[resumedBy].Attempts == 0:
 	case m.tasks[resumedBy].precedesCancellation(w) || t == nil || t.State == Succeeded || m.hasMissingResult(t.steps):

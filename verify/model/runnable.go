@@ -67,6 +67,8 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 			m.failAttemptAs(t, "release", &fsmpb.Failure{Error: cmp.Or(h.GetDetail(), "worker unwell")})
 			return
 		}
+	default:
+		m.noteCutOff(t)
 	}
 	t.endAttempt(m.now, cause, "release", 0)
 	t.clearAttempt()

@@ -99,14 +99,33 @@ func (t *Task) precedesCancellation(w *wait) bool {
 	return t.onlyCompensates() && w.fence <= t.findStep(sagaSignal).fenceAtArrival
 }
 
-// stopsForCancelledSaga reports whether t is a child without a saga of its own, which is being stopped
-// because its parent has to compensate.
-func (m *Machine) stopsForCancelledSaga(t *Task) bool {
+// hasCompensatingParent reports whether t's parent has to compensate, and waits for t first.
+func (m *Machine) hasCompensatingParent(t *Task) bool {
+	w := m.findCallWait(t.Follows, t.ID)
+	return w != nil && m.tasks[t.Follows].precedesCancellation(w)
+}
+
+// stopsForSaga reports whether t is a child without a saga of its own, which is being stopped while its
+// parent's saga waits for it.
+func (m *Machine) stopsForSaga(t *Task) bool {
 	if t.State != Stopping || t.Stop != "cancelled" || t.Reason != "caller" || t.onlyCompensates() || t.AfterKill != "" {
 		return false
 	}
-	w := m.findCallWait(t.Follows, t.ID)
-	return w != nil && m.tasks[t.Follows].precedesCancellation(w)
+	return m.hasCompensatingParent(t) || m.delayedParent(t) != nil
+}
+
+// noteCutOff is called before an attempt ends without its handler's own outcome.
+func (m *Machine) noteCutOff(t *Task) {
+	isCompensatingRun := t.onlyCompensates() && t.findStep(sagaSignal).fenceAtArrival < t.Fence
+	if m.level >= 8 && (t.Saga != "" || t.isChild) && !isCompensatingRun {
+		m.touch(t)
+		t.CutOff = true
+	}
+}
+
+// runsAgainForSaga reports whether t is a plain child whose work its cancelled parent has to learn of.
+func (m *Machine) runsAgainForSaga(t *Task) bool {
+	return t.CutOff && t.isChild && t.cancelSignal == "" && !t.isWorkflow() && m.hasCompensatingParent(t)
 }
 
 // awaitCompensation queues a task without an attempt for its compensating run. That run waits for the
@@ -146,15 +165,36 @@ func (m *Machine) delayForCancelledChildren(t *Task, fence uint64) (delay int64)
 	return delay
 }
 
-// endDelayForCancelledChild lets a saga go on whose last cancelled child has left its worker.
-func (m *Machine) endDelayForCancelledChild(child *Task) {
+// delayedParent returns child's parent, if that is delayed after an attempt that has cancelled child.
+func (m *Machine) delayedParent(child *Task) *Task {
 	t := m.tasks[child.Follows]
 	if t == nil || t.State != Scheduled || t.suspended || t.heldBack || len(t.pendingParents) > 0 || len(t.pastAttempts) == 0 {
+		return nil
+	}
+	if last := t.pastAttempts[len(t.pastAttempts)-1]; last.cause != "parked" || !slices.Contains(m.childrenCancelledBy(t, last.fence), child) {
+		return nil
+	}
+	return t
+}
+
+// endDelayForCancelledChild lets a saga go on whose last cancelled child has left its worker. If a child
+// has succeeded, its result takes the place of its cancellation.
+func (m *Machine) endDelayForCancelledChild(child *Task) {
+	t := m.delayedParent(child)
+	if t == nil {
 		return
 	}
-	last := t.pastAttempts[len(t.pastAttempts)-1]
-	if last.cause == "parked" && slices.Contains(m.childrenCancelledBy(t, last.fence), child) && m.delayForCancelledChildren(t, last.fence) == 0 {
-		m.touch(t)
+	m.touch(t)
+	if child.State == Succeeded {
+		i := slices.IndexFunc(t.steps, func(s step) bool { return s.task == child.ID })
+		w := t.steps[i].wait
+		t.steps = slices.Delete(slices.Clone(t.steps), i, i+1)
+		t.waits = append(slices.Clip(t.waits), w)
+		t.handler = suspendedHandler{}
+		m.fireTimers(t)
+		m.deliverChildResult(t, w)
+	}
+	if m.delayForCancelledChildren(t, t.pastAttempts[len(t.pastAttempts)-1].fence) == 0 {
 		t.State, t.Eligible = Ready, min(t.Eligible, m.now)
 	}
 }
@@ -197,8 +237,9 @@ func (m *Machine) stop(t *Task, reason string) {
 
 // stopWithoutCompensating ends a task in the given state, because it or its parent workflow was killed.
 func (m *Machine) stopWithoutCompensating(t *Task, state, reason string) {
-	if m.level >= 8 && (t.isHeld() || t.onlyCompensates() || len(t.calls()) > 0) {
+	if m.level >= 8 && (t.isHeld() || t.Saga != "" || len(t.calls()) > 0) {
 		t.AfterKill = state
+		t.CutOff = t.CutOff && !t.onlyCompensates()
 		t.reopenSagaIfUntouched()
 	}
 	if t.isHeld() {
@@ -218,21 +259,11 @@ func (m *Machine) inheritsKill(t *Task) bool {
 	return parent != nil && parent.AfterKill != "" && slices.ContainsFunc(parent.waits, func(w *wait) bool { return w.task == t.ID })
 }
 
-// reviveForCompensation retries a dead workflow that is inside a saga, so that it can be cancelled. It
-// reports whether it has done so.
+// reviveForCompensation retries a workflow that has died or was killed inside a saga, so that it can be
+// cancelled. It reports whether it has done so.
 func (m *Machine) reviveForCompensation(t *Task) bool {
-	if t == nil || t.State != Dead || t.Saga == "" {
+	if t == nil || t.Saga == "" || !t.Terminal() || (t.State != Dead && t.AfterKill == "") {
 		return false
-	}
-	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
-	return outcome == "ACCEPTED"
-}
-
-// reviveChildForCompensation is reviveForCompensation for the child of a cancelled workflow. It also
-// revives a child that a kill has cancelled inside its saga.
-func (m *Machine) reviveChildForCompensation(t *Task) bool {
-	if t == nil || t.State != Cancelled || t.Saga != SagaOpen {
-		return m.reviveForCompensation(t)
 	}
 	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
 	return outcome == "ACCEPTED"

@@ -280,15 +280,16 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 		cause = "left"
 	}
 	for _, t := range m.heldTasks(s) {
-		isSagaCutOff := t.Stop == "cancelled" && t.onlyCompensates() && t.AfterKill == ""
-		if t.State == Stopping && !isSagaCutOff {
+		m.noteCutOff(t)
+		if t.State == Stopping && !(m.stopsForSaga(t) && m.runsAgainForSaga(t)) {
 			m.finishStopping(t)
 			continue
 		}
 		m.touch(t)
 		t.endAttempt(m.now, cause, "", 0)
 		if t.State == Stopping {
-			m.awaitCompensation(t)
+			t.clearAttempt()
+			t.State, t.Reason = Ready, ""
 			continue
 		}
 		if cause != "closed" && cause != "removed" && cause != "left" && cause != "revoked" {

@@ -54,6 +54,7 @@ type Task struct {
 	KeyQueue     string
 	HasSuccessor bool   // a later task has taken the unique key, and this task was not retried since
 	Saga         string // "", SagaOpen, SagaCancelled or SagaExpired
+	CutOff       bool   // an attempt of a saga or a child has ended at an unknown point, and its work may be unrecorded
 	AfterKill    string // the state in which the task ends, without compensating, after a kill; "": none
 	// These are set if the submit has left the option to the task's queue, at feature level 8 or higher.
 	FollowsAttempts, FollowsBackoffBase, FollowsBackoffMax bool

@@ -11,7 +11,12 @@ import (
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		isRevived := m.reviveForCompensation(m.ensureTaskRecord(id))
+		t := m.ensureTaskRecord(id)
+		wasCompensating := t != nil && t.onlyCompensates()
+		isRevived := m.reviveForCompensation(t)
+		if isRevived && wasCompensating {
+			t.CutOff = false
+		}
 		outcome := m.cancelOne(id, cancelReason(c.GetReason()))
 		if isRevived {
 			outcome = "ACCEPTED"

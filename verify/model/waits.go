@@ -355,6 +355,9 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 		t.deferral = nil
 	}
 	wakeNow = wakeNow || madeProgress || (cancelledCalls && t.deferral != nil) || m.isExemptFromDeferral(t)
+	if !t.onlyCompensates() {
+		t.CutOff = t.CutOff && slices.ContainsFunc(t.waits, func(w *wait) bool { return w.kind == stepKindRetryDelay })
+	}
 	if m.level >= 4 {
 		if len(newWaits) > 0 {
 			m.recordProgress(t)

@@ -51,15 +51,21 @@ type cascadeRun struct {
 	now      int64
 }
 
-// runCascades stops, retries and moves a nested fan-out, at random points during the cascades that
-// these actions cause.
-func (env *simEnv) runCascades(shape treeShape) {
+// newCascadeRun returns empty state machines at the newest feature level.
+func (env *simEnv) newCascadeRun(shape treeShape) *cascadeRun {
 	run := &cascadeRun{treeShape: shape, env: env, machines: [2]*fsm.Machine{fsm.New(), fsm.New()}, now: epoch}
 	if shape == smallTree {
 		run.model = model.New()
 	}
 	run.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: fsm.Level}}})
 	run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
+	return run
+}
+
+// runCascades stops, retries and moves a nested fan-out, at random points during the cascades that
+// these actions cause.
+func (env *simEnv) runCascades(shape treeShape) {
+	run := env.newCascadeRun(shape)
 	run.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
 		Worker: "w", Boot: "b", Slots: fsm.MaxSlots, Steps: true, Queues: []*fsmpb.QueueWeight{{Queue: "a", Weight: 1}, {Queue: "b", Weight: 1}},
 	}}})

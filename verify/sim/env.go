@@ -117,6 +117,9 @@ func runAtLevel(level uint32, seed uint64, trace io.Writer) (r Report) {
 	if seed%archiveComparisonSeedInterval == 0 && level >= feature.Reloads {
 		env.runArchiveComparison()
 	}
+	if seed%sagaChildrenSeedInterval == 0 {
+		env.runSagaChildren()
+	}
 	return r
 }
 

@@ -90,6 +90,7 @@ func (env *simEnv) coverSagasAndSuccessors(e fsm.Event) {
 	env.coverIf("compensation started", e.Kind == fsm.TaskAssigned && t.Saga == fsm.SagaCancelled)
 	env.coverIf("compensation started after the deadline", e.Kind == fsm.TaskAssigned && t.Saga == fsm.SagaExpired)
 	env.coverIf("compensation waits for children", e.Kind == fsm.TaskScheduled && t.IsCompensating() && len(t.Steps().Calls) > 0)
+	env.coverIf("compensation repeats a step", e.Kind == fsm.TaskAssigned && t.MustCompensate() && t.CutOff)
 	env.coverIf("saga killed", isFinished && t.AfterKill == fsm.Dead && t.Saga != fsm.NoSaga)
 	env.coverIf("child stopped by a kill", isFinished && t.AfterKill == fsm.Cancelled)
 	env.coverIf("signal passed on", isFinished && t.SignalSuccessor() != 0)

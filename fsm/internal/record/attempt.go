@@ -49,16 +49,6 @@ type EndedAttempt struct {
 	StartedAt int64
 }
 
-// WasCutOff reports whether the attempt has ended with its worker's session or in a shutdown, which
-// can happen at any point of its handler.
-func (e *EndedAttempt) WasCutOff() bool {
-	switch e.Cause {
-	case CauseExpired, CauseTakenOver, CauseClosed, CauseRemoved, CauseLeft, CauseRevoked:
-		return true
-	}
-	return e.Cause == CauseReleased && e.Verb == VerbRelease
-}
-
 // Superseded is a result that was rejected because its fencing token had expired.
 type Superseded struct {
 	Fence     uint64

@@ -42,8 +42,11 @@ type Options struct {
 	Saga SagaState
 	// AfterKill is the state in which the task finishes because it, or a workflow above it, was
 	// killed. Neither the task nor its child tasks then compensate. It is set only for a task that had
-	// an attempt or child tasks to stop. A manual retry resets it to 0. It requires feature level 8.
+	// a saga, an attempt or child tasks. A manual retry resets it to 0. It requires feature level 8.
 	AfterKill State
+	// CutOff means that an attempt of a saga or of a child task may have had an effect that is not
+	// recorded (see fsm/task_cut_off.go). It requires feature level 8.
+	CutOff bool
 
 	// CompleteOutput tells workers not to drop any of the task's output. It requires feature level
 	// 4.
@@ -123,7 +126,7 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 		Queue: queue, Kind: r.Kind, ContentType: r.ContentType, Priority: r.Priority,
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
-		Defaults: Defaults(r.Defaults), Saga: SagaState(r.Saga), AfterKill: State(r.AfterKill),
+		Defaults: Defaults(r.Defaults), Saga: SagaState(r.Saga), AfterKill: State(r.AfterKill), CutOff: r.CutOff,
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
 		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, handlerNeedsBlob),
 	}
@@ -159,6 +162,7 @@ func (o *Options) AppendPacked(b []byte) []byte {
 	w.Number(18, uint64(o.Defaults))
 	w.Number(19, uint64(o.Saga))
 	w.Number(20, uint64(o.AfterKill))
+	w.Bool(21, o.CutOff)
 	return w.Buf
 }
 
@@ -206,6 +210,8 @@ func UnpackOptions(b []byte) *Options {
 			o.Saga = SagaState(f.Number())
 		case 20:
 			o.AfterKill = State(f.Number())
+		case 21:
+			o.CutOff = f.Number() != 0
 		default:
 			f.Fail()
 		}

@@ -69,6 +69,7 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	}
 	e.Bool(127, t.Unconfirmed)
 	e.Bool(128, t.Supervised)
+	e.Bool(129, t.CutOff)
 }
 
 // writeEndedAttempt appends the fields of a fsmpb.EndedFence.

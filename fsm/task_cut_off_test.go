@@ -1,0 +1,115 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// play lets the events, separated by spaces, happen to a task.
+func (w workflowTest) play(id uint64, events string) {
+	w.t.Helper()
+	for event := range strings.FieldsSeq(events) {
+		t := w.task(id)
+		switch event {
+		case "start":
+			w.advance(Minute) // any backoff
+			w.startAttempt(id)
+		case "crash":
+			w.do(expireCmd(t.Session))
+			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
+		case "release":
+			w.do(&fsmpb.Command{Kind: &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: "w01", Boot: "a", Items: []*fsmpb.Handback{{Task: id, Fence: t.Fence}}}}})
+		case "fail", "die":
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Error: "declined", Permanent: event == "die"}))
+		case "hang":
+			w.advance(t.Timeout)
+		case "wait":
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{signalWait("review", 0)}}}))
+		case "backoff":
+			backoff := &fsmpb.Park{Kind: uint32(StepBackoff), Name: "ship", Patience: Second}
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{backoff}}}))
+		case "cancel":
+			w.do(cancelCmd("", id))
+		case "cancel-parent":
+			w.do(cancelCmd("", t.Extras.Follows))
+		case "kill":
+			w.do(killCmd("", id))
+		case "retry":
+			w.do(retryCmd(id))
+		default:
+			w.t.Fatalf("unknown event %q", event)
+		}
+	}
+}
+
+func TestWhenACompensatingRunRepeatsSteps(t *testing.T) {
+	for events, want := range map[string]bool{
+		"crash cancel":                     true,
+		"cancel crash":                     true,
+		"release cancel":                   true,
+		"cancel release":                   true,
+		"hang fail cancel":                 true,
+		"cancel hang fail":                 true,
+		"kill crash cancel":                true,
+		"crash start fail cancel":          true,
+		"crash start backoff cancel":       true,
+		"crash cancel start backoff":       true,
+		"crash cancel start die retry":     true,
+		"crash cancel" + manyFailedRepeats: true,
+
+		"fail cancel":                   false,
+		"cancel fail":                   false,
+		"crash start wait cancel":       false,
+		"cancel fail start crash":       false,
+		"crash cancel start die cancel": false,
+		"crash cancel kill cancel":      false,
+	} {
+		t.Run(Clip(events, 40), func(t *testing.T) {
+			w := newSagaTest(t)
+			id := w.submit(&fsmpb.TaskSpec{MaxAttempts: new(uint32(100)), BackoffMax: new(int64(Second)), Timeout: new(int64(5 * Second))})
+			w.suspendInSaga(id)
+			w.play(id, "start "+events)
+			if got := w.task(id); !got.IsCompensating() || got.CutOff != want {
+				t.Errorf("got compensating %t, cut off %t; want true, %t", got.IsCompensating(), got.CutOff, want)
+			}
+		})
+	}
+}
+
+// manyFailedRepeats are more attempts than a task's record lists.
+var manyFailedRepeats = strings.Repeat(" start fail", KeepEnded+1)
+
+func TestAChildThatWasCutOffRunsToItsEndBeforeItsSagaCompensates(t *testing.T) {
+	for events, want := range map[string]State{
+		"crash cancel-parent":            Ready,
+		"cancel-parent crash":            Ready,
+		"crash start cancel-parent":      Running,
+		"crash start fail cancel-parent": Scheduled,
+		"fail cancel-parent":             Cancelled,
+		"cancel-parent fail":             Cancelled,
+		"cancel cancel-parent crash":     Cancelled,
+		"crash cancel-parent cancel":     Cancelled,
+	} {
+		t.Run(events, func(t *testing.T) {
+			w := newSagaTest(t)
+			parent := w.submit(new(fsmpb.TaskSpec))
+			w.suspendInSaga(parent, callWait("ship"))
+			child := parent + 1
+			w.play(child, "start "+events)
+			w.wantState(child, want)
+			if want == Cancelled {
+				w.wantState(parent, Ready)
+				return
+			}
+			w.wantState(parent, Scheduled)
+			if want != Running {
+				w.play(child, "start")
+			}
+			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: w.task(child).Fence}))
+			w.wantState(parent, Ready)
+			w.wantHistory(parent, "charge saga (cancelled) ship")
+		})
+	}
+}
