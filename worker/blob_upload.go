@@ -58,16 +58,17 @@ func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 }
 
 // withoutDrainCancel returns a context that is cancelled together with the handler's context,
-// unless the cause is ErrDraining, or a timeout that a successful handler has not noticed. Finished
-// work can thus be delivered during a shutdown. The caller must call the returned function to release
-// the context.
+// unless the cause is ErrDraining, a timeout that a successful handler has not noticed, or the
+// cancellation of a saga. Finished work can thus be delivered in those cases. The caller must call the
+// returned function to release the context.
 func withoutDrainCancel(ctx context.Context) (context.Context, func()) {
 	handlerCtx := handlerContext(ctx)
 	out, cancel := recorderFrom(ctx).deliveryContext()
 	stop := context.AfterFunc(handlerCtx, func() {
 		cause := context.Cause(handlerCtx)
 		isLateSuccess := cause == ErrTimedOut && attemptFrom(ctx).hasSucceeded.Load()
-		if !isLateSuccess && !errors.Is(cause, ErrDraining) {
+		isSagaStep := cause == ErrCancelled && sagaFrom(ctx) != nil
+		if !isLateSuccess && !isSagaStep && !errors.Is(cause, ErrDraining) {
 			cancel(cause)
 		}
 	})

@@ -32,7 +32,7 @@ var (
 		t.MaxAttempts = 2
 		t.BackoffBase = time.Millisecond
 	})
-	// rigChild hangs or fails if its input says so.
+	// rigChild hangs, fails, or outlasts its cancellation without noticing it, if its input says so.
 	rigChild = task.Define[string, int]("rig-child")
 
 	errDeclined = errors.New("declined")
@@ -83,6 +83,12 @@ func (r *workflowRig) addWorker(handler rigHandler) *tasktest.Worker {
 		switch command {
 		case "hang":
 			<-ctx.Done()
+		case "outlast":
+			r.record(command)
+			r.eventually("the child's cancellation", func() bool {
+				record, err := r.master.Client().Get(r.Context(), worker.TaskOf(ctx).ID)
+				return err != nil || record.GetState().String() == "STOPPING"
+			})
 		case "fail":
 			return 0, worker.Permanent(errDeclined)
 		}

@@ -131,9 +131,13 @@ func (h *history) cancelSagaWaitIfClosed() {
 	}
 }
 
+// windDownWorkKey marks the context of work that a run does although it winds down: a compensation, or
+// the repeat of a step that was cut off.
+type windDownWorkKey struct{}
+
 // mayStartWork reports whether the caller may start a step, a wait or a reply. The caller must hold h.mu.
 func (h *history) mayStartWork(ctx context.Context) bool {
-	return !h.isScheduled() || !h.scheduler.isWindingDown || ctx.Value(compensationKey{}) != nil || ctx.Value(stepNameKey{}) != nil
+	return !h.isScheduled() || !h.scheduler.isWindingDown || ctx.Value(windDownWorkKey{}) != nil || ctx.Value(stepNameKey{}) != nil
 }
 
 func (b *branch) mayStartWork(ctx context.Context) bool {
@@ -149,6 +153,12 @@ func (b *branch) blockIfWindingDown(ctx context.Context) {
 	if b != nil && !b.mayStartWork(ctx) {
 		b.yield(noPosition, nil)
 	}
+}
+
+// isInUndoneSaga reports whether ctx belongs to a saga of a run that winds down. The branch then passes
+// what has no effect to undo, such as a reply, because it may have yet to add a compensation. b may be nil.
+func (b *branch) isInUndoneSaga(ctx context.Context) bool {
+	return b != nil && sagaFrom(ctx) != nil && !b.mayStartWork(ctx)
 }
 
 // ignoreLossInSaga filters the error of a request from inside a step. The masters answer a cancelled

@@ -33,9 +33,10 @@ func (b *branch) step(ctx context.Context, name string, call func(context.Contex
 		b.yield(closing, nil)
 		return errSagaClosed(name)
 	}
-	if !isRepeat {
-		b.blockIfWindingDown(ctx)
+	if isRepeat {
+		ctx = context.WithValue(ctx, windDownWorkKey{}, true) // for the backoffs of its policy
 	}
+	b.blockIfWindingDown(ctx)
 	return b.runNewStep(ctx, name, call)
 }
 

@@ -83,8 +83,8 @@ func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.Req
 	if !awaitsAnswer(request) {
 		return b.exitUnlessRepeatable(h.checkReply(ctx, request, outcome))
 	}
-	if b != nil && sagaFrom(ctx) != nil && !b.mayStartWork(ctx) {
-		return nil // the work is going to be undone, and the branch may have yet to add its compensation
+	if b.isInUndoneSaga(ctx) {
+		return nil
 	}
 	b.blockIfWindingDown(ctx)
 	b.exitIfRejectionIsOwed()

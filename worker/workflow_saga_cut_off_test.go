@@ -1,0 +1,187 @@
+package worker_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// bookInSaga charges and then books, and compensates both.
+func (r *workflowRig) bookInSaga(ctx context.Context, book func(context.Context) error) (err error) {
+	ctx, saga := worker.NewSaga(ctx, "trip")
+	defer func() { err = saga.Finish(err) }()
+	if err := r.step(ctx, "charge"); err != nil {
+		return err
+	}
+	saga.OnFailure("refund", func(context.Context) error { r.record("refund"); return nil })
+	if err := book(ctx); err != nil {
+		return err
+	}
+	saga.OnFailure("release", func(context.Context) error { r.record("release"); return nil })
+	return awaitApproval(ctx)
+}
+
+// cutOffAndCancel lets a shutdown interrupt the step "book" after its effect, and then cancels the task.
+func (r *workflowRig) cutOffAndCancel() {
+	r.config.DrainTimeout = time.Millisecond
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.bookInSaga(ctx, func(ctx context.Context) error {
+			return runStep(ctx, "book", func(ctx context.Context) error {
+				r.record("book")
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		})
+	})
+	r.eventually("the booking", func() bool { return len(r.recorded()) == 2 })
+	r.stopWorker()
+	r.cancel()
+}
+
+func TestTheRepeatOfACutOffStepIsRetried(t *testing.T) {
+	for name, c := range map[string]struct {
+		policy         *worker.StepPolicy
+		failures       int32
+		state, effects string
+	}{
+		"with the task":       {nil, 1, "CANCELLED", "charge, book, release, refund"},
+		"with its policy":     {&worker.StepPolicy{BackoffBase: time.Millisecond}, 2, "CANCELLED", "charge, book, release, refund"},
+		"to its policy's end": {&worker.StepPolicy{BackoffBase: time.Millisecond}, 3, "CANCELLED", "charge, book, refund"},
+		"until the task dies": {nil, 100, "DEAD", "charge, book"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newWorkflowRig(t)
+			r.cutOffAndCancel()
+			var calls atomic.Int32
+			repeat := func(context.Context) (int, error) {
+				if calls.Add(1) <= c.failures {
+					return 0, errDeclined
+				}
+				return 0, nil
+			}
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
+				return 0, r.bookInSaga(ctx, func(ctx context.Context) (err error) {
+					if c.policy != nil {
+						_, err = worker.StepWith(ctx, "book", *c.policy, repeat)
+					} else {
+						_, err = worker.Step(ctx, "book", repeat)
+					}
+					return err
+				})
+			})
+			r.wantEnd(c.state, "", c.effects)
+			if c.state == "DEAD" {
+				r.wantEnd("DEAD", "declined\n\nThe task was cancelled, and has not compensated", c.effects)
+				r.cancel()
+				r.wantEnd("CANCELLED", "", "charge, book, refund")
+			}
+		})
+	}
+}
+
+func TestAStepThatTheDeadlineInterruptsIsCompensated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	r := newWorkflowRig(t)
+	receipt, err := rigFlow.Submit(r.Context(), r.master.Client(), 0, func(t *client.Task) { t.Deadline = time.Hour })
+	r.must(err)
+	r.id = receipt.ID
+	r.must(r.master.Advance(r.Context(), time.Hour-3*time.Second))
+	var isBooked atomic.Bool
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.bookInSaga(ctx, func(ctx context.Context) error {
+			return runStep(ctx, "book", func(ctx context.Context) error {
+				if isBooked.Swap(true) {
+					return nil
+				}
+				r.record("book")
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		})
+	})
+	_, err = r.master.Client().Wait(r.Context(), r.id)
+	r.must(err)
+	if isBooked.Load() { // on a slow machine, the deadline can come first
+		r.wantEnd("DEAD", "", "charge, book, release, refund")
+	}
+}
+
+func TestASagasStepRecordsALargeResultAfterTheCancellation(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.bookInSaga(ctx, func(outer context.Context) error {
+			_, err := worker.Step(outer, "book", func(ctx context.Context) (string, error) {
+				r.record("book")
+				_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+				<-outer.Done()
+				return strings.Repeat("x", 2<<20), err
+			})
+			return err
+		})
+	})
+	r.wantEnd("CANCELLED", "", "charge, book, release, refund")
+}
+
+func TestACancelledSagaAddsTheCompensationAfterAValidator(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		request, err := worker.NextRequest[int, int](ctx, "pay", 0).Get(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return 0, r.bookInSaga(ctx, func(ctx context.Context) error {
+			err := runStep(ctx, "book", func(ctx context.Context) error {
+				r.record("book")
+				_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+				return err
+			})
+			_, validateErr := request.Validate(ctx, func(int) error { return nil })
+			return errors.Join(err, validateErr)
+		})
+	})
+	if _, err := r.master.Client().Ask(r.Context(), client.Signal{Task: r.id, Name: "pay", Value: 1}); err == nil {
+		r.Error("a payment that is refunded has got its answer")
+	}
+	r.wantEnd("CANCELLED", "", "charge, book, release, refund")
+}
+
+// The flight fails while the hotel's child is running, and that child succeeds without noticing its cancellation.
+func TestAFailedGroupCompensatesTheChildThatSucceedsMeanwhile(t *testing.T) {
+	for _, isKept := range []bool{false, true} {
+		t.Run(map[bool]string{false: "replayed", true: "kept"}[isKept], func(t *testing.T) {
+			r := newWorkflowRig(t)
+			r.keepHandlers()
+			r.config.Slots = 8
+			r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
+				if isKept {
+					r.must(fillHistory(ctx))
+				}
+				ctx, saga := worker.NewSaga(ctx, "trip")
+				defer func() { err = saga.Finish(err) }()
+				g, groupCtx := worker.NewGroup(ctx)
+				for _, child := range []string{"outlast", "hang"} {
+					g.Go(func() error {
+						if _, err := rigChild.Call(groupCtx, child, child); err != nil {
+							return err
+						}
+						saga.OnFailure("undo "+child, func(context.Context) error { r.record("undo ", child); return nil })
+						return nil
+					})
+				}
+				g.Go(func() error { return errors.Join(awaitApproval(groupCtx), worker.Permanent(errDeclined)) })
+				return 0, g.Wait()
+			})
+			r.eventually("the child's start", func() bool { return len(r.recorded()) == 1 })
+			r.must(r.master.Client().Signal(r.Context(), r.id, "approve", nil))
+			r.wantEnd("DEAD", "declined", "outlast, undo outlast")
+		})
+	}
+}
