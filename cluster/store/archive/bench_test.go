@@ -90,6 +90,14 @@ func BenchmarkLookup(b *testing.B) {
 		labels := []*fsmpb.Label{{Key: "order", Value: strconv.FormatUint(id, 10)}}
 		return Query{High: math.MaxUint64, Limit: 100, Filter: &fsmpb.TaskFilter{Labels: labels}}
 	})
+	b.Run("parent", func(b *testing.B) {
+		for b.Loop() {
+			q := Query{High: math.MaxUint64, Limit: 100, Parents: []uint64{1 + w.rng.Uint64N(n)}}
+			if found, err := a.Search(b.Context(), q); err != nil || len(found.Records) != 0 {
+				b.Fatalf("%+v, %v", found, err)
+			}
+		}
+	})
 	run("scan", func(id uint64) Query {
 		text := fmt.Appendf(nil, `"order": %d,`, id)
 		return Query{High: math.MaxUint64, Limit: 100, For: time.Hour, Match: func(t *fsm.Task) bool { return bytes.Contains(t.Payload, text) }}

@@ -2,7 +2,9 @@ package archive
 
 import (
 	"encoding/binary"
+	"iter"
 	"math/bits"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -26,7 +28,15 @@ const (
 	fieldBatch
 	fieldDeadGroup
 	fieldHasArchiveLimit
+	fieldParent
 )
+
+// bloomVersion is the byte that follows the words of a filter. A filter without it has no keys for
+// fieldParent.
+const bloomVersion = 1
+
+// maxParentKeys is the number of Query.Parents above which nearly every block is a false positive.
+const maxParentKeys = 1000
 
 func numberKey(kind, n uint64) uint64 {
 	hi, lo := bits.Mul64(n^0xa0761d6478bd642f, kind*0x9e3779b97f4a7c15|1)
@@ -37,12 +47,12 @@ func textKey(kind uint64, text string) uint64 { return numberKey(kind, xxhash.Su
 
 func labelKey(name, value string) uint64 { return textKey(xxhash.Sum64String(name), value) }
 
-// bloomKeys collects the Bloom filter keys of a block. It skips a queue, kind, worker or batch that
-// is the same as in the previous record.
+// bloomKeys collects the Bloom filter keys of a block. It skips a queue, kind, worker, batch or
+// parent that is the same as in the previous record.
 type bloomKeys struct {
 	keys                []uint64
 	queue, kind, worker string
-	batch               uint64
+	batch, parent       uint64
 	hasArchiveLimitKey  bool
 }
 
@@ -75,6 +85,51 @@ func (l *bloomKeys) add(t *fsm.Task) {
 	if x.Batch != l.batch {
 		l.keys, l.batch = append(l.keys, numberKey(fieldBatch, x.Batch)), x.Batch
 	}
+	for parent := range parentsOf(t) {
+		if parent != l.parent {
+			l.keys = append(l.keys, numberKey(fieldParent, parent))
+			l.parent = parent
+		}
+	}
+}
+
+// parentsOf yields the IDs by which Query.Parents finds t.
+func parentsOf(t *fsm.Task) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		if t.IsChild() && !yield(t.Extras.Follows) {
+			return
+		}
+		if !fsm.WasCancelledWithParent(t) {
+			return
+		}
+		for _, p := range t.Extras.After {
+			if !yield(p.Task) {
+				return
+			}
+		}
+	}
+}
+
+// matchesParents reports whether t meets the condition q.Parents.
+func (q *Query) matchesParents(t *fsm.Task) bool {
+	for parent := range parentsOf(t) {
+		if _, found := slices.BinarySearch(q.Parents, parent); found {
+			return true
+		}
+	}
+	return len(q.Parents) == 0
+}
+
+// parentKeys returns the keys of which a block's Bloom filter must contain one for the block to have a
+// match. It returns nil if the search must do without them.
+func (q *Query) parentKeys() (keys []uint64) {
+	if len(q.Parents) > maxParentKeys {
+		return nil
+	}
+	for _, parent := range q.Parents {
+		keys = append(keys, numberKey(fieldParent, parent))
+	}
+	return keys
 }
 
 // requiredKeys returns the keys that a block's Bloom filter must contain for the block to have a
@@ -99,7 +154,8 @@ func (q *Query) requiredKeys() (keys []uint64) {
 	return keys
 }
 
-// bloomFilter is a Bloom filter, encoded as one or more little-endian 64-bit words.
+// bloomFilter is a Bloom filter, encoded as one or more little-endian 64-bit words, and
+// bloomVersion.
 type bloomFilter []byte
 
 func appendBloom(to []byte, keys []uint64) []byte {
@@ -109,7 +165,7 @@ func appendBloom(to []byte, keys []uint64) []byte {
 		word, mask := bloomFilter(to[start:]).wordAndMask(key)
 		binary.LittleEndian.PutUint64(word, binary.LittleEndian.Uint64(word)|mask)
 	}
-	return to
+	return append(to, bloomVersion)
 }
 
 func (b bloomFilter) wordAndMask(key uint64) (word []byte, mask uint64) {
@@ -125,4 +181,13 @@ func (b bloomFilter) mayContain(keys []uint64) bool {
 		}
 	}
 	return true
+}
+
+// mayContainParent reports whether the block may have a record with one of the keys of parentKeys.
+func (b bloomFilter) mayContainParent(keys []uint64) bool {
+	hasParentKeys := len(b)%8 != 0
+	if !hasParentKeys || len(keys) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(keys, func(key uint64) bool { return b.mayContain([]uint64{key}) })
 }

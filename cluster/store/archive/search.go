@@ -32,6 +32,9 @@ type Query struct {
 	Low, High uint64 // range of task IDs, inclusive
 	Filter    *fsmpb.TaskFilter
 	UniqueKey string
+	// Parents, unless it is empty, selects the child tasks of these tasks, and their dependents that
+	// the failure of a dependency has cancelled. It must be sorted.
+	Parents []uint64
 	// Match is an optional extra condition. It is never called for a deleted task, and must not
 	// retain its argument.
 	Match func(*fsm.Task) bool
@@ -105,6 +108,7 @@ type searchState struct {
 	results    SearchResult
 	low        uint64 // the lowest ID of interest; rises when the page is full
 	keys       []uint64
+	anyKeys    []uint64 // the result of Query.parentKeys
 	expiry     expiryCheck
 	pending    searchHeap
 	unsearched [fsm.SeriesCount]spans // records that are absent from this master, or could not be read
@@ -185,7 +189,7 @@ func (a *Archive) newSearch(q Query) *searchState {
 	if q.Filter == nil {
 		q.Filter = new(fsmpb.TaskFilter)
 	}
-	s := &searchState{Query: q, archive: a, low: max(q.Low, q.Filter.First, 1), keys: q.requiredKeys(), results: SearchResult{Low: q.Low}}
+	s := &searchState{Query: q, archive: a, low: max(q.Low, q.Filter.First, 1), keys: q.requiredKeys(), anyKeys: q.parentKeys(), results: SearchResult{Low: q.Low}}
 	if q.Filter.Last != 0 {
 		s.High = min(s.High, q.Filter.Last)
 	}
@@ -290,10 +294,10 @@ func (s *searchState) readItem(p *searchItem) error {
 		return s.expandFile(p)
 	}
 	defer p.source.release()
-	if len(s.keys) > 0 {
+	if len(s.keys)+len(s.anyKeys) > 0 {
 		if filter, err := s.readFilter(p.source.fileHandle, p.block); err != nil {
 			s.archive.markCorrupt(p.file, err) // only the filter is unreadable, so still try the records
-		} else if !filter.mayContain(s.keys) {
+		} else if !filter.mayContain(s.keys) || !filter.mayContainParent(s.anyKeys) {
 			return nil
 		}
 	}
@@ -365,7 +369,7 @@ func (s *searchState) collect(raw []byte, from uint64) error {
 }
 
 func (s *searchState) matches(t *fsm.Task) bool {
-	return !s.expiry.isExpired(t) && t.Matches(s.Filter) &&
+	return !s.expiry.isExpired(t) && t.Matches(s.Filter) && s.matchesParents(t) &&
 		(s.UniqueKey == "" || (t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey))
 }
 
