@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
@@ -82,6 +84,11 @@ func (x *childTaskState) hasWork() bool {
 func (x *childTaskState) enqueueChildReconciliation(child, retryingCallerID uint64) {
 	x.childrenToReconcile.Set(child, retryingCallerID)
 	x.pendingActions = append(x.pendingActions, childTaskAction{actionReconcileChild, child})
+}
+
+// QueuesWithChildTasks returns the names of the queues that have unfinished child tasks.
+func (m *Machine) QueuesWithChildTasks() []string {
+	return slices.DeleteFunc(m.queues.Keys(), func(name string) bool { return len(m.queueStates[name].childBacklogByDepth) == 0 })
 }
 
 // isFanOutFull reports whether a new child task of caller has to wait because of the concurrency

@@ -31,7 +31,8 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(*fsm.Machine) {}); err != nil {
 		return nil, s.toStatus(err) // only the leader has to search
 	}
-	descendants, err := s.findDescendants(ctx, req.GetId(), req.GetCall().GetRepeat())
+	wasDeleted := s.deletedError(ctx, req.GetId()) != nil
+	descendants, err := s.findDescendants(ctx, req.GetId(), !wasDeleted || req.GetCall().GetRepeat())
 	if err != nil {
 		return nil, err
 	}
@@ -39,6 +40,10 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 	pos, rejection := s.deleteOne(ctx, cmd, req.GetId())
 	if rejection != nil && !isTaskMissing(rejection) {
 		return nil, rejection
+	}
+	if errorReason(rejection) == reason.Forgotten && !wasDeleted {
+		message := fmt.Sprintf("retention had already removed task %d: its remaining traces and its child tasks are now deleted", req.GetId())
+		rejection = statusError(codes.NotFound, reason.Forgotten, message, map[string]string{"id": strconv.FormatUint(req.GetId(), 10)})
 	}
 	if err := cmp.Or(s.deleteDescendants(ctx, descendants), rejection); err != nil {
 		return nil, err
@@ -91,8 +96,9 @@ func (s *Server) deleteDescendants(ctx context.Context, ids []uint64) error {
 }
 
 // findDescendants returns the IDs of a finished task's children and theirs, parents first. It rejects a task
-// with an unfinished descendant. isRepeat means that an earlier try may have deleted the task already.
-func (s *Server) findDescendants(ctx context.Context, id uint64, isRepeat bool) (ids []uint64, err error) {
+// with a descendant that is unfinished, or that may still have to compensate. mayHaveOrphans means that the
+// task can have children although it has no record.
+func (s *Server) findDescendants(ctx context.Context, id uint64, mayHaveOrphans bool) (ids []uint64, err error) {
 	for next := 0; next <= len(ids); next++ {
 		parent := id
 		if next > 0 {
@@ -101,15 +107,17 @@ func (s *Server) findDescendants(ctx context.Context, id uint64, isRepeat bool) 
 		r, _, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, parent)
 		var children []uint64
 		switch {
-		case errorReason(err) == reason.Forgotten && next == 0 && (isRepeat || s.deletedError(ctx, id) == nil):
+		case errorReason(err) == reason.Forgotten && next == 0 && mayHaveOrphans:
 			children, err = s.searchChildren(ctx, parent, 0)
 		case isTaskMissing(err):
 			continue
 		case err != nil:
 		case r.Unfinished() && next == 0: // the state machine rejects its deletion
 		case r.Unfinished():
-			message := fmt.Sprintf("task %d cannot be deleted yet: its child task %d is %s", id, parent, r.State)
-			err = statusError(codes.FailedPrecondition, reason.NotTerminal, message, map[string]string{"id": strconv.FormatUint(parent, 10)})
+			err = blockingChildError(id, parent, r.State.String())
+		case r.State == fsm.Dead && r.Saga != fsm.NoSaga && next > 0:
+			err = blockingChildError(id, parent, fmt.Sprintf(
+				"DEAD inside a saga, and may still owe compensations: to run them, retry or cancel task %d, and otherwise delete it first", parent))
 		case r.Steps().Round > 0 || (r.WithoutPayload && r.HasSteps): // its history lacks steps
 			children, err = s.searchChildren(ctx, parent, r.FinishedAt+1)
 		default:
@@ -121,6 +129,12 @@ func (s *Server) findDescendants(ctx context.Context, id uint64, isRepeat bool) 
 		ids = append(ids, children...)
 	}
 	return ids, nil
+}
+
+// blockingChildError returns the status for a deletion that the state of a descendant prevents.
+func blockingChildError(id, child uint64, state string) error {
+	message := fmt.Sprintf("task %d cannot be deleted yet: its child task %d is %s", id, child, state)
+	return statusError(codes.FailedPrecondition, reason.NotTerminal, message, map[string]string{"id": strconv.FormatUint(child, 10)})
 }
 
 func childrenInHistory(steps *fsm.Steps) (ids []uint64) {
@@ -135,20 +149,15 @@ func childrenInHistory(steps *fsm.Steps) (ids []uint64) {
 	return ids
 }
 
-// searchChildren scans the state and the archive for the child tasks of a workflow. until limits their
+// searchChildren searches the state and the archive for the child tasks of a workflow. until limits their
 // submit times, unless it is 0.
-func (s *Server) searchChildren(ctx context.Context, parent uint64, until int64) (ids []uint64, err error) {
-	isChild := func(t *fsm.Task) bool { return t.IsChild() && t.Extras.Follows == parent }
-	filter := &fsmpb.TaskFilter{First: parent + 1, Until: until}
-	inState := &taskSearch{filter: &taskFilter{TaskFilter: filter}, alwaysScanInBatches: true}
-	_, _, _, err = s.scanState(ctx, inState, math.MaxInt64, func(_ *waitExplainer, t *fsm.Task) bool {
-		if isChild(t) {
-			ids = append(ids, t.ID)
-		}
-		return true
-	})
+func (s *Server) searchChildren(ctx context.Context, parent uint64, until int64) ([]uint64, error) {
+	ids, err := s.scanStateForChildren(ctx, parent, until)
 	if err == nil {
-		err = s.forEachArchivePage(ctx, archive.Query{Low: parent + 1, High: math.MaxUint64, Filter: filter, Match: isChild}, func(page *archive.SearchResult) error {
+		q := archive.Query{
+			Low: parent + 1, High: math.MaxUint64, Filter: &fsmpb.TaskFilter{Until: until}, Parents: []uint64{parent}, Match: (*fsm.Task).IsChild,
+		}
+		err = s.forEachArchivePage(ctx, q, func(page *archive.SearchResult) error {
 			for _, r := range page.Records {
 				ids = append(ids, r.ID)
 			}
@@ -160,4 +169,34 @@ func (s *Server) searchChildren(ctx context.Context, parent uint64, until int64)
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids), nil
+}
+
+// scanStateForChildren is the part of searchChildren that covers the state. It skips the backlogs of queues
+// without child tasks, which no limit on retention bounds. The finished tasks come last, so that it misses
+// no child that finishes meanwhile.
+func (s *Server) scanStateForChildren(ctx context.Context, parent uint64, until int64) (ids []uint64, err error) {
+	var queues []string
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { queues = m.QueuesWithChildTasks() }); err != nil {
+		return nil, err
+	}
+	var filters []*fsmpb.TaskFilter
+	for _, queue := range queues {
+		filters = append(filters, &fsmpb.TaskFilter{Queue: queue})
+	}
+	filters = append(filters, &fsmpb.TaskFilter{States: []uint32{uint32(fsm.Succeeded), uint32(fsm.Dead), uint32(fsm.Cancelled)}})
+	for _, f := range filters {
+		f.First = parent + 1
+		f.Until = until
+		search := &taskSearch{filter: &taskFilter{TaskFilter: f}, alwaysScanInBatches: true}
+		_, _, _, err := s.scanState(ctx, search, math.MaxInt64, func(_ *waitExplainer, t *fsm.Task) bool {
+			if t.IsChild() && t.Extras.Follows == parent {
+				ids = append(ids, t.ID)
+			}
+			return true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
 }

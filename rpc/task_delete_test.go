@@ -2,6 +2,7 @@ package rpc_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -63,5 +64,50 @@ func TestDeletionReachesAllDescendants(t *testing.T) {
 				t.Errorf("the tasks %v are left, want only %d", left, stranger)
 			}
 		})
+	}
+}
+
+func TestDeletionOfAParentLeavesADeadSaga(t *testing.T) {
+	for _, isArchived := range []bool{false, true} {
+		m := startMaster(t)
+		if isArchived {
+			archiveDead(t, m, "payments", false)
+		}
+		parent := submit(t, m, &v1.TaskSpec{Queue: "flows"})
+		child := parent + 1
+		call := &v1.Park{Name: "pay", Kind: v1.StepKind_STEP_CALL, Call: &v1.TaskSpec{Queue: "payments"}}
+		failAttempt(t, m, "flows", startAttempt(t, m, "flows", 1), &v1.Failure{Suspend: &v1.Suspend{Start: []*v1.Park{call}}})
+		a := startAttempt(t, m, "payments", 1)
+		saga := &v1.Park{Name: "saga (cancelled)", Kind: v1.StepKind_STEP_SIGNAL}
+		open := &v1.StartWaitsRequest{WorkerId: "payments", BootId: "payments-boot", Task: child, Fence: a.GetFence(), Start: []*v1.Park{saga}}
+		if _, err := m.StartWaits(t.Context(), open); err != nil {
+			t.Fatal(err)
+		}
+		failAttempt(t, m, "payments", a, &v1.Failure{Error: "the refund has failed", Permanent: true})
+		a = startAttempt(t, m, "flows", 2)
+		complete(t, m, "flows", parent, a.GetFence(), "")
+
+		_, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: parent})
+		if errorReason(err) != reason.NotTerminal || !strings.Contains(err.Error(), "child task 2 is DEAD inside a saga") || len(listIDs(t, m, "")) != 2 {
+			t.Errorf("archived %v: got %v, and the tasks %v", isArchived, err, listIDs(t, m, ""))
+			continue
+		}
+		for _, id := range []uint64{child, parent} {
+			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); err != nil {
+				t.Errorf("archived %v: %v", isArchived, err)
+			}
+		}
+	}
+}
+
+func TestOnlyALaterDeletionReportsThatATaskWasDeleted(t *testing.T) {
+	m := startMaster(t)
+	neverArchiveDead(t, m, "mail")
+	id := submitKilled(t, m, &v1.TaskSpec{Queue: "mail"})
+	for _, want := range []string{"retention had already removed task 1", "task 1 was deleted"} {
+		_, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id})
+		if errorReason(err) != reason.Forgotten || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
 	}
 }
