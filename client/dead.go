@@ -87,6 +87,7 @@ func (c *Client) RetryDeadWith(ctx context.Context, f DeadFilter, o RetryOptions
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryDeadResponse, error) {
 		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.toProto(), Dependents: new(o.Dependents || !o.Alone), Call: call})
 	})
+	c.reportWarnings(resp.GetWarnings())
 	return resp.GetCount(), err
 }
 
@@ -100,5 +101,6 @@ func (c *Client) CountDead(ctx context.Context, f DeadFilter) (count uint64, err
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.RetryDeadResponse, error) {
 		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.toProto(), ValidateOnly: true})
 	})
+	c.reportWarnings(resp.GetWarnings())
 	return resp.GetCount(), err
 }

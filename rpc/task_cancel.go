@@ -82,8 +82,10 @@ type sweepResult struct {
 // startSweep starts a bulk operation on the tasks that match filter. If countOnly is set, it only
 // counts those tasks.
 func (s *Server) startSweep(ctx context.Context, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (r sweepResult, err error) {
-	if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
-		return r, err
+	if sweep.What == nil { // otherwise the caller has resolved the filter
+		if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
+			return r, err
+		}
 	}
 	if countOnly {
 		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -105,17 +104,21 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	start, each := time.Now(), &taskraftv1.RetryTaskRequest{Dependents: req.Dependents}
 	forecast, at, err := s.forecastDead(ctx, filter)
 	if err != nil {
 		return nil, s.toStatus(err)
 	}
+	matches := deadTaskFilter(filter)
+	archived, err := s.planEvictedRetry(ctx, matches, matches.TaskFilter, &taskraftv1.RetryTaskRequest{Dependents: req.Dependents})
+	if err != nil {
+		return nil, err
+	}
 	if req.GetValidateOnly() {
-		evicted, err := s.retryEvicted(ctx, deadTaskFilter(filter), each, start, true)
+		evicted, warnings, err := s.retryEvicted(ctx, archived, true)
 		if err != nil {
 			return nil, err
 		}
-		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried + evicted, Position: at}, nil
+		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried + evicted, Position: at, Warnings: warnings}, nil
 	}
 	filter.Dependents = s.retriesDependents(ctx, req.Dependents) && s.hasFeatureLevel(ctx, feature.RetryDependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
@@ -126,14 +129,14 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	case res.Outcome != fsm.Accepted:
 		return nil, outcomeError(res.Outcome, nil)
 	}
-	evicted, err := s.retryEvicted(ctx, deadTaskFilter(filter), each, start, false)
+	evicted, warnings, err := s.retryEvicted(ctx, archived, false)
 	if err != nil {
 		return nil, err
 	}
 	// res.Count includes the matching tasks that the state machine skips, so subtract the number of
 	// those that was counted beforehand. Returning forecast.Retried instead would be wrong for a
 	// repeated call, whose tasks have already been retried.
-	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count) + evicted, Position: s.position(pos)}, nil
+	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count) + evicted, Position: s.position(pos), Warnings: warnings}, nil
 }
 
 // forecastPageSize is how many DEAD tasks forecastDead examines in one read of the state, so that

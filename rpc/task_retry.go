@@ -20,6 +20,28 @@ import (
 // 2, the state machine does not retry dependents, and a retried task does not wait for its
 // dependencies again.
 func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
+	resp, parents, err := s.retryTask(ctx, req)
+	if err == nil {
+		err = s.retryArchivedDependents(ctx, parents)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// retryTask is RetryTask without the archived dependents. It also returns the result of parentsOfRetry.
+func (s *Server) retryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (_ *taskraftv1.RetryTaskResponse, parents []uint64, _ error) {
+	parents, err := s.parentsOfRetry(ctx, req.Dependents, func(*fsm.Machine) []uint64 { return []uint64{req.GetId()} })
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := s.proposeRetry(ctx, req)
+	return resp, parents, err
+}
+
+// proposeRetry validates the retry of one task, and proposes it with the archived records that it needs.
+func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
 	v.text("from_step", req.GetFromStep(), maxStepNameBytes)

@@ -131,3 +131,70 @@ func TestBulkRetryBringsBackEvictedDependents(t *testing.T) {
 		t.Errorf("the dependents %v are still cancelled", left)
 	}
 }
+
+// A chain of dependents alternates between the state and the archive, and leaves the parent's queue.
+func TestEveryRetryBringsBackArchivedDependents(t *testing.T) {
+	for name, retry := range map[string]func(m *testMaster, id uint64, dependents bool) error{
+		"RetryDead": func(m *testMaster, _ uint64, dependents bool) error {
+			_, err := m.RetryDead(t.Context(), &v1.RetryDeadRequest{Filter: &v1.DeadFilter{Queue: "parents", Kind: new("")}, Dependents: &dependents})
+			return err
+		},
+		"RetryTasks": func(m *testMaster, id uint64, dependents bool) error {
+			_, err := m.RetryTasks(t.Context(), &v1.RetryTasksRequest{Filter: fmt.Sprint("queue=parents id>=", id), Dependents: &dependents})
+			return err
+		},
+		"RetryTask": func(m *testMaster, id uint64, dependents bool) error {
+			_, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, Dependents: &dependents})
+			return err
+		},
+	} {
+		for _, isParentArchived := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/", isParentArchived), func(t *testing.T) {
+				m := startMaster(t)
+				archiveDead(t, m, "archived", true)
+				if isParentArchived {
+					archiveDead(t, m, "parents", true)
+				}
+				after := func(queue string, parents ...uint64) uint64 {
+					return submit(t, m, &v1.TaskSpec{Queue: queue, After: parents})
+				}
+				// An earlier retry has left the dependent of this parent out on purpose.
+				alone := after("parents")
+				leftOut := after("archived", alone)
+				kill := func(id uint64) {
+					if _, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: id}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				kill(alone)
+				awaitArchive := func(id uint64) {
+					for isParentArchived && !slices.Contains(listIDs(t, m, "archived=true"), id) {
+						runtime.Gosched()
+					}
+				}
+				awaitArchive(alone)
+				if err := retry(m, alone, false); err != nil {
+					t.Fatal(err)
+				}
+
+				stranger := submit(t, m, &v1.TaskSpec{Queue: "strangers"})
+				parent := after("parents")
+				last := parent
+				for _, queue := range []string{"archived", "kept", "archived", "archived", "kept", "kept", "archived"} {
+					last = after(queue, last)
+				}
+				after("archived", parent, last)
+				blocked := after("archived", parent, stranger)
+				kill(stranger)
+				kill(parent)
+				awaitArchive(parent)
+				if err := retry(m, parent, true); err != nil {
+					t.Fatal(err)
+				}
+				if got, want := listIDs(t, m, "state=CANCELLED"), []uint64{blocked, leftOut}; !slices.Equal(got, want) {
+					t.Errorf("the tasks %v are cancelled, want %v", got, want)
+				}
+			})
+		}
+	}
+}

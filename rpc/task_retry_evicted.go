@@ -2,8 +2,10 @@ package rpc
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -26,89 +28,72 @@ import (
 // commandsInFlight is how many commands a call proposes concurrently, so that they share log entries.
 const commandsInFlight = 32
 
-// evictedTask is a match in the archive.
-type evictedTask struct {
+// archivedMatch is a task in the archive that is to be retried.
+type archivedMatch struct {
 	id uint64
 	// followsOthers means that the retry depends on those of earlier tasks, which must come first.
 	followsOthers bool
-	// cancelledWith has the task's dependencies, if the failure of one has cancelled it.
-	cancelledWith []fsm.Parent
 }
 
-// retryEvicted retries the evicted tasks that match a filter, oldest first, and returns their number. With
-// countOnly, it only counts them. each holds the options of the retries, and start is when the call began.
-func (s *Server) retryEvicted(ctx context.Context, f *taskFilter, each *taskraftv1.RetryTaskRequest, start time.Time, countOnly bool) (uint64, error) {
-	if (f.archived != nil && !*f.archived) || !s.hasFeatureLevel(ctx, feature.Reloads) {
-		return 0, nil
+// evictedRetry is the part of a bulk retry that concerns the archive.
+type evictedRetry struct {
+	filter  *taskFilter
+	each    *taskraftv1.RetryTaskRequest // the options of the retries
+	start   time.Time                    // when the call began
+	parents []uint64                     // the result of parentsOfRetry for the matches in the state
+}
+
+// planEvictedRetry must be called before the state machine retries the matches in the state, which
+// inState selects.
+func (s *Server) planEvictedRetry(ctx context.Context, f *taskFilter, inState *fsmpb.TaskFilter, each *taskraftv1.RetryTaskRequest) (r evictedRetry, err error) {
+	r = evictedRetry{filter: f, each: each, start: time.Now()}
+	r.parents, err = s.parentsOfRetry(ctx, each.Dependents, func(m *fsm.Machine) []uint64 { return m.MatchingIDs(inState) })
+	return r, err
+}
+
+// retryEvicted retries the evicted tasks that match a filter, oldest first, and then the archived dependents of
+// all matches. It returns the number of evicted matches. With countOnly, it only counts them.
+func (s *Server) retryEvicted(ctx context.Context, r evictedRetry, countOnly bool) (count uint64, warnings []string, err error) {
+	tasks, warnings, err := s.findEvicted(ctx, r.filter, s.node.ToStateTime(r.start.UnixNano()))
+	if err != nil || countOnly {
+		return uint64(len(tasks)), warnings, err
 	}
-	tasks, err := s.findEvicted(ctx, f, s.node.ToStateTime(start.UnixNano()))
-	if err != nil {
-		return 0, s.toStatus(err)
+	count, parents, err := s.retryArchived(ctx, tasks, r.each)
+	if err == nil {
+		err = s.retryArchivedDependents(ctx, slices.Concat(r.parents, parents))
 	}
-	if countOnly {
-		return uint64(len(tasks)), nil
-	}
-	var retried []uint64
+	return count, warnings, err
+}
+
+// retryArchived retries tasks in their order, with the options of each. It returns how many it has not
+// skipped, and the result of parentsOfRetry for those.
+func (s *Server) retryArchived(ctx context.Context, tasks []archivedMatch, each *taskraftv1.RetryTaskRequest) (count uint64, parents []uint64, _ error) {
 	for len(tasks) > 0 {
 		n := 1
 		for n < min(len(tasks), commandsInFlight) && !tasks[n].followsOthers {
 			n++
 		}
 		var group errgroup.Group
-		wasRetried := make([]bool, n)
-		for i, t := range tasks[:n] {
-			group.Go(func() (err error) {
-				wasRetried[i], err = s.retryInBulk(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
+		var mu sync.Mutex
+		for _, t := range tasks[:n] {
+			group.Go(func() error {
+				_, ids, err := s.retryTask(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
+				if isSkippedInBulk(err) {
+					return nil
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				count++
+				parents = append(parents, ids...)
 				return err
 			})
 		}
 		if err := group.Wait(); err != nil {
-			return 0, err
-		}
-		for i, t := range tasks[:n] {
-			if wasRetried[i] {
-				retried = append(retried, t.id)
-			}
+			return 0, nil, err
 		}
 		tasks = tasks[n:]
 	}
-	if len(retried) > 0 && s.retriesDependents(ctx, each.Dependents) {
-		err = s.retryEvictedDependents(ctx, retried, f.GetQueue(), start)
-	}
-	return uint64(len(retried)), err
-}
-
-// retryEvictedDependents retries the evicted tasks that were cancelled with one of the sorted parents, and
-// theirs. It stays within queue unless that is empty, because the caller's rights cover only the filter.
-func (s *Server) retryEvictedDependents(ctx context.Context, parents []uint64, queue string, start time.Time) error {
-	cancelled := &taskFilter{TaskFilter: &fsmpb.TaskFilter{States: []uint32{uint32(fsm.Cancelled)}, Queue: queue, First: parents[0] + 1}}
-	tasks, err := s.findEvicted(ctx, cancelled, s.node.ToStateTime(start.UnixNano()))
-	if err != nil {
-		return s.toStatus(err)
-	}
-	isRetried := make(map[uint64]bool, len(parents))
-	for _, id := range parents {
-		isRetried[id] = true
-	}
-	for _, t := range tasks {
-		if !slices.ContainsFunc(t.cancelledWith, func(p fsm.Parent) bool { return isRetried[p.Task] }) {
-			continue
-		}
-		isRetried[t.id], err = s.retryInBulk(ctx, &taskraftv1.RetryTaskRequest{Id: t.id})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// retryInBulk retries one task, and reports whether it was not skipped.
-func (s *Server) retryInBulk(ctx context.Context, req *taskraftv1.RetryTaskRequest) (bool, error) {
-	_, err := s.RetryTask(ctx, req)
-	if isSkippedInBulk(err) {
-		return false, nil
-	}
-	return err == nil, err
+	return count, parents, nil
 }
 
 // isSkippedInBulk reports whether the error of a retry concerns only its task.
@@ -120,8 +105,18 @@ func isSkippedInBulk(err error) bool {
 	return errorReason(err) == reason.QueueFull
 }
 
-// findEvicted returns the evicted matches of a filter, oldest first.
-func (s *Server) findEvicted(ctx context.Context, f *taskFilter, start int64) (tasks []evictedTask, err error) {
+func newArchivedMatch(t *fsm.Task) archivedMatch {
+	return archivedMatch{id: t.ID, followsOthers: t.Extras != nil && (len(t.Extras.After) > 0 || t.IsChild() || t.Extras.ConcurrencyKey != "")}
+}
+
+// findEvicted returns the evicted matches of a filter, oldest first, and a warning about those that lack
+// their payloads.
+func (s *Server) findEvicted(ctx context.Context, f *taskFilter, start int64) (tasks []archivedMatch, warnings []string, err error) {
+	if (f.archived != nil && !*f.archived) || !s.hasFeatureLevel(ctx, feature.Reloads) {
+		return nil, nil, nil
+	}
+	var withoutPayload int
+	var example uint64
 	large := &largeValueSearch{filter: f, read: s.readValue}
 	q := archive.Query{High: math.MaxUint64, Filter: f.TaskFilter, UniqueKey: f.uniqueKey.Key, Match: f.candidateMatcher()}
 	err = s.forEachArchivePage(ctx, q, func(page *archive.SearchResult) error {
@@ -130,21 +125,27 @@ func (s *Server) findEvicted(ctx context.Context, f *taskFilter, start int64) (t
 		}
 		_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 			for _, r := range page.Records {
-				if r.WithoutPayload || (f.withoutKind && r.Kind != "") || !m.BulkRetryCovers(r.Task, start) {
-					continue
+				switch {
+				case f.withoutKind && r.Kind != "", !m.BulkRetryCovers(r.Task, start):
+				case r.WithoutPayload:
+					withoutPayload++
+					example = r.ID
+				default:
+					tasks = append(tasks, newArchivedMatch(r.Task))
 				}
-				followsOthers := r.Extras != nil && (len(r.Extras.After) > 0 || r.IsChild() || r.Extras.ConcurrencyKey != "")
-				t := evictedTask{id: r.ID, followsOthers: followsOthers}
-				if fsm.WasCancelledWithParent(r.Task) {
-					t.cancelledWith = r.Extras.After
-				}
-				tasks = append(tasks, t)
 			}
 		})
 		return err
 	})
+	if err != nil {
+		return nil, nil, s.toStatus(err)
+	}
+	if withoutPayload > 0 {
+		warnings = append(warnings, fmt.Sprintf(
+			"the retry skips the matches that were archived without their payloads (%d, such as task %d): retry each by its id, with a payload", withoutPayload, example))
+	}
 	slices.Reverse(tasks)
-	return tasks, err
+	return tasks, warnings, nil
 }
 
 // deadTaskFilter converts the filter of RetryDead.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -75,18 +74,25 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "a retry by filter")
 	}
-	start, unresolved := time.Now(), *filter
+	unresolved := *filter
 	unresolved.TaskFilter = proto.CloneOf(filter.TaskFilter)
+	var err error
+	if retry.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
+		return nil, err
+	}
+	archived, err := s.planEvictedRetry(ctx, &unresolved, retry.What, &taskraftv1.RetryTaskRequest{Changes: req.GetChanges(), Dependents: req.Dependents})
+	if err != nil {
+		return nil, err
+	}
 	r, err := s.startSweep(ctx, cmd, filter, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	each := &taskraftv1.RetryTaskRequest{Changes: req.GetChanges(), Dependents: req.Dependents}
-	evicted, err := s.retryEvicted(ctx, &unresolved, each, start, req.GetValidateOnly())
+	evicted, warnings, err := s.retryEvicted(ctx, archived, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + evicted, Position: r.position, Warnings: v.warnings}, nil
+	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + evicted, Position: r.position, Warnings: append(v.warnings, warnings...)}, nil
 }
 
 // parseFilterForStates parses the filter of a bulk operation that applies only to the allowed

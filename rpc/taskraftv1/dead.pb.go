@@ -542,6 +542,7 @@ type RetryDeadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Tasks that are, or would be, retried.
 	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // For example, about matches that were archived without their payloads.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +587,13 @@ func (x *RetryDeadResponse) GetCount() uint64 {
 func (x *RetryDeadResponse) GetPosition() *Position {
 	if x != nil {
 		return x.Position
+	}
+	return nil
+}
+
+func (x *RetryDeadResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -641,10 +649,11 @@ const file_taskraft_v1_dead_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18P \x01(\bH\x00R\n" +
 	"dependents\x88\x01\x01B\r\n" +
-	"\v_dependents\"\\\n" +
+	"\v_dependents\"x\n" +
 	"\x11RetryDeadResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition2\xfd\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings2\xfd\x01\n" +
 	"\vDeadService\x12G\n" +
 	"\bListDead\x12\x1c.taskraft.v1.ListDeadRequest\x1a\x1d.taskraft.v1.ListDeadResponse\x12Y\n" +
 	"\x0eListDeadGroups\x12\".taskraft.v1.ListDeadGroupsRequest\x1a#.taskraft.v1.ListDeadGroupsResponse\x12J\n" +
