@@ -96,7 +96,7 @@
 // The name of each file starts with its subject.
 //
 //	machine.go       the Machine type, Apply, and the dispatch of commands to functions
-//	lifecycle.go     every change of a task's state, and a table of these changes
+//	lifecycle*       every change of a task's state; lifecycle.go has a table of these changes
 //
 //	alias_*          the exported names of the packages below
 //	machine_*        results and events, limits, shares of limits (shared_limits), ticks,

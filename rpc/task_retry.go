@@ -137,4 +137,3 @@ func checkCompensatedSteps(t *fsm.Task, from string) error {
 	}
 	return nil
 }
-

@@ -6,10 +6,11 @@ import (
 	"go/token"
 	"go/types"
 	"slices"
+	"strings"
 	"testing"
 )
 
-// noTransition lists the functions outside fsm/lifecycle.go that set Task.State without moving a
+// noTransition lists the functions outside fsm/lifecycle*.go that set Task.State without moving a
 // stored task to another state.
 var noTransition = map[string]string{
 	"fsm/internal/record/snapshot.go FromProto": "decodes a task from a snapshot",
@@ -21,9 +22,9 @@ var noTransition = map[string]string{
 	"fsm/batch_stage.go previewDeferredTask":    "shows a task that is not stored yet",
 }
 
-// TestStateChangesInOneFile enforces the promise at the top of fsm/lifecycle.go: that file contains
-// every state transition of a task.
-func TestStateChangesInOneFile(t *testing.T) {
+// TestStateChangesInLifecycleFiles enforces the promise at the top of fsm/lifecycle.go: the files with that
+// prefix contain every state transition of a task.
+func TestStateChangesInLifecycleFiles(t *testing.T) {
 	tree := loadTree(t)
 	used := make(map[string]bool)
 	for _, p := range tree.pkgs {
@@ -32,7 +33,7 @@ func TestStateChangesInOneFile(t *testing.T) {
 		}
 		state := stateField(p.types)
 		for _, f := range p.files {
-			if f.test || f.name == "fsm/lifecycle.go" {
+			if f.test || strings.HasPrefix(f.name, "fsm/lifecycle") {
 				continue
 			}
 			for _, decl := range f.Decls {
@@ -43,7 +44,7 @@ func TestStateChangesInOneFile(t *testing.T) {
 				for _, write := range findFieldWrites(state, decl, p.info) {
 					used[where] = true
 					if noTransition[where] == "" {
-						t.Errorf("%s sets Task.State: move the transition to fsm/lifecycle.go", tree.position(f, write))
+						t.Errorf("%s sets Task.State: move the transition to one of fsm/lifecycle*.go", tree.position(f, write))
 					}
 				}
 			}

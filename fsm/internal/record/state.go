@@ -2,7 +2,7 @@ package record
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// State is the state of a task. Only fsm/lifecycle.go changes it.
+// State is the state of a task. Only the files fsm/lifecycle*.go change it.
 type State uint8
 
 // The states of a task. A task leaves a terminal state only through a manual retry.
