@@ -533,6 +533,107 @@ test("a step that was cut off after a publish runs again, and is compensated", a
   assert.deepEqual(shop.effects, ["charge", "charge", "refund"]);
 });
 
+/** By the step's policy and the number of its errors: the effects after the cancellation. */
+const repeats: Record<string, [{ maxAttempts: number; backoff: { base: number } } | undefined, number, string[]]> = {
+  "with the task": [undefined, 1, ["undo book", "undo mail", "undo charge"]],
+  "with its policy": [{ maxAttempts: 3, backoff: { base: 0.01 } }, 2, ["undo book", "undo mail", "undo charge"]],
+  "to its policy's end": [{ maxAttempts: 2, backoff: { base: 0.01 } }, 2, ["undo mail", "undo charge"]],
+  "until the task dies": [undefined, Infinity, []],
+};
+
+for (const [how, [policy, errors, effects]] of Object.entries(repeats)) {
+  test(`the repeat of a step that was cut off is retried ${how}`, async (t) => {
+    const shop = new Shop();
+    let calls = 0;
+    let running = 0;
+    const order = flow(
+      (a) =>
+        a.saga(async (onFailure) => {
+          const undoable = async (name: string, step: Promise<unknown>): Promise<void> => {
+            await step;
+            onFailure(`undo ${name}`, () => shop.effects.push(`undo ${name}`));
+          };
+          const hang = (): Promise<unknown> => (running++, setTimeout(600_000, undefined, { signal: a.signal }));
+          const book = (): unknown => (++calls <= errors ? Promise.reject(new Error("busy")) : 0);
+          const isFirst = running === 0;
+          await undoable("charge", a.step("charge", () => 0));
+          await Promise.all([
+            undoable("book", a.step("book", isFirst ? hang : book, policy!)),
+            undoable("mail", a.step("mail", isFirst ? hang : () => 0)),
+            a.sleep("hold", "1h"),
+          ]);
+        }),
+      RETRIED,
+    );
+    const first = serve(t, [order], { drainTimeout: 0.01 });
+    const sent = await order.submit();
+    await until(() => running === 2, "the steps");
+    await first.stop();
+    await sent.cancel();
+    serve(t, [order]);
+    const isDead = (e: unknown): boolean => e instanceof TaskDead && /busy[^]*cancel it again/.test(e.error);
+    await assert.rejects(sent.result(PATIENCE), effects.length > 0 ? TaskCancelled : isDead);
+    assert.deepEqual(shop.effects, effects);
+    if (effects.length === 0) {
+      await sent.cancel();
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["undo mail", "undo charge"]);
+    }
+  });
+}
+
+test("a cancelled saga passes a validator, to add the compensation after it", async (t) => {
+  const shop = new Shop();
+  const order = flow(async (a) => {
+    const request = await a.nextRequest("pay");
+    await a.saga(async (onFailure) => {
+      await a.step("charge", async () => void (await client().task(a.task).cancel()));
+      await request.validate(() => undefined);
+      onFailure("refund", () => shop.effects.push("refund"));
+      await a.waitSignal("approve");
+    });
+  });
+  serve(t, [order]);
+  const sent = await order.submit();
+  await assert.rejects(sent.ask("pay", 1), NoAnswer);
+  await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["refund"]);
+});
+
+test("a failed saga compensates a child that succeeds after its cancellation", async (t) => {
+  const shop = new Shop();
+  const hotel = flow(async ({ task: id }) => {
+    shop.effects.push("hotel");
+    await until(async () => (await client().task(id).get()).state === "STOPPING", "the cancellation");
+  });
+  const trip = flow((a) =>
+    a.saga(async (onFailure) => {
+      const booking = a.callTask("hotel", hotel.call()).then(() => onFailure("undo hotel", () => shop.effects.push("undo hotel")));
+      await Promise.all([booking, a.waitSignal("fail").then(() => Promise.reject(new Permanent("sold out")))]);
+    }),
+  );
+  serve(t, [trip, hotel]);
+  const sent = await trip.submit();
+  await until(() => shop.effects.length > 0, "the child");
+  await sent.signal("fail");
+  await assert.rejects(sent.result(PATIENCE), TaskDead);
+  assert.deepEqual(shop.effects, ["hotel", "undo hotel"]);
+});
+
+test("a saga's step records a large result after the cancellation", async (t) => {
+  const shop = new Shop();
+  const order = flow((a) =>
+    a.saga(async (onFailure) => {
+      await a.step("charge", () => client().task(a.task).cancel().then(() => setTimeout(200, "x".repeat(2 << 20))));
+      onFailure("refund", () => shop.effects.push("refund"));
+      await a.waitSignal("approve");
+    }),
+  );
+  serve(t, [order]);
+  await assert.rejects((await order.submit()).result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["refund"]);
+});
+
 /** Ways in which a saga ends while its charge is running. `fail` is recorded before the attempt is cut off. */
 const besideCharge: Record<string, (attempt: Attempt, shop: Shop, fail: () => Promise<unknown>) => Promise<unknown>> = {
   "fails in an async function": (a, shop, fail) =>
@@ -720,18 +821,23 @@ describe("a cancellation during a saga's step", () => {
     }
   });
 
-  test("interrupts the step at the attempt's timeout", async (t) => {
+  test("interrupts the step at the attempt's timeout, and then repeats it", async (t) => {
+    const shop = new Shop();
     let stopped: AbortSignal | undefined;
-    const charge = ({ signal }: { signal: AbortSignal }): Promise<never> => {
+    const charge = ({ signal }: { signal: AbortSignal }): unknown => {
+      if (stopped) {
+        return 0;
+      }
       stopped = signal;
       return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
     };
-    const order = flow((a) => a.saga(() => a.step("charge", charge, {})), { timeout: 2 });
+    const order = flow((a) => a.saga((onFailure) => a.step("charge", charge, {}).then(() => onFailure("refund", () => shop.effects.push("refund")))), { timeout: 2 });
     serve(t, [order]);
     const sent = await order.submit();
     await until(() => stopped !== undefined, "the step");
     await cancel(sent);
     assert.equal(stopped!.reason.why, "cancelled");
+    assert.deepEqual(shop.effects, ["refund"]);
   });
 });
 

@@ -61,7 +61,7 @@ export class Admission {
     const block = promise ? promise.block : runningBlock();
     while (this.#appliesTo(block)) {
       if (this.isEnding) {
-        return step !== undefined && this.#mayHaveBeenCutOff(block) ? undefined : this.#holdForever();
+        return this.cancellation.isRepeat(promise) && !this.sagas.closing ? undefined : this.#holdForever();
       }
       if (this.#isCancelledInSaga) {
         throw new Stopped("cancelled");
@@ -96,12 +96,6 @@ export class Admission {
   /** The rules concern neither middleware nor the inside of a step. A closed block starts nothing anyway. */
   #appliesTo(block: Block | undefined): boolean {
     return !runningStep() && this.session.attempt.running !== undefined && !block?.closed;
-  }
-
-  /** Reports whether a new step of a cancelled task belongs to a saga, and may have been running in an attempt that was cut off. */
-  #mayHaveBeenCutOff(block: Block | undefined): boolean {
-    const { attempt, history } = this.session;
-    return attempt.assignment.cut_off === true && block !== undefined && !this.sagas.closing && history.given < history.cancelledAt!;
   }
 
   #holdForever(): Promise<never> {

@@ -2,10 +2,12 @@
  * The compensating run of a task that was cancelled, or has passed its deadline, inside a saga.
  *
  * The handler is replayed, and whatever it newly asks for never settles. When it can get no further, its open sagas
- * compensate and the run ends.
+ * compensate and the run ends. The exception is a saga's step that an earlier attempt may have been running when it was
+ * cut off. That step is repeated like any other, so that its branch can add a compensation.
  */
 
 import { Stopped } from "../core/errors.js";
+import { permanentIn } from "../core/intentions.js";
 import { isFinal } from "./failure.js";
 import { isSignal } from "./history.js";
 import { unreachedDisagreement } from "./outcomes.js";
@@ -13,6 +15,7 @@ import type { Replay } from "./replay.js";
 import type { Sagas } from "./sagas.js";
 import type { Session } from "./session.js";
 import { TIMES } from "./times.js";
+import type { Durable } from "./wait.js";
 
 /** @internal Ends one compensating run. */
 export class Cancellation {
@@ -21,6 +24,12 @@ export class Cancellation {
   #isReached = false;
   #hasReturned = false;
   #handlerFailure: { error: unknown } | undefined;
+  /** The steps that may have been cut off. */
+  readonly #repeats = new Set<Durable<unknown>>();
+  /** Those of `#repeats` that wait for their next try. */
+  readonly #backingOff = new Set<Durable<unknown>>();
+  /** The error of a repeat that the next attempt has to make again. */
+  #repeatFailure: { error: unknown } | undefined;
 
   constructor(
     readonly session: Session,
@@ -33,6 +42,42 @@ export class Cancellation {
       this.reach();
       return isFirst;
     };
+  }
+
+  /** Is called when the handler asks for a step, except inside another step. */
+  noteStep(step: Durable<unknown>): void {
+    const { attempt, history } = this.session;
+    if (attempt.assignment.cut_off === true && step.block !== undefined && history.given < history.cancelledAt!) {
+      this.#repeats.add(step);
+    }
+  }
+
+  /** Reports whether an operation is a step that may have been cut off. */
+  isRepeat(operation: Durable<unknown> | undefined): boolean {
+    return operation !== undefined && this.#repeats.has(operation);
+  }
+
+  /** Notes a step's error that the history does not get. */
+  noteUnrecordedError(step: Durable<unknown>, error: unknown): void {
+    if (this.isRepeat(step) && !permanentIn(error)) {
+      this.#repeatFailure ??= { error };
+    }
+  }
+
+  /** Awaits a step's backoff. No saga compensates during the backoff of a repeat, so the task is suspended. */
+  async awaitBackoff(step: Durable<unknown>, backoff: Promise<unknown>): Promise<void> {
+    if (this.isRepeat(step)) {
+      this.replay.suspender.mustReplay = true;
+      this.#backingOff.add(step);
+    }
+    await backoff;
+    if (this.#backingOff.delete(step)) {
+      this.sagas.noteChange();
+    }
+  }
+
+  get #awaitsBackoff(): boolean {
+    return this.#backingOff.values().some((step) => step.awaited && !step.block!.closed);
   }
 
   /** Notes that a branch has asked for something that the history lacks. */
@@ -54,6 +99,7 @@ export class Cancellation {
   }
 
   #begin(): void {
+    this.sagas.noteChange(); // the handler may have given up a step
     if (!this.#hasBegun) {
       this.#hasBegun = true;
       this.#compensate().catch((e: unknown) => this.session.fail(e));
@@ -64,10 +110,16 @@ export class Cancellation {
     const { session, replay, sagas } = this;
     const { attempt, history } = session;
     // The handler may continue after a saga that has failed, and then replay more sagas.
+    const isBusy = (): boolean => sagas.compensating || this.#awaitsBackoff;
     do {
-      await sagas.finished();
-      await replay.until(({ gap, quiet }) => sagas.compensating || (quiet && this.#hasReplayedAll(gap !== undefined)));
-    } while (sagas.compensating);
+      while (isBusy()) {
+        await sagas.changed();
+      }
+      await replay.until(({ gap, quiet }) => isBusy() || (quiet && this.#hasReplayedAll(gap !== undefined)));
+    } while (isBusy());
+    if (this.#repeatFailure) {
+      throw this.#repeatFailure.error;
+    }
     if (!this.#isReached && history.unreached().length > 0) {
       throw this.#handlerFailure!.error; // the replay has failed before it has found all compensations
     }

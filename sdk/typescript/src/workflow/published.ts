@@ -79,7 +79,7 @@ export class Publisher {
       // A replay could not tell the verdicts apart.
       throw new Permanent(`request "${signal.name}" is already validated or answered: call validate once, before you answer`);
     }
-    const accepted = this.#replayVerdict(signal) ?? (await this.#afterRejections(signal.name, () => this.#decide(signal, check)));
+    const accepted = this.#replayVerdict(signal) ?? (await this.#newVerdict(signal, check));
     this.#validated.add(signal);
     if (!accepted) {
       this.#noteReply(signal);
@@ -107,6 +107,15 @@ export class Publisher {
   #replayVerdict(signal: Json): boolean | undefined {
     const verdicts: Record<string, boolean> = { [ANSWERED]: true, [REJECTED]: false };
     return this.flow.markers.replayVerdict(signal) ?? verdicts[signal.outcome];
+  }
+
+  /** Calls `check`. In a saga that is going to be undone, the verdict is not recorded, as a reply would not be. */
+  async #newVerdict(signal: Json, check: () => unknown): Promise<boolean> {
+    if (runningBlock() !== undefined && this.#skips(true)) {
+      return ((await this.flow.replay.running(async () => insideStep(VALIDATOR, check))) ?? undefined) === undefined;
+    }
+    await this.#admitReply(signal.name);
+    return this.#skippedByReplays(signal.name, () => this.#decide(signal, check));
   }
 
   /** Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later. */
@@ -174,12 +183,6 @@ export class Publisher {
 
   #send(message: Json): Promise<void> {
     return this.#skippedByReplays(message.name, () => this.#record(message));
-  }
-
-  /** Is `#skippedByReplays` for a new verdict. */
-  async #afterRejections<T>(name: string, work: () => Promise<T>): Promise<T> {
-    await this.#admitReply(name);
-    return this.#skippedByReplays(name, work);
   }
 
   /** Resolves if the handler may give a new reply or verdict, which must not rest on a request that was rejected. */

@@ -85,6 +85,9 @@ export class Step {
     const { flow, name, policy } = this;
     const { positions, steps, asked } = flow.session.history;
     this.#afterStop = flow.attempt.stopping !== undefined;
+    if (!this.#nested) {
+      flow.cancellation.noteStep(this.promise);
+    }
     const first = flow.tries.get(name) ?? 0;
     let index = first;
     for (let at; (at = positions.get(keyOf({ kind: "STEP_FAILURE", name, index }))) !== undefined; index++) {
@@ -166,11 +169,11 @@ export class Step {
 
   /** Is called in a replay. It reports whether the step's saga is open here, and an earlier attempt may have got this far. */
   #followsLostAttempt(): boolean {
-    const { history, hasResumed, attempt } = this.flow.session;
+    const { history, hasResumed } = this.flow.session;
     if (this.promise.block?.closed !== false || hasResumed) {
       return false;
     }
-    return history.cancelledAt === undefined || (attempt.assignment.cut_off === true && history.given < history.cancelledAt);
+    return history.cancelledAt === undefined || this.flow.cancellation.isRepeat(this.promise);
   }
 
   /**
@@ -390,6 +393,7 @@ export class Step {
   #leaveUnrecorded(failure: Json, error: unknown, frontier: Frontier | undefined): void {
     const { flow, name, promise } = this;
     flow.session.history.count--;
+    flow.cancellation.noteUnrecordedError(promise, error);
     if (!this.policy) {
       flow.replay.detours.delete(name);
     }
@@ -485,7 +489,8 @@ export class Step {
       }
       return;
     }
-    await flow.wait(this.promise, name, [{ kind: "STEP_BACKOFF", name, index, patience: duration(Math.max(seconds, 0)) }]);
+    const backoff = flow.wait(this.promise, name, [{ kind: "STEP_BACKOFF", name, index, patience: duration(Math.max(seconds, 0)) }]);
+    await flow.cancellation.awaitBackoff(this.promise, backoff);
   }
 }
 
