@@ -100,7 +100,7 @@ var layers = []layer{
 		external: slices.Concat(grpcModules, openTelemetry), reason: noServerReason,
 	},
 	{
-		dir: "worker", local: []string{"client", "internal/calls/connenv", "internal/calls/handlerinfo", "internal/input/retryafter", "internal/calls/blobcall", "internal/codec/blobref", "fsm/rights", "internal/calls/clustermap", "internal/command/commandresult", "internal/codec/grpccodec", "internal/calls/leaderconn", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason", "worker"},
+		dir: "worker", local: []string{"internal/clock/sleep", "client", "internal/calls/connenv", "internal/calls/handlerinfo", "internal/input/retryafter", "internal/calls/blobcall", "internal/codec/blobref", "fsm/rights", "internal/calls/clustermap", "internal/command/commandresult", "internal/codec/grpccodec", "internal/calls/leaderconn", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason", "worker"},
 		external: slices.Concat(grpcModules, openTelemetry), reason: noServerReason,
 	},
 	{

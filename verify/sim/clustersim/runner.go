@@ -51,7 +51,7 @@ func (r *sdkRunner) run(ctx, processCtx context.Context) {
 	}
 	exited := make(chan struct{})
 	r.wg.Go(func() {
-		defer time.Sleep(lastReportsTime)
+		defer func() { _ = sleep(context.Background(), lastReportsTime) }()
 		defer close(exited)
 		err := sdk.Run(processCtx, cfg)
 		if code := leaderconn.Reason(err); err != nil && code != reason.WorkerIDInUse && code != reason.BootReplaced {
