@@ -68,6 +68,8 @@ func (t *attemptTable) watchForHang(a *attempt, cause error) {
 		case a.stage != stageRunning || t.closed:
 		case cause == ErrCancelled && a.sagaSteps.Load() > 0 && !a.hasTimedOut(): // no compensation may overtake the step
 			a.hangTimer.Reset(minHangTimeout)
+		case a.awaitedCalls.Load() > 0:
+			a.hangTimer.Reset(minHangTimeout)
 		default:
 			failure := &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Error: cause.Error() + ", and its handler has not returned"}
 			t.finish(a, report{fail: failure})

@@ -52,8 +52,9 @@ type ItemResult[R any] struct {
 //
 // An item is dropped if its context is done before its call starts, and its task is snoozed if the
 // item has waited for half of the time until the context's deadline. Once a call has started, its
-// handlers wait for fn to return, even if their contexts are done, but after a timeout only until
-// the task is retried. The context of fn belongs to no task. It is cancelled when the contexts of
+// handlers wait for fn to return, even if their contexts are done. After a timeout, the task's retry
+// waits too, for an hour or the queue's stop grace, and an item that succeeds meanwhile still
+// completes its task. The context of fn belongs to no task. It is cancelled when the contexts of
 // all items are done, and the call then no longer counts towards Calls.
 //
 // Collect panics if fn is nil or an option is negative.

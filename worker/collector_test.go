@@ -234,11 +234,28 @@ func TestCollectorSnoozesLastRetriesBeforeTheirSharedCallTimesOut(t *testing.T) 
 		r.expect([][]int{{1}, {2, 13}}, map[int]string{1: "0", 2: snoozed, 13: snoozed})
 		retry(2, 13)
 		calls := [][]int{{1}, {2, 13}, {2}, {13}}
-		time.Sleep(100 * time.Second) // the handler has timed out, and still waits
 		r.expect(calls, map[int]string{1: "0", 2: "0", 13: snoozed})
-		time.Sleep(10 * time.Second) // its retry could start now, so it frees its slot
-		r.expect(calls, map[int]string{1: "0", 2: "0", 13: ErrTimedOut.Error() + " []"})
+		time.Sleep(2 * time.Hour)
+	})
+}
+
+func TestCollectorKeepsATimedOutTaskUntilItsCallReturns(t *testing.T) {
+	const timedOut = "the attempt timed out []"
+	runCollectorTest(t, CollectOptions{Size: 3}, slowDouble, func(r *collectorRig) {
+		timeout := durationpb.New(time.Minute)
+		succeeds := r.start(1, &taskraftv1.Assignment{Timeout: timeout})
+		r.start(2, &taskraftv1.Assignment{Timeout: timeout, StopGrace: durationpb.New(10 * time.Minute)})
+		r.start(13, &taskraftv1.Assignment{Timeout: timeout})
+		calls := [][]int{{1, 2, 13}}
+		time.Sleep(10 * time.Minute)
+		r.expect(calls, map[int]string{})
+		time.Sleep(2 * time.Minute) // the masters have retried one task, so it frees its slot
+		r.expect(calls, map[int]string{2: timedOut})
 		time.Sleep(time.Hour)
+		r.expect(calls, map[int]string{1: "2", 2: timedOut, 13: timedOut})
+		if err := succeeds.checkSuccess(); err != nil {
+			t.Errorf("the late success counts as %v", err)
+		}
 	})
 }
 
@@ -327,7 +344,7 @@ func TestCollectorSnoozesAnItemAtHalfItsTimeout(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.expect([][]int{{1}}, map[int]string{2: snoozed, 3: snoozed})
 		time.Sleep(2 * time.Hour)
-		r.expect([][]int{{1}, {4}}, map[int]string{1: "the attempt timed out []", 2: snoozed, 3: snoozed, 4: "8"})
+		r.expect([][]int{{1}, {4}}, map[int]string{1: "2", 2: snoozed, 3: snoozed, 4: "8"})
 	})
 }
 

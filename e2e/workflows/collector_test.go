@@ -22,6 +22,8 @@ const (
 	heldRow       = 120  // its call logs "held", and waits until the file "released" exists
 	rejectedRow   = -1   // makes its whole call fail permanently
 	hangingRow    = 1005 // its call never returns, and ignores its cancellation
+	// From lockedRow on, a call behaves like that of heldRow, as if the first one kept the rows locked.
+	lockedRow = 1500
 	// crashingRow ends the worker's process. From this row on, a call waits an hour for four rows.
 	crashingRow = 2000
 
@@ -71,6 +73,39 @@ func TestCollectorsSpareTheNeighboursOfHangsAndCrashes(t *testing.T) {
 			must(t, s.startProcess(language, repoRoot, argv...))
 		}
 		r.expectDoubledRows(crashing)
+	}
+}
+
+// TestCollectorsWaitForACallThatHoldsLocks is the third part of conformance case 26. The second worker
+// of each language does not know why its calls would hang.
+func TestCollectorsWaitForACallThatHoldsLocks(t *testing.T) {
+	s := prepareEnv(t, nil)
+	workers := collectorWorkers(t, s)
+	releasePath := filepath.Join(s.Dir(), "released")
+	s.processEnv = []string{"RELEASED=" + releasePath}
+	s.startMasters(t, "")
+	ids := map[string]map[int]uint64{}
+	for language, argv := range workers {
+		ids[language] = s.newCaseRun(t, language).submitRows(lockedRow, 10, 2*time.Second)
+		must(t, s.startProcess(language, repoRoot, argv...))
+	}
+	for language, argv := range workers {
+		r := s.newCaseRun(t, language)
+		must(t, localcluster.Poll(r.ctx, 10*time.Millisecond, "the locking call in "+language, func() bool {
+			return r.countCalls("held") > 0
+		}))
+		s.processEnv = append(s.processEnv, "QUEUE="+language)
+		if language == "python" {
+			argv = append(argv, "--id", "python-2")
+		}
+		must(t, s.startProcess(language+"-2", repoRoot, argv...))
+	}
+	time.Sleep(17 * time.Second) // in which a hung handler would be retried, and its retry would time out
+	must(t, os.WriteFile(releasePath, nil, 0o600))
+	for language := range workers {
+		t.Run(language, func(t *testing.T) {
+			s.newCaseRun(t, language).expectDoubledRows(ids[language])
+		})
 	}
 }
 

@@ -7,11 +7,12 @@ import { collector, Permanent, task, work } from "../../../sdk/typescript/dist/i
 
 const { QUEUE: queue, LEDGER: ledger, RELEASED: released, WORKER: id } = process.env;
 const [INVALID_ROW, HELD_ROW, REJECTED_ROW] = [113, 120, -1];
-const [HANGING_ROW, CRASHING_ROW] = [1005, 2000];
+const [HANGING_ROW, LOCKED_ROW, CRASHING_ROW] = [1005, 1500, 2000];
 
 async function doubleRows(rows) {
-  appendFileSync(`${ledger}-${queue}`, rows.includes(HELD_ROW) ? "held\n" : "call\n");
-  while (rows.includes(HELD_ROW) && !existsSync(released)) {
+  const isHeld = rows.some((row) => row === HELD_ROW || (row >= LOCKED_ROW && row < CRASHING_ROW));
+  appendFileSync(`${ledger}-${queue}`, isHeld ? "held\n" : "call\n");
+  while (isHeld && !existsSync(released)) {
     await setTimeout(10);
   }
   if (rows.includes(HANGING_ROW)) {

@@ -7,13 +7,14 @@ import taskraft
 
 QUEUE = os.environ["QUEUE"]
 INVALID_ROW, HELD_ROW, REJECTED_ROW = 113, 120, -1
-HANGING_ROW, CRASHING_ROW = 1005, 2000
+HANGING_ROW, LOCKED_ROW, CRASHING_ROW = 1005, 1500, 2000
 
 
 def double_rows(rows: list[int]) -> list[int | Exception]:
+    is_held = any(row == HELD_ROW or LOCKED_ROW <= row < CRASHING_ROW for row in rows)
     with open(f"{os.environ['LEDGER']}-{QUEUE}", "a") as calls:
-        calls.write("held\n" if HELD_ROW in rows else "call\n")
-    while HELD_ROW in rows and not os.path.exists(os.environ["RELEASED"]):
+        calls.write("held\n" if is_held else "call\n")
+    while is_held and not os.path.exists(os.environ["RELEASED"]):
         time.sleep(0.01)
     if HANGING_ROW in rows:
         time.sleep(3600)

@@ -8,6 +8,7 @@ import math
 import multiprocessing
 import sys
 import threading
+import time
 import traceback
 import types
 
@@ -191,10 +192,40 @@ def test_the_failures_that_gather_returns_are_no_results():
 
 
 def test_a_timed_out_task_frees_its_slot_when_its_retry_starts(serve, gate, monkeypatch):
-    monkeypatch.setattr("taskraft.collector.queue.HUNG", 0.01)
+    monkeypatch.setattr("taskraft.collector.queue.LONGEST_STOP", 0.01)
     task = serve(Collector(gate, size=1), "async", slots=1, timeout=0.5, max_attempts=1)
     assert outcome(task.submit_sync(0))
     assert outcome(task.using(timeout=60).submit_sync(1)) == 2
+
+
+def await_timeouts(task, count):
+    until(lambda: [one._stopping for one in task.worker._running()] == ["timed_out"] * count, "the timeouts")
+
+
+@pytest.mark.parametrize("form", ["async", "def", "own loop"])
+def test_a_timed_out_task_waits_for_its_call_and_succeeds_with_it(serve, gate, form, monkeypatch):
+    monkeypatch.setattr("taskraft.worker.activity.HUNG", 0.1)
+    task = serve(Collector(gate, size=3, wait="1h"), form, timeout=2, max_attempts=1)
+    *valid, invalid = submit(task, 0, 1, 13)
+    await_timeouts(task, 3)
+    time.sleep(0.75)  # in which the handlers could count as hung
+    gate.opened.set()
+    assert ([outcome(one) for one in valid], invalid.wait_sync(60).state, gate.calls) == ([0, 2], "DEAD", [[0, 1, 13]])
+
+
+def test_a_handler_that_goes_on_after_a_late_result_is_cancelled(serve, gate):
+    collector = Collector(gate, size=1)
+
+    async def collect_and_go_on(item):
+        await collector(item)
+        await asyncio.Event().wait()
+
+    task = serve(collect_and_go_on, "async", timeout=0.5, max_attempts=1)
+    submitted = task.submit_sync(0)
+    await_timeouts(task, 1)
+    gate.opened.set()
+    until(lambda: not task.worker._running(), "the end of the handler")
+    assert submitted.wait_sync(60).state == "DEAD"
 
 
 class Slotted(Exception):
@@ -444,36 +475,3 @@ def test_a_call_has_a_span_with_links(serve):
     traces = {span.context.trace_id for span in spans.get_finished_spans() if span.name == "taskraft.run"}
     assert (call.parent, call.attributes["taskraft.tasks"]) == (None, 2)
     assert {link.context.trace_id for link in call.links} == traces and len(traces) == 2
-
-
-@pytest.fixture
-def quick_retries(monkeypatch):
-    """Shortens the time for which a handler that has timed out holds up its retry."""
-    monkeypatch.setattr("taskraft.worker.activity.HUNG", 0.3)
-    monkeypatch.setattr("taskraft.collector.queue.HUNG", 0.3)
-
-
-@both_forms
-def test_an_abandoned_call_that_holds_locks_kills_no_task(serve, gate, form, caplog, quick_retries):
-    caplog.set_level(logging.INFO, "taskraft")
-    table = threading.Lock()
-    calls = []
-
-    def update(items):
-        calls.append(sorted(items))
-        with table:
-            return gate(items)
-
-    task = serve(Collector(update, size=4, wait="1h"), form, slots=16, timeout=1, max_attempts=2, backoff=(0.001, 0.001))
-    tasks = submit(task, 0, 1, 2, 3)
-    until(lambda: caplog.text.count("an earlier call with this item is still running") >= 8, "two snoozes for each task")
-    assert [len(call) for call in calls] == [4, 1, 1]
-    gate.opened.set()
-    assert [outcome(one) for one in tasks] == [0, 2, 4, 6]
-
-
-def test_a_call_that_never_returns_kills_only_the_task_that_causes_it(serve, gate, quick_retries):
-    task = serve(Collector(gate, size=3, wait="1h"), "async", timeout=1, max_attempts=2, backoff=(0.001, 0.001))
-    guilty, *others = submit(task, 0, 1, 2)
-    assert [outcome(one) for one in others] == [2, 4]
-    assert guilty.wait_sync(60).state == "DEAD"

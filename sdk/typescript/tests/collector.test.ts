@@ -7,7 +7,7 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 
 import { type Attempt, type Collector, collector, type CollectorCall, type Options, Permanent, RetryAfter, Snooze, type Submitted, task, TaskDead, traceWith, type WorkerOptions } from "taskraft";
 import { inline } from "taskraft/testing";
-import { now } from "../dist/core/pause.js";
+import { HUNG } from "../dist/worker/watchdog.js";
 import { PATIENCE, serve, useMaster } from "./flows.js";
 import { until } from "./mocks.js";
 
@@ -191,43 +191,17 @@ test("a hung call is aborted and no longer counts when its tasks have stopped", 
   assert.deepEqual([await outcomes(behind), signals[0]!.aborted, [...running.keys()]], [[2], true, [0]]);
 });
 
-/** Times out a shared call of some items, and returns a function that adds an item as its task's last retry. */
-async function timeOut(collect: Collector<number, unknown>, calls: number[][], items: number[]): Promise<(item: number) => Promise<unknown>> {
-  const attemptOf = (item: number, fields: object) => ({ task: item, cluster: "", host: { slots: 100 }, assignment: {}, ...fields }) as unknown as Attempt;
-  const attempts = items.map((item) => attemptOf(item, { failures: 0, deadline: Infinity }));
-  attempts.forEach((attempt) => void collect(attempt.task, attempt).catch(() => undefined));
-  await until(() => calls.length > 0, "the call");
-  for (const attempt of attempts) {
-    Object.assign(attempt, { stopping: "timed_out", stopReason: "timed_out" });
-    (attempt as unknown as { stopListeners: Set<() => void> }).stopListeners.forEach((listener) => listener());
-  }
-  return (item) => collect(item, attemptOf(item, { failures: 2, isLast: true, deadline: now() + 0.3 })).catch((e: Error) => e.constructor);
-}
-
-test("the tasks of a hung call are snoozed while it holds their locks, and their calls do not pile up", async (t) => {
-  const { fn, calls, open } = gate(t);
-  const locked = Promise.withResolvers<void>();
-  const collect = collector((items: number[], call) => Promise.all([fn(items, call), locked.promise]).then(([results]) => results), { size: 5 });
-  const retry = await timeOut(collect, calls, [0, 1, 2, 3, 4]);
-  for (const item of [1, 1, 2, 3, 4, 0]) {
-    assert.equal(await retry(item), Snooze);
-  }
-  assert.deepEqual(calls, [[0, 1, 2, 3, 4], [1], [2]]);
-  open();
-  locked.resolve();
-  await setImmediate();
-  assert.deepEqual(await Promise.all([0, 1, 2, 3, 4].map(retry)), [0, 2, 4, 6, 8]);
-});
-
-test("a call that never returns blocks no task once its other items are served", async (t) => {
+test("a task that has timed out waits for its call, and succeeds with it", async (t) => {
+  const before = HUNG.seconds;
+  HUNG.seconds = 0.1;
+  t.after(() => (HUNG.seconds = before));
   const { fn, calls, signals, open } = gate(t);
-  const retry = await timeOut(collector(fn, { size: 3 }), calls, [0, 1, 2]);
-  assert.deepEqual([await retry(0), await retry(1), await retry(2)], [Snooze, 2, 4]);
-  const guilty = retry(0);
-  await setTimeout(400);
-  assert.deepEqual([calls.slice(1), signals.at(-1)!.aborted], [[[0], [1], [2], [0]], false], "its timeout counts");
+  const { submit } = serveCollector(t, collector(fn, { size: 3, wait: "1h" }), { timeout: 2, maxAttempts: 1 });
+  const sent = await submit(0, 1, 13);
+  await until(() => signals[0]?.aborted === true, "the timeouts");
+  await setTimeout(1000); // in which the handlers could count as hung
   open();
-  assert.equal(await guilty, 0);
+  assert.deepEqual([(await outcomes(sent)).slice(0, 2), (await sent[2]!.record()).state, calls], [[0, 2], "DEAD", [[0, 1, 13]]]);
 });
 
 test("an item is snoozed at half its timeout", async (t) => {

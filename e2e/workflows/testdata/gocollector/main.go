@@ -16,7 +16,7 @@ import (
 )
 
 const invalidRow, heldRow, rejectedRow = 113, 120, -1
-const hangingRow, crashingRow = 1005, 2000
+const hangingRow, lockedRow, crashingRow = 1005, 1500, 2000
 
 func main() {
 	double := worker.Collect(doubleRows, worker.CollectOptions{Size: 50, Wait: 200 * time.Millisecond})
@@ -37,7 +37,7 @@ func main() {
 }
 
 func doubleRows(_ context.Context, rows []int) ([]worker.ItemResult[int], error) {
-	held := slices.Contains(rows, heldRow)
+	held := slices.ContainsFunc(rows, func(row int) bool { return row == heldRow || (row >= lockedRow && row < crashingRow) })
 	if err := logCall(held); err != nil {
 		return nil, err
 	}

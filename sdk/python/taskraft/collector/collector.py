@@ -40,11 +40,9 @@ class Collector[T, R]:
     An `async def` function runs on the worker's event loop, and a `def` function on a thread. The function has no attempt.
 
     A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
-    call waits for the function to return, but after a timeout only until it is retried. When all tasks of a call are
-    stopped, an `async def` function is cancelled, and the call no longer counts towards `calls`.
-
-    A call that goes on after its tasks have timed out may hold locks. Meanwhile each of these tasks gets calls of its own,
-    and is snoozed instead of timing out, unless the items of all the others have got through.
+    call waits for the function to return. After a timeout, the task's retry waits too, for an hour or the queue's stop grace,
+    and an item that succeeds meanwhile still completes its task. When all tasks of a call are stopped, an `async def`
+    function is cancelled, and the call no longer counts towards `calls`.
     """
 
     @overload
@@ -108,7 +106,8 @@ class Collector[T, R]:
                     _call_on(home, self._withdraw, waiting)
                 if not waiting.done:
                     await ended
-                raise
+                if not (attempt is not None and waiting.is_late_success and attempt._put_off_cancellation()):
+                    raise
         result: R = _result_of(waiting)
         return result
 
@@ -160,7 +159,7 @@ class Collector[T, R]:
         loop.call_soon_threadsafe(self._enqueue, item, context=contextvars.Context())
         attempt._stop_listeners.append(withdraw)
         try:
-            if attempt.stopping:
+            if attempt._stopping:
                 withdraw()
             yield
         finally:
@@ -195,7 +194,7 @@ def _call_on(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *ar
 
 
 def _result_of(item: Item) -> Any:
-    if item.withdrawn and item.attempt is not None:
+    if item.withdrawn and item.attempt is not None and not item.is_late_success:
         item.attempt.check()
     if isinstance(item.outcome, Exception):
         # An exception that cannot be copied at least loses the frames of the tasks that have raised it before.

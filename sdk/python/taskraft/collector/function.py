@@ -36,7 +36,7 @@ class Function:
         self.name: str = getattr(unwrapped, "__name__", type(unwrapped).__name__)
 
     async def call(self, values: list[Any], attempts: list[Attempt]) -> list[Any]:
-        """Returns an outcome for each value. It raises only CancelledError, and only after a `def` function has returned."""
+        """Returns an outcome for each value. It raises only CancelledError, and not for a `def` function that succeeds."""
         count = len(values)  # the function may change the list
         try:
             async with contextlib.AsyncExitStack() as stack:
@@ -55,8 +55,13 @@ class Function:
         link = next((attempt.link for attempt in attempts if attempt.link is not None), None)
         if link is None and (asgiref := sys.modules.get("asgiref.sync")):
             return await asgiref.sync_to_async(self._function)(values)  # on the thread that has a Django test's transaction
-        call = functools.partial(contextvars.copy_context().run, self._call_blocking, values, link)
-        return await in_background(_threads, call, to_its_end=True)
+        context, returned = contextvars.copy_context(), []
+        try:
+            await in_background(_threads, lambda: returned.append(context.run(self._call_blocking, values, link)), to_its_end=True)
+        except asyncio.CancelledError:
+            if not returned or inspect.isawaitable(returned[0]):
+                raise
+        return returned[0]
 
     def _call_blocking(self, values: list[Any], link: Host | None) -> Any:
         with contextlib.ExitStack() as stack:

@@ -15,13 +15,10 @@ from typing import Any
 from ..durations import seconds
 from ..errors import Permanent, Snooze
 from ..intentions import intention_in
-from ..worker.activity import HUNG
-from ..worker.attempt import Attempt
-from .abandoned import AbandonedCalls
+from ..worker.attempt import LONGEST_STOP, Attempt
 from .function import Function, as_failure
 
 SNOOZE = 1.0  # seconds
-_BLOCKED = "an earlier call with this item is still running"
 
 
 @dataclass(frozen=True)
@@ -36,7 +33,7 @@ class Limits:
 class Item:
     """One item, with the state of the handler that waits for it."""
 
-    __slots__ = ("attempt", "call", "done", "give_up_at", "outcome", "snooze_at", "traceback", "value", "wake", "withdrawn")
+    __slots__ = ("attempt", "call", "done", "give_up_at", "late_timer", "outcome", "snooze_at", "traceback", "value", "wake", "withdrawn")
 
     def __init__(self, value: Any, attempt: Attempt | None, wake: Callable[[], object]) -> None:
         self.value = value
@@ -45,17 +42,36 @@ class Item:
         now = time.monotonic()
         time_left = math.inf if attempt is None else attempt.deadline - now
         self.snooze_at = now + 0.5 * time_left  # when it stops waiting for its call to start
-        self.give_up_at = now + 0.9 * time_left  # when it stops waiting for a probe, or for a shared call of last retries
+        self.give_up_at = now + 0.9 * time_left  # when a last retry stops waiting for a shared call
         self.call: _Call | None = None
         self.withdrawn = False
+        self.late_timer: asyncio.TimerHandle | None = None  # set if its task has timed out during its call
         self.done = False
         self.outcome: Any = None
         self.traceback: TracebackType | None = None  # of an outcome that is an exception, as the function has left it
+
+    @property
+    def is_late_success(self) -> bool:
+        """Whether its call has given it a result after its task's timeout."""
+        return self.done and self.late_timer is not None and not isinstance(self.outcome, Exception)
+
+    def outlast_timeout(self, attempt: Attempt) -> None:
+        """Keeps its handler from counting as hung while it waits for the call.
+
+        The call may hold the locks of all its items, so their retries would time out on any worker. Once the
+        masters retry the task anyway, waiting would only keep its slot from other tasks.
+        """
+        grace = seconds(attempt.assignment.get("stop_grace", "")) or LONGEST_STOP
+        self.late_timer = asyncio.get_running_loop().call_later(grace, self.settle, TimeoutError(), context=contextvars.Context())
+        attempt._awaited_calls += 1
 
     def settle(self, outcome: Any) -> None:
         """Gives the item its result or its exception, unless its handler has already been let go."""
         if self.done:
             return
+        if self.late_timer is not None and self.attempt is not None:
+            self.late_timer.cancel()
+            self.attempt._awaited_calls -= 1
         self.outcome = outcome
         if isinstance(outcome, Exception):
             self.traceback = outcome.__traceback__
@@ -85,11 +101,6 @@ class _Call:
         self.wanted = 0  # once it has started, the number of items that have not been withdrawn
         self.given_up = False  # its items have been snoozed
 
-    @property
-    def attempts(self) -> list[Attempt]:
-        """The attempts that have added its items."""
-        return [item.attempt for item in self.items if item.attempt is not None]
-
 
 class Queue:
     """The calls of one collector on one event loop. Only that loop's thread may use it."""
@@ -104,8 +115,6 @@ class Queue:
         # For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails or hangs, which
         # singles out a bad item. It doubles with each success, so that the backlog of an outage is not processed item by item.
         self._last_retries = _Lane(last_retry_size)
-        self._probes = _Lane(1)  # for the items that an abandoned call may be blocking. It fills no call.
-        self._abandoned = AbandonedCalls()
         self._started: set[_Call] = set()  # the loop holds their tasks only weakly
         self._running = 0  # started calls that some handler still wants
 
@@ -120,11 +129,7 @@ class Queue:
         is_last_retry = attempt is not None and attempt.failures > 0 and attempt.is_last
         lane = self._last_retries if is_last_retry else self._regular
         call = lane.filling
-        if self._is_blocked(item):
-            call = _Call(self._probes)
-            call.due = True
-            self._pending.append(call)
-        elif call is None:
+        if call is None:
             call = lane.filling = _Call(lane)
             call.due = is_last_retry
             self._pending.append(call)
@@ -135,13 +140,10 @@ class Queue:
         item.call = call
         self._schedule_check(call, item.snooze_at)
         if len(call.items) >= self._limits.size:
-            call.lane.filling = None
+            lane.filling = None
             call.due = True
         if call.due:
             self._start_due_calls()
-
-    def _is_blocked(self, item: Item) -> bool:
-        return item.attempt is not None and self._abandoned.blocks(item.attempt)
 
     def withdraw(self, item: Item) -> None:
         """Drops the item of a stopped handler if its call has not started, and cancels a call that no handler wants."""
@@ -153,10 +155,7 @@ class Queue:
             self._drop_item(call, item, None)
             return
         if item.attempt is not None and item.attempt._stopping == "timed_out":
-            self._abandoned.add(call, call.attempts, is_probe=False)
-            # Once the task is retried, waiting would only keep its slot from other tasks.
-            retry_delay = max(HUNG, seconds(item.attempt.assignment.get("stop_grace", "")))
-            self._loop.call_later(retry_delay, item.settle, None, context=contextvars.Context())
+            item.outlast_timeout(item.attempt)
         call.wanted -= 1
         if call.wanted == 0:
             self._release(call)
@@ -212,18 +211,11 @@ class Queue:
             pending = next((call for call in self._pending if call.due), None)
             if pending is None:
                 return
-            if self._is_probe(pending) and not self._abandoned.may_probe(pending.attempts[0]):
-                self._drop_item(pending, pending.items[0], Snooze(SNOOZE, _BLOCKED))
-                continue
             call = self._take_call(pending)
             self._started.add(call)
             self._running += 1
             call.wanted = len(call.items)
             contextvars.Context().run(self._start, call)  # without the context of the handler that has filled the call
-
-    def _is_probe(self, call: _Call) -> bool:
-        """Reports whether a call that is about to start is for an item that is still blocked."""
-        return call.lane is self._probes and self._is_blocked(call.items[0])
 
     def _take_call(self, pending: _Call) -> _Call:
         """Returns a call with as many of a pending call's items as its lane now allows. The other items stay pending."""
@@ -239,26 +231,25 @@ class Queue:
 
     def _start(self, call: _Call) -> None:
         values = [item.value for item in call.items]
+        attempts = [item.attempt for item in call.items if item.attempt is not None]
         # Not loop.create_task: an eager task factory would run the function in the middle of this queue's methods.
-        call.task = asyncio.Task(self._function.call(values, call.attempts), loop=self._loop)
+        call.task = asyncio.Task(self._function.call(values, attempts), loop=self._loop)
         call.task.add_done_callback(functools.partial(self._finish, call))
-        if self._is_probe(call) or (call.lane is self._last_retries and len(call.items) > 1):
+        if call.lane is self._last_retries and len(call.items) > 1:
             delay = min(item.give_up_at for item in call.items) - time.monotonic()
             if delay < math.inf:
                 call.timer = self._loop.call_later(delay, self._give_up, call)
 
     def _give_up(self, call: _Call) -> None:
-        """Snoozes the task of a probe, or the last retries of a shared call, without waiting for its function, which may hang.
+        """Snoozes the last retries of a shared call, without waiting for its function, which may hang.
 
         That has to precede their timeouts, which the masters count as failures whatever a handler reports afterwards.
         """
         call.given_up = True
-        call.lane.size = 1
-        is_probe = call.lane is self._probes
-        self._abandoned.add(call, call.attempts, is_probe)
+        self._last_retries.size = 1
         self._release(call)
         for item in call.items:
-            item.settle(Snooze(SNOOZE, _BLOCKED if is_probe else "a call with several last retries is too slow"))
+            item.settle(Snooze(SNOOZE, "a call with several last retries is too slow"))
 
     def _finish(self, call: _Call, task: asyncio.Task[list[Any]]) -> None:
         try:
@@ -266,8 +257,6 @@ class Queue:
         except asyncio.CancelledError as e:
             outcomes = [as_failure(e)] * len(call.items)
         self._started.remove(call)
-        waiting = (item for item in call.items if not item.withdrawn and not item.done)
-        self._abandoned.note_return(call, (item.attempt for item in waiting if item.attempt is not None))
         if call.lane is self._last_retries and not call.given_up:
             outcomes = self._finish_last_retries(outcomes)
         if call.wanted > 0:

@@ -89,6 +89,8 @@ class Attempt:
     _activity: Activity | None = None  # set when its handler begins in this process
     _in_pool = False  # its handler runs in a pool process, which is killed if it does not stop
     _saw_stop = False  # the handler may have cut its work short
+    _was_cancelled = False  # its coroutine has got the stop as a cancellation, and may have cut its work short
+    _awaited_calls = 0  # of collectors, for which the handler waits after its timeout. It does not hang meanwhile
     _abandoned = False  # its task was given back while the handler kept its slot
     _epoch: int | None = None  # of the standby when the worker asked for it; None once it has begun
     _advanced = False  # it has recorded a step or started a wait
@@ -395,6 +397,16 @@ class Attempt:
                 self._end()
             for listener in self._stop_listeners.copy():
                 listener()
+
+    def _put_off_cancellation(self) -> bool:
+        """Is called when the SDK has caught the cancellation. True: the handler gets it at its next await, and succeeds if it has none."""
+        task = asyncio.current_task()
+        if task is None or task is not self.steps._root or task.cancelling() != 1 or not self._was_cancelled:
+            return False
+        task.uncancel()
+        self._was_cancelled = False
+        task.get_loop().call_soon(lambda: self._end and self._end())  # the end of the handler replaces _end
+        return True
 
     def on_stop(self, end: Callable[[], None]) -> None:
         """Sets how the handler learns that it has to end."""

@@ -67,7 +67,7 @@ class Clock(SupervisedThread):
                 attempt.stop("lost")
             elif attempt._deferred_until is not None and now >= attempt._deferred_until:
                 attempt._stop_deferring()
-            if attempt._stopping not in ("", "draining") and not attempt._abandoned:
+            if attempt._stopping not in ("", "draining") and not attempt._abandoned and not attempt._awaited_calls:
                 self._check_hung(attempt, now, elapsed)
             if now >= attempt.overdue:
                 attempt.overdue = float("inf")

@@ -115,7 +115,7 @@ def _forfeit(attempt: Attempt) -> Stopped | None:
         return None
     may_be_compensated = attempt.assignment.get("is_child", False)  # a cancelled saga has to learn of its child's success
     is_rejected = (why == "cancelled" and not may_be_compensated) or (why == "timed_out" and attempt._feature_level < SUPERVISION)
-    return Stopped(why) if is_rejected or attempt._saw_stop or attempt._abandoned else None
+    return Stopped(why) if is_rejected or attempt._saw_stop or attempt._was_cancelled or attempt._abandoned else None
 
 
 def _fail_with(chain: Chain, stop: Stopped | None) -> None:

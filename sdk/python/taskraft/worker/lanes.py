@@ -113,7 +113,7 @@ class Loop:
 
     def _canceller(self, task: asyncio.Task[None], attempt: Attempt) -> Callable[[], None]:
         def deliver() -> None:
-            attempt._saw_stop = True  # a handler that blocks the loop to its end never gets here in time
+            attempt._was_cancelled = True  # a handler that blocks the loop to its end never gets here in time
             try:
                 if attempt._activity is not None:
                     attempt._activity.watch_awaited(lambda context: context.get(current) is attempt)

@@ -100,6 +100,8 @@ export class Attempt {
   stoppedAt = Infinity;
   /** @internal For how long the stopped handler has run no code and reported nothing. The watchdog counts it up. */
   idleSeconds = 0;
+  /** @internal How many calls of collectors the handler waits for after its timeout. It is not idle meanwhile. */
+  awaitedCalls = 0;
   /** @internal Set when the handler first reports progress. */
   live: Live | undefined;
   /** @internal Set when the handler first writes. */

@@ -9,11 +9,9 @@ import { Permanent, Snooze, Stopped } from "../core/errors.js";
 import { intentionIn } from "../core/intentions.js";
 import { after, now } from "../core/pause.js";
 import type { Attempt } from "./attempt.js";
-import { HungCalls } from "./collector-hung.js";
+import { LONGEST_STOP } from "./deferral.js";
 
 const SNOOZE = 1; // seconds
-const HUNG = 10; // seconds after a timeout, after which the task of a waiting handler is retried
-const BLOCKED = "an earlier call with this task's item is still running";
 
 /** @internal The options of a collector. `wait` is in seconds. */
 export interface Limits {
@@ -31,9 +29,10 @@ interface Item {
   readonly attempt: Attempt | undefined;
   /** When the item stops waiting for its call to start. */
   readonly snoozeAt: number;
-  /** When a last retry stops waiting for a shared call, or a blocked task for its probe. */
+  /** When a last retry stops waiting for a shared call. */
   readonly giveUpAt: number;
-  stopTimer?: () => void;
+  /** Set while its task has timed out during its call, and waits for the function. */
+  endLateWait?: (() => void) | undefined;
   /** Ends the handler's wait with a result or an Error. Only the first call counts. */
   readonly settle: (outcome: unknown) => void;
   /** The call that has the item. It changes if only a part of a pending call starts. */
@@ -63,10 +62,6 @@ class Call {
   givenUp = false;
 
   constructor(readonly lane: Lane) {}
-
-  get attempts(): Attempt[] {
-    return this.items.map((item) => item.attempt).filter((attempt) => attempt !== undefined);
-  }
 }
 
 /** @internal The calls of one collector. */
@@ -78,9 +73,6 @@ export class CollectorQueue {
    * singles out a bad item. It doubles with each success, so that the backlog of an outage is not processed item by item.
    */
   readonly #lastRetries: Lane = { size: 1 };
-  /** For the items of blocked tasks. See HungCalls. */
-  readonly #probes: Lane = { size: 1 };
-  readonly #hung = new HungCalls();
   /** How many started calls some handler still wants. */
   #running = 0;
   /** The function runs in the async context of the collector's creation, not in that of the handler that fills a call. */
@@ -97,14 +89,20 @@ export class CollectorQueue {
   add(value: unknown, attempt: Attempt | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const isLastRetry = attempt !== undefined && attempt.failures > 0 && attempt.isLast;
-      const unblockedLane = isLastRetry ? this.#lastRetries : this.#regular;
-      const lane = attempt && this.#hung.blocks(attempt) ? this.#probes : unblockedLane;
+      const lane = isLastRetry ? this.#lastRetries : this.#regular;
       const call = (lane.filling ??= this.#newCall(lane));
       const withdraw = (): void => this.#withdraw(item);
+      let isSettled = false;
       const settle = (outcome: unknown): void => {
+        if (isSettled) {
+          return;
+        }
+        isSettled = true;
         attempt?.stopListeners?.delete(withdraw);
-        item.stopTimer?.();
-        if (attempt?.stopping) {
+        const isLateSuccess = item.endLateWait !== undefined && !isError(outcome);
+        item.endLateWait?.();
+        item.endLateWait = undefined;
+        if (!isLateSuccess && attempt?.stopping) {
           reject(new Stopped(attempt.stopping));
         } else {
           (isError(outcome) ? reject : resolve)(outcome);
@@ -124,7 +122,7 @@ export class CollectorQueue {
       if (isFull) {
         lane.filling = undefined;
       }
-      if (isFull || lane !== this.#regular) {
+      if (isFull || isLastRetry) {
         call.due = true;
         this.#startDueCallsSoon();
       }
@@ -146,16 +144,27 @@ export class CollectorQueue {
       return;
     }
     // The task keeps its slot and its keys for as long as the function may work on its item.
-    const { stopping, assignment } = item.attempt!;
-    if (stopping === "timed_out") {
-      // Once the task is retried, waiting would only keep its slot from other tasks.
-      item.stopTimer = after(Math.max(HUNG, seconds(assignment.stop_grace)), () => item.settle(undefined));
-      this.#hung.add(call, call.attempts, call.lane === this.#probes);
+    const attempt = item.attempt!;
+    if (attempt.stopReason === "timed_out") {
+      this.#outlastTimeout(item, attempt);
     }
     call.wanted--;
     if (call.wanted === 0) {
-      this.#abort(call, new Stopped(stopping!));
+      this.#abort(call, new Stopped(attempt.stopReason!));
     }
+  }
+
+  /**
+   * Keeps a handler from counting as hung while it waits for its call. The call may hold the locks of all its items, so their
+   * retries would time out on any worker. Once the masters retry the task anyway, waiting would only keep its slot from other tasks.
+   */
+  #outlastTimeout(item: Item, attempt: Attempt): void {
+    const disarm = after(seconds(attempt.assignment.stop_grace) || LONGEST_STOP, () => item.settle(new Stopped("timed_out")));
+    attempt.awaitedCalls++;
+    item.endLateWait = () => {
+      disarm();
+      attempt.awaitedCalls--;
+    };
   }
 
   /** Aborts a started call that no handler wants any more, and lets the next call start. */
@@ -168,15 +177,13 @@ export class CollectorQueue {
   }
 
   /**
-   * Snoozes the tasks of a probe or of a shared call of last retries, without waiting for its function, which may hang. That
-   * has to precede their timeouts, which the masters count as failures whatever a handler reports afterwards.
+   * Snoozes the last retries of a shared call, without waiting for its function, which may hang. That has to precede
+   * their timeouts, which the masters count as failures whatever a handler reports afterwards.
    */
   #giveUp(call: Call): void {
-    const isProbe = call.lane === this.#probes;
-    const snooze = new Snooze(SNOOZE, isProbe ? BLOCKED : "a call with several last retries is too slow");
+    const snooze = new Snooze(SNOOZE, "a call with several last retries is too slow");
     call.givenUp = true;
-    call.lane.size = 1;
-    this.#hung.add(call, call.attempts, isProbe);
+    this.#lastRetries.size = 1;
     call.items.forEach((item) => item.settle(snooze));
     this.#abort(call, new Stopped("timed_out"));
   }
@@ -233,11 +240,6 @@ export class CollectorQueue {
       if (!pending) {
         return;
       }
-      const first = pending.items[0]!;
-      if (pending.lane === this.#probes && !this.#hung.allowsProbe(first.attempt!)) {
-        this.#dropItem(pending, first, new Snooze(SNOOZE, BLOCKED));
-        continue;
-      }
       void this.#context.runInAsyncScope(() => this.#runCall(this.#takeCall(pending)));
     }
   }
@@ -262,14 +264,13 @@ export class CollectorQueue {
     this.#running++;
     call.wanted = items.length;
     call.controller = new AbortController();
-    const { attempts } = call;
-    if (call.lane === this.#probes || (call.lane === this.#lastRetries && items.length > 1)) {
+    const attempts = items.map((item) => item.attempt).filter((attempt) => attempt !== undefined);
+    if (call.lane === this.#lastRetries && items.length > 1) {
       const giveUpAt = items.reduce((first, item) => Math.min(first, item.giveUpAt), Infinity);
       call.stopTimer = after(giveUpAt - now(), () => this.#giveUp(call));
     }
     const returned = await this.run(items.map((item) => item.value), attempts, call.controller.signal);
     call.stopTimer?.();
-    this.#hung.noteReturn(call, call.givenUp ? [] : attempts.filter((attempt) => !attempt.stopReason));
     if (call.givenUp) {
       return;
     }

@@ -52,8 +52,8 @@ const COLLECTOR: is.Shape<CollectorOptions> = { size: COUNT, wait: WAIT, calls: 
  * own, and is snoozed before it would time out in a shared call.
  *
  * A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
- * call waits for the function to return, but after a timeout only until it is retried. While a shared call outlasts
- * the timeouts of its tasks, their retries get calls of their own, and are snoozed before they would time out.
+ * call waits for the function to return. After a timeout, the task's retry waits too, for an hour or the queue's stop grace,
+ * and an item that succeeds meanwhile still completes its task.
  */
 export function collector<Item, Outcome>(
   fn: CollectorFunction<Item, readonly Outcome[]>,

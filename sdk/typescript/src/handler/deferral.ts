@@ -2,7 +2,8 @@
 
 import { now } from "../core/pause.js";
 
-const LONGEST_STOP = 3600; // seconds for which the masters wait for a stopped attempt, unless its queue has a stop_grace
+/** @internal The seconds for which the masters wait for a stopped attempt, unless its queue has a stop_grace. */
+export const LONGEST_STOP = 3600;
 
 /** @internal The running saga steps of one attempt. That of an isolated handler is on the worker's side. */
 export class Deferral {

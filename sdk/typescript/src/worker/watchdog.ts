@@ -20,7 +20,7 @@ export class Watchdog {
   check(running: readonly Attempt[]): Attempt[] {
     const elapsed = Math.min(now() - this.#lastCheck, LONGEST_TICK);
     this.#lastCheck = now();
-    const stopped = running.filter((attempt) => attempt.stopReason && !attempt.abandoned);
+    const stopped = running.filter((attempt) => attempt.stopReason && !attempt.abandoned && attempt.awaitedCalls === 0);
     if (stopped.length === 0) {
       this.close();
       return [];
