@@ -3,12 +3,14 @@
 import asyncio
 import contextlib
 import time
+from collections.abc import Awaitable
 from dataclasses import dataclass
 from pathlib import Path
 
 import taskraft
 
 QUEUE = "interrupted_sagas"
+POLICY = taskraft.StepPolicy(max_attempts=3, backoff=(0.01, 0.01))
 
 
 @dataclass
@@ -16,6 +18,7 @@ class Ledger:
     """A file of effects. An effect that is held does not return until it is released."""
 
     path: str
+    has_policy: bool = False  # the step "charge" of some handlers has POLICY
 
     def effects(self) -> list[str]:
         return Path(self.path).read_text().splitlines()
@@ -26,12 +29,20 @@ class Ledger:
     def release(self, name: str) -> None:
         Path(f"{self.path} {name}").unlink()
 
+    def fail(self, name: str, errors: str) -> None:
+        """Makes the next calls of an effect fail: "t" stands for a transient error, and "p" for a permanent one."""
+        Path(f"{self.path} fails {name}").write_text(errors)
+
     def _is_held(self, name: str) -> bool:
         return Path(f"{self.path} {name}").exists()
 
     def _write(self, name: str) -> None:
         with open(self.path, "a") as file:
             print(name, file=file)
+        plan = Path(f"{self.path} fails {name}")
+        if errors := plan.exists() and plan.read_text():
+            plan.write_text(errors[1:])
+            raise ConnectionError("a brief outage") if errors[0] == "t" else taskraft.Permanent("declined")
 
     def do(self, name: str) -> None:
         self._write(name)
@@ -95,8 +106,88 @@ async def publish_in_a_loser(ledger: Ledger) -> None:
 
 
 async def charge(ledger: Ledger, saga: taskraft.Saga) -> None:
-    await ledger.step("charge")
+    await (POLICY if ledger.has_policy else taskraft).step("charge", ledger.do_async, "charge")
     saga.on_failure("refund", ledger.do, "refund")
+
+
+async def open_saga(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("reserve", asyncio.sleep, 0)
+        saga.on_failure("release", ledger.do, "release")
+        await charge(ledger, saga)
+        await ledger.step("ship")
+
+
+async def swallowed_error(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("reserve", asyncio.sleep, 0)
+        saga.on_failure("release", ledger.do, "release")
+        with contextlib.suppress(ConnectionError):
+            await charge(ledger, saga)
+
+
+async def translated_error(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("reserve", asyncio.sleep, 0)
+        saga.on_failure("release", ledger.do, "release")
+        try:
+            await charge(ledger, saga)
+        except ConnectionError as e:
+            raise taskraft.Permanent("declined") from e
+
+
+async def failed_open_saga(ledger: Ledger) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("reserve", asyncio.sleep, 0)
+        saga.on_failure("release", ledger.do, "release")
+        await asyncio.gather(charge(ledger, saga), taskraft.step("rival", refuse, ledger))
+
+
+async def losing_open_saga(ledger: Ledger) -> None:
+    await taskraft.wait_any(open_saga(ledger), taskraft.step("rival", ledger.await_effect, "charge"))
+
+
+async def _go_on_beside(ledger: Ledger) -> None:
+    await ledger.step("aside")
+    await taskraft.step("further", asyncio.sleep, 0)
+
+
+async def failed_beside_a_branch(ledger: Ledger) -> None:
+    await asyncio.gather(failed_saga(ledger), _go_on_beside(ledger))
+
+
+async def losing_beside_a_loser(ledger: Ledger) -> None:
+    async def other() -> None:
+        async with taskraft.Saga() as saga:
+            saga.on_failure("further", asyncio.sleep, 0)
+            await taskraft.wait_signal("later")
+
+    await taskraft.wait_any(publish_before(ledger), other(), taskraft.step("rival", ledger.await_effect, "charge"))
+
+
+async def _charge_and_use(ledger: Ledger, saga: taskraft.Saga, request: taskraft.Request[object] | None) -> None:
+    async def check(_: object) -> None:
+        await asyncio.sleep(0.01)
+
+    await ledger.step("charge")
+    if request is None:
+        assert [one async for one in taskraft.inputs()] == []
+    else:
+        assert await request.validate(check)
+    saga.on_failure("refund", ledger.do, "refund")
+
+
+async def between(ledger: Ledger, operation: str, ending: str) -> None:
+    """Has an operation between a step and its on_failure, in a saga that is "cancelled", "failed" or "losing"."""
+    request = await taskraft.next_request("order") if operation == "validate" else None
+
+    async def order() -> None:
+        async with taskraft.Saga() as saga:
+            rivals = [taskraft.step("rival", refuse, ledger)] if ending == "failed" else []
+            await asyncio.gather(_charge_and_use(ledger, saga, request), *rivals)
+            await taskraft.wait_signal("never")
+
+    await (taskraft.wait_any(order(), taskraft.step("rival", ledger.await_effect, "charge")) if ending == "losing" else order())
 
 
 async def failed_saga(ledger: Ledger) -> None:
@@ -145,14 +236,19 @@ async def side_by_side(ledger: Ledger) -> None:
         await taskraft.wait_signal("never")
 
 
-@taskraft.task(queue=QUEUE)
+def _start(ledger: Ledger, form: str) -> Awaitable[None]:
+    name, *arguments = form.split()
+    return globals()[name](ledger, *arguments)
+
+
+@taskraft.task(queue=QUEUE, backoff=(0.01, 0.01))
 async def interrupted_form(ledger: Ledger, form: str) -> None:
-    await globals()[form](ledger)
+    await _start(ledger, form)
 
 
-@taskraft.task(queue=QUEUE)
+@taskraft.task(queue=QUEUE, backoff=(0.01, 0.01))
 def interrupted_form_in_a_def(ledger: Ledger, form: str) -> None:
-    taskraft.wait_all_sync(globals()[form](ledger))
+    taskraft.wait_all_sync(_start(ledger, form))
 
 
 def _pay_sync(ledger: Ledger) -> None:
@@ -162,17 +258,20 @@ def _pay_sync(ledger: Ledger) -> None:
 
 def _run_sync(ledger: Ledger, form: str) -> None:
     with taskraft.Saga() as saga:
+        if form == "open_saga":
+            taskraft.step_sync("reserve", time.sleep, 0)
+            saga.on_failure("release", ledger.do, "release")
         if form == "publish_before":
             taskraft.publish_sync("status", "charging")
         if form == "nested":
             taskraft.step_sync("pay", _pay_sync, ledger)
         else:
-            taskraft.step_sync("charge", ledger.do, "charge")
+            (POLICY if ledger.has_policy else taskraft).step_sync("charge", ledger.do, "charge")
         if form == "publish_after":
             taskraft.publish_sync("status", "charged")
         saga.on_failure("refund", ledger.do, "refund")
         taskraft.wait_signal_sync("never")
 
 
-run_sync = taskraft.task(kind="interrupted_in_a_def", queue=QUEUE)(_run_sync)
-run_in_a_pool = taskraft.task(kind="interrupted_in_a_pool", queue=QUEUE, process=True)(_run_sync)
+run_sync = taskraft.task(kind="interrupted_in_a_def", queue=QUEUE, backoff=(0.01, 0.01))(_run_sync)
+run_in_a_pool = taskraft.task(kind="interrupted_in_a_pool", queue=QUEUE, backoff=(0.01, 0.01), process=True)(_run_sync)

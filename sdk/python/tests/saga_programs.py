@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Any
 
 import taskraft
+from taskraft.testing.history import History
+from taskraft.worker.attempt import current
 
 Part = Callable[[], Awaitable[Any]]
 
@@ -31,6 +33,7 @@ class Trial:
     ledger: str
     cancel_at: int = -1  # the position at which the task is cancelled
     kill_at: int = -1  # the position at which its worker is killed
+    cut_off_at: int = -1  # the position at which an inline attempt is lost, and its task is cancelled. Each step then fails once
     has_kills: bool = False  # this or another task may kill the worker
     is_inline: bool = True  # then no child task is running when its call is cancelled
     is_long: bool = False  # its history is so long that workers keep its handler
@@ -47,7 +50,10 @@ class Trial:
         lines = self.lines()
         position = lines.count("position")
         self.write("position")
-        if position == self.cancel_at:
+        is_cut_off = position == self.cut_off_at and _lose_attempt(task)
+        if is_cut_off:
+            self.write("cut off")
+        if position == self.cancel_at or is_cut_off:
             with ThreadPoolExecutor(1) as thread:  # the cancellation would interrupt a call on the step's own thread
                 thread.submit(taskraft.client().task(task).cancel_sync).result()
         if position == self.kill_at:
@@ -55,11 +61,22 @@ class Trial:
 
     def effect(self, task: int, line: str, fails_once: bool = False) -> None:
         self.pass_position(task)
-        if fails_once and f"outage {line}" not in self.lines():
+        is_repeat = self.cut_off_at >= 0 and "cut_off" in taskraft.attempt().assignment
+        if (fails_once or is_repeat) and f"outage {line}" not in self.lines():
             self.write(f"outage {line}")
             raise ConnectionError("a brief outage")
         self.write(line)
         self.pass_position(task)
+
+
+def _lose_attempt(task: int) -> bool:
+    """Keeps the running attempt of a task from recording anything more. False: it has none."""
+    attempt = current.get(None)
+    if attempt is None or attempt.task != task:
+        return False
+    attempt._history = History()
+    attempt.stop("lost")
+    return True
 
 
 @define

@@ -505,7 +505,10 @@ def test_the_timeout_interrupts_the_step_of_a_cancelled_saga(real, book):
     task = run_form.using(timeout=2).submit_sync(book, "slow_saga")
     until(lambda: effects(book), "the step")
     task.cancel_sync()
-    assert (task.wait_sync(30).state, effects(book)) == ("CANCELLED", ["begin"])
+    until(lambda: effects(book) == ["begin", "begin"], "the step's repeat")
+    do(book, "answered")
+    record = task.wait_sync(30)
+    assert (record.state, effects(book)) == ("CANCELLED", ["begin", "begin", "answered", "charge", "refund"])
 
 
 async def losing_in_a_step(book):

@@ -14,6 +14,7 @@ from workers import Workers
 import taskraft
 from taskraft import testing
 from taskraft.client import use
+from taskraft.testing.history import History
 
 IS_FULL = os.environ.get("TIER") == "all"
 FINISHED = ("SUCCEEDED", "CANCELLED", "DEAD")
@@ -62,6 +63,23 @@ def test_a_cancellation_at_any_position(tmp_path, definition):
     for seed in range(100 if IS_FULL else 6):
         for position in range(run_inline(definition, new_trial(tmp_path, seed))):
             run_inline(definition, new_trial(tmp_path, seed, cancel_at=position))
+
+
+@pytest.mark.parametrize("definition", [generated_on_loop, generated_on_thread], ids=lambda task: task.kind)
+def test_a_crash_and_a_cancellation_at_any_position(tmp_path, definition, monkeypatch):
+    assignment = History.assignment
+
+    def mark_cut_off(history):
+        fields = assignment(history)
+        is_cut_off = history.is_compensating and "cut off" in trial.lines()
+        return {**fields, "cut_off": True} if is_cut_off else fields
+
+    monkeypatch.setattr(History, "assignment", mark_cut_off)
+    for seed in range(100 if IS_FULL else 6):
+        trial = new_trial(tmp_path, seed)
+        for position in range(run_inline(definition, trial)):
+            trial = new_trial(tmp_path, seed, cut_off_at=position, has_kills=True)
+            run_inline(definition, trial)
 
 
 @pytest.mark.parametrize("has_kills", [False, True])

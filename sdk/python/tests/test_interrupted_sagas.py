@@ -58,10 +58,14 @@ def start_charging(handler, ledger, form):
     """Returns a task whose step "charge" has had its effect, and runs until the ledger releases it."""
     ledger.hold("charge")
     task = handler.submit_sync(ledger, form)
-    if form.startswith("answer"):
+    if form.startswith(("answer", "between validate")):
         task.signal_sync("order", request_id="first")
     until(lambda: "charge" in ledger.effects(), "the charge")
     return task
+
+
+def await_step(task, name):
+    until(lambda: name in [step.name for step in task.record_sync().steps], f"the record of {name}")
 
 
 def outcome(task, ledger):
@@ -99,7 +103,7 @@ def test_a_step_that_was_cut_off_runs_again_beside_a_publish(worker, ledger, han
 @pytest.mark.parametrize(("form", "state"), [("publish_in_a_failed_saga", "DEAD"), ("publish_in_a_loser", "SUCCEEDED")])
 def test_a_failure_or_a_lost_race_does_not_strike_at_a_publish(worker, ledger, handler, form, state):
     task = start_charging(handler, ledger, form)
-    until(lambda: "rival" in [step.name for step in task.record_sync().steps], "the rival's record")
+    await_step(task, "rival")
     ledger.release("charge")
     assert outcome(task, ledger) == (state, ["charge", "refund"])
 
@@ -134,7 +138,7 @@ def test_the_first_step_that_ends_after_a_cancellation_does_not_interrupt_the_ot
     until(lambda: "reserve" in ledger.effects(), "the reservation")
     task.cancel_sync()
     ledger.release("reserve")
-    until(lambda: "reserve" in [step.name for step in task.record_sync().steps], "the reservation's record")
+    await_step(task, "reserve")
     time.sleep(0.2)  # in which the answer to that record could stop the attempt
     ledger.release("charge")
     assert (task.wait_sync(30).state, sorted(ledger.effects())) == ("CANCELLED", ["charge", "refund", "release", "reserve"])
@@ -147,7 +151,7 @@ def test_the_first_step_that_ends_after_a_cancellation_does_not_interrupt_the_ot
 )
 def test_a_step_for_which_a_saga_was_waiting_runs_again_after_a_crash(worker, ledger, handler, form, state):
     task = start_charging(handler, ledger, form)
-    until(lambda: "rival" in [step.name for step in task.record_sync().steps], "the rival's record")
+    await_step(task, "rival")
     worker.kill()
     if state == "CANCELLED":
         task.cancel_sync()
@@ -168,3 +172,106 @@ def test_a_step_outlasts_the_deadline_of_its_saga(worker, ledger, handler):
     time.sleep(1)  # in which the worker's own timer expires
     ledger.release("charge")
     assert outcome(task, ledger) == ("DEAD", ["charge", "receipt", "refund"])
+
+
+@every_handler
+@pytest.mark.parametrize("operation", ["inputs", "validate"])
+@pytest.mark.parametrize(("ending", "state"), [("cancelled", "CANCELLED"), ("failed", "DEAD"), ("losing", "SUCCEEDED")])
+def test_a_branch_does_not_end_at_a_read_or_a_validator(worker, ledger, handler, operation, ending, state):
+    task = start_charging(handler, ledger, f"between {operation} {ending}")
+    if ending == "cancelled":
+        task.cancel_sync()
+    else:
+        await_step(task, "rival")
+    ledger.release("charge")
+    assert outcome(task, ledger) == (state, ["charge", "refund"])
+
+
+def cut_off_and_cancel(worker, ledger, handler, form, errors):
+    """Returns a cancelled task whose step "charge" was cut off, and whose repeats fail with these errors."""
+    task = start_charging(handler, ledger, form)
+    if form.startswith(("failed", "losing")):
+        await_step(task, "rival")
+    worker.kill()
+    task.cancel_sync()
+    ledger.fail("charge", errors)
+    ledger.release("charge")
+    worker.start()
+    return task
+
+
+@pytest.mark.parametrize("has_policy", [False, True], ids=["plain", "policy"])
+@pytest.mark.parametrize(
+    ("handler", "form"),
+    [
+        *((interrupted_form, form) for form in ("open_saga", "swallowed_error", "failed_open_saga", "losing_open_saga")),
+        *((handler, "open_saga") for handler in (interrupted_form_in_a_def, run_sync, run_in_a_pool)),
+    ],
+    ids=lambda value: getattr(value, "kind", value),
+)
+def test_a_repeat_is_retried_like_any_step(worker, ledger, handler, form, has_policy):
+    ledger.has_policy = has_policy
+    task = cut_off_and_cancel(worker, ledger, handler, form, "tt")
+    assert outcome(task, ledger) == ("CANCELLED", [*["charge"] * 4, "refund", "release"])
+    backoffs = [step for step in task.record_sync().steps if step.kind == "STEP_BACKOFF"]
+    assert len(backoffs) == 2 * has_policy
+
+
+@pytest.mark.parametrize(
+    ("form", "has_policy", "errors"),
+    [
+        *((form, False, "tp") for form in ("open_saga", "failed_open_saga", "losing_open_saga")),
+        *((form, True, "ttt") for form in ("open_saga", "failed_open_saga", "losing_open_saga")),
+        ("translated_error", False, "t"),
+    ],
+)
+def test_a_saga_compensates_without_a_repeat_that_has_failed_permanently(worker, ledger, form, has_policy, errors):
+    ledger.has_policy = has_policy
+    ledger.fail("release", "t")  # the next attempt must not call the step again
+    task = cut_off_and_cancel(worker, ledger, interrupted_form, form, errors)
+    assert outcome(task, ledger) == ("CANCELLED", [*["charge"] * (1 + len(errors)), "release", "release"])
+
+
+def test_another_cancellation_gives_up_a_repeat_that_has_used_up_the_attempts(worker, ledger):
+    task = cut_off_and_cancel(worker, ledger, interrupted_form, "open_saga", "t" * 10)
+    assert outcome(task, ledger) == ("DEAD", ["charge"] * 4)
+    task.cancel_sync()
+    assert outcome(taskraft.client().task(task.id), ledger) == ("CANCELLED", [*["charge"] * 4, "release"])
+
+
+def test_a_step_that_a_timeout_has_interrupted_runs_again(worker, ledger):
+    task = start_charging(interrupted_form.using(timeout=2, backoff=(600, 600)), ledger, "open_saga")
+    until(lambda: task.record_sync().state == "SCHEDULED", "the timeout")
+    ledger.release("charge")
+    task.cancel_sync()
+    assert outcome(task, ledger) == ("CANCELLED", ["charge", "charge", "refund", "release"])
+
+
+@every_handler
+def test_a_step_runs_again_although_another_one_has_ended_after_the_cancellation(worker, ledger, handler):
+    ledger.hold("reserve")
+    task = start_charging(handler, ledger, "side_by_side")
+    until(lambda: "reserve" in ledger.effects(), "the reservation")
+    task.cancel_sync()
+    ledger.release("reserve")
+    await_step(task, "reserve")
+    worker.kill()
+    ledger.release("charge")
+    worker.start()
+    assert (task.wait_sync(30).state, sorted(ledger.effects())) == ("CANCELLED", ["charge", "charge", "refund", "release", "reserve"])
+
+
+@every_handler
+@pytest.mark.parametrize(("form", "state"), [("failed_beside_a_branch", "DEAD"), ("losing_beside_a_loser", "SUCCEEDED")])
+def test_other_branches_do_not_hide_that_a_saga_was_waiting_for_a_step(worker, ledger, handler, form, state):
+    ledger.hold("aside")
+    task = start_charging(handler, ledger, form)
+    await_step(task, "rival")
+    ledger.release("aside")
+    if form == "failed_beside_a_branch":
+        await_step(task, "aside")
+    time.sleep(0.2)  # in which the other branch could record its next step
+    worker.kill()
+    ledger.release("charge")
+    worker.start()
+    assert (task.wait_sync(30).state, [one for one in ledger.effects() if one != "aside"]) == (state, ["charge", "charge", "refund"])

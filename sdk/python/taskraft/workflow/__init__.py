@@ -30,5 +30,6 @@
     block.py      the state of one saga
     unfinished_sagas.py compensation after a cancellation or a lost race
     cut_off.py    the steps of a saga that a crash may have cut off
+    postponement.py what a cancelled branch finishes, so that it can still add a compensation
     inputs.py     the tasks that came before
 """

@@ -43,6 +43,7 @@ class Block:
         self.recorded: str | None = None  # the error for which an earlier attempt began to compensate
         self.marker_position: int | None = None  # of the step that has recorded that error
         self.pending_results = 0  # of steps that run, and of recorded steps and calls that a branch is about to get
+        self.running_steps = 0  # those of pending_results that are not recorded yet
         self.owner: asyncio.Task[Any] | None = None  # that has entered it. None: a thread has.
         self.earlier_cancels = 0  # of the owner, which it had caught before it entered
         self.context = contextvars.Context()  # around the block
@@ -65,6 +66,11 @@ class Block:
         return any(block.stopped for block in self.outwards())
 
     @property
+    def is_leaving(self) -> bool:
+        """Whether the asyncio task that has entered it is being cancelled."""
+        return self.is_cancelled or (self.owner is not None and self.owner.cancelling() > self.earlier_cancels)
+
+    @property
     def has_lost_race(self) -> bool:
         """Whether it is inside an argument of wait_any that another one has beaten."""
         return any(racer.has_lost for racer in self.context.get(racers_of, ()))
@@ -81,21 +87,23 @@ class Block:
             block.undos.pop(name, None)
 
 
-def awaiting_result() -> contextlib.AbstractContextManager[None]:
+def awaiting_result(is_running_step: bool = False) -> contextlib.AbstractContextManager[None]:
     """Surrounds the wait for a result that is sure to come, after which the branch may add a compensation."""
     block = block_of.get()
-    return _OUTSIDE if block is None else _counted(block)
+    return _OUTSIDE if block is None else _counted(block, is_running_step)
 
 
 _OUTSIDE = contextlib.nullcontext()
 
 
 @contextlib.contextmanager
-def _counted(block: Block) -> Iterator[None]:
+def _counted(block: Block, is_running_step: bool) -> Iterator[None]:
     for each in block.outwards():
         each.pending_results += 1
+        each.running_steps += is_running_step
     try:
         yield
     finally:
         for each in block.outwards():
             each.pending_results -= 1
+            each.running_steps -= is_running_step

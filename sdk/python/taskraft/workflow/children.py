@@ -18,6 +18,7 @@ from . import execute, waits
 from .digests import input_digest
 from .history import CALL, SIGNAL, Json
 from .needs import Child
+from .postponement import postpone_cancellation
 from .state import Steps, current
 
 PAGE = 1000
@@ -128,15 +129,19 @@ def called[R](done: Json, call: Child[R]) -> R:
     return result
 
 
+async def _read(steps: Steps, request: Json, blocking: bool) -> Json:
+    return await postpone_cancellation(steps, steps.ask(request, blocking), blocking)
+
+
 async def list_inputs(steps: Steps, children: Sequence[str], token: str, blocking: bool) -> tuple[list[Json], str]:
-    said = await steps.ask({"ask": "inputs", "children": children, "page_token": token}, blocking)
+    said = await _read(steps, {"ask": "inputs", "children": children, "page_token": token}, blocking)
     return said.get("inputs", []), said.get("next_page_token", "")
 
 
 async def fetch_blob(steps: Steps, of_input: str, holder: Json, field: str, blocking: bool) -> bool:
     """Downloads a value of an input or a child, if it is a blob. False: it is gone."""
     if blob := blobs.absent(holder, field):
-        holder[field] = (await steps.ask({"ask": "blob", "result_blob": blob, "input": of_input}, blocking)).get("result", "")
+        holder[field] = (await _read(steps, {"ask": "blob", "result_blob": blob, "input": of_input}, blocking)).get("result", "")
     return not blobs.absent(holder, field)
 
 

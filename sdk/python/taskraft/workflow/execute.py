@@ -33,6 +33,7 @@ from .block import Compensating, awaiting_result, block_of
 from .context import inside
 from .failed_steps import Try
 from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
+from .postponement import postpone_cancellation
 from .reruns import RERUN
 from .saga_steps import run_shielded
 from .state import Steps, current
@@ -162,6 +163,7 @@ class _Step:
     lacks_record = True  # the history does not have the error that this call raises
     _rerun = ""  # RERUN, if it runs while a rejection is owed
     _repeat: cut_off.Repeat | None = None  # set if it runs only so that its saga can compensate it
+    _precedes_cancellation = False  # it may have been cut off before its task was cancelled
     _running = False  # its function
     _defers_cancellation = False  # SagaSteps counts the running try
     _is_void = False  # its record has shown that the attempt has to stop, after the other steps of sagas
@@ -195,14 +197,21 @@ class _Step:
             self._release_rejection(done)
             with awaiting_result():
                 return await waits.deliver(self._steps, done, history.positions[RUN, name, 0], self._blocking)
+        if history.cancellation is not None and not self._discard and self._marker is None:
+            self._precedes_cancellation = cut_off.precedes_cancellation(self._steps, name)
         if policy is not None:
-            if index > first:
+            if index > first and not self._precedes_cancellation:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
             await self._steps.need_level(WORKFLOWS, "a step's retry policy", self._blocking)
         await waits.check_moved(self._steps, (RUN, name, 0), self._blocking)
         try:
-            while (done := await self._run(index, first)) is None:
-                index += 1
+            if self._precedes_cancellation:
+                await self._await_start()
+                self._repeat = self._repeat or cut_off.Repeat.TASK_CANCELLED
+                done = await postpone_cancellation(self._steps, self._run_again(index, first), self._blocking)
+            else:
+                while (done := await self._run(index, first)) is None:
+                    index += 1
         except Exception as e:
             if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
                 raise asyncio.CancelledError from e
@@ -210,6 +219,26 @@ class _Step:
         if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
             idle.cancel_again()
         return done
+
+    async def _run_again(self, index: int, first: int) -> Json:
+        """Makes the remaining tries of a cancelled task's step. Its saga compensates without it only after a permanent error."""
+        steps, block = self._steps, block_of.get()
+        assert block is not None
+        with steps.sagas.repeating(self._name), awaiting_result(is_running_step=True):
+            try:
+                if self._policy is not None and index > first:
+                    await self._back_off(index - 1, _delay(self._policy, index - 1 - first))
+                while (done := await self._run(index, first)) is None:
+                    index += 1
+                return done
+            except Exception as e:
+                if is_permanent(e) or not self.lacks_record:
+                    raise
+                if block.closed or any(each.is_leaving for each in block.outwards()):  # the handler would not get the error
+                    await steps.come_to_rest(self._blocking)
+                    await steps.fail(e, self._blocking)
+                steps.sagas.failed_repeats[self._name] = block, e
+                raise
 
     def _release_rejection(self, done: Json) -> None:
         """Lets a replay pass a rejection if the handler has called the failed step again after it, with success.
@@ -228,7 +257,7 @@ class _Step:
         """Makes one try. Returns None if it has failed, and its backoff has ended within the attempt."""
         history, name, policy = self._steps.history, self._name, self._policy
         is_due = await self._await_rerun()
-        if not is_due:
+        if not is_due and not self._precedes_cancellation:
             await self._await_start()
         if self._steps.attempt._dry:  # a wait that never ends, so that other branches get as far as they can
             self._steps.attempt._note_skipped(name)
@@ -236,7 +265,7 @@ class _Step:
         await self._steps.reserve(name, 1, self._blocking)
         if self._marker is not None and self._steps.requests.owed and not self._outer:
             self._rerun = RERUN
-        with awaiting_result():
+        with awaiting_result(is_running_step=not self._discard):
             done, error = await self._try_and_deliver(index, index - first, is_due)
         if error is None:
             return done
@@ -244,7 +273,7 @@ class _Step:
             history.failures += 1
             self._give_up(done, error)
         assert policy is not None
-        if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
+        if self._repeat is cut_off.Repeat.BRANCH_CANCELLED and not self._precedes_cancellation:
             raise asyncio.CancelledError
         self._retried.append(done)
         intention = intention_in(error)
@@ -306,9 +335,11 @@ class _Step:
         """Returns when no known result can cancel this branch, no rejection holds it up, and the masters have the handler's cancels."""
         steps, history = self._steps, self._steps.history
         if not self._blocking and not self._discard:
-            self._repeat = await cut_off.await_replay(steps)
+            self._repeat = await cut_off.await_replay(steps, self._precedes_cancellation)
             if self._repeat is not None:
                 return
+            if steps.sagas and not self._precedes_cancellation:
+                await steps.sagas.await_ending()
         while True:
             if not self._blocking:
                 await steps.awake(blocking=False)
@@ -316,7 +347,8 @@ class _Step:
                     await steps.replay().caught_up()
             if not self._discard:
                 check_branch(self._steps, self._blocking)
-                await going_on.check(steps, f"step {self._name!r}", self._blocking, self._name)
+                is_repeat = self._precedes_cancellation and not cut_off.has_begun_to_compensate(block_of.get())
+                await going_on.check(steps, f"step {self._name!r}", self._blocking, self._name, is_repeat)
             check_branch(self._steps, self._blocking)
             if steps.requests.owed and not self._outer:
                 if self._marker is not None:
@@ -382,7 +414,11 @@ class _Step:
             await asyncio.sleep(seconds)
             return
         park = park_of((BACKOFF, self._name, index)) | {"patience": duration(seconds)}
-        await waits.wait(self._steps, self._name, [park], self._blocking)
+        before = block_of.set(None if self._precedes_cancellation else block_of.get())  # the end of its saga must not cancel a repeat
+        try:
+            await waits.wait(self._steps, self._name, [park], self._blocking)
+        finally:
+            block_of.reset(before)
 
     async def _try(self, index: int, earlier: int) -> tuple[Json, Exception | None]:
         """Calls the function once. Returns the recorded step, or the recorded failure and its error."""

@@ -12,11 +12,11 @@ from .context import inside
 from .state import Steps
 
 
-async def check(steps: Steps, subject: str, blocking: bool, step: str = "") -> None:
+async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_repeat: bool = False) -> None:
     """Returns if the handler may start a step, a wait or a reply, which subject describes. step is the name of a step.
 
-    It must not after an error that a replay would not get, or in a cancelled task. Sagas that have
-    lost a race compensate first.
+    It must not after an error that a replay would not get, or in a cancelled task, unless the step
+    is a repeat of cut_off.py. Sagas that have lost a race compensate first.
     """
     if inside.get():
         return
@@ -43,16 +43,10 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "") -> N
         await sagas.compensate_cancelled(blocking)
     if steps.undo_error is not None:
         await steps.fail(steps.undo_error, blocking)
-    if sagas.awaits_cancellation and not (step and (steps.reruns.is_named(step) or _may_have_been_cut_off(steps))):
+    if sagas.awaits_cancellation and not is_repeat and not (step and steps.reruns.is_named(step)):
         await sagas.meet_cancellation(blocking)
     if steps.unstarted:
         await steps.check_awaited(blocking)
-
-
-def _may_have_been_cut_off(steps: Steps) -> bool:
-    """Reports whether a new step of a cancelled task belongs to a saga, and may have been running in an attempt that was cut off."""
-    is_in_saga = block_of.get() is not None
-    return is_in_saga and bool(steps.attempt.assignment.get("cut_off")) and not steps.history.has_passed_cancellation
 
 
 def _end_cancelled_branch() -> None:

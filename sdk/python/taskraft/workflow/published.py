@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 import inspect
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from .. import values
@@ -16,9 +15,10 @@ from ..feature import VALUES, VERDICTS
 from ..limits import DEFAULT_SIZE, largest
 from ..tracebacks import MAX_ERROR, cut
 from . import execute, going_on, idle, outcomes, reruns
-from .block import awaiting_result, block_of
+from .block import block_of
 from .context import VALIDATOR, inside
 from .history import RUN, Json, key_of, marker_name
+from .postponement import postpone_cancellation
 from .state import Steps
 
 
@@ -39,13 +39,13 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
         return
     await steps.need_level(VALUES, "publish", blocking)
     message = {"name": name, "publish": number, **_result(steps, data, f"the value {name!r}")}
-    await _postpone_cancellation(steps, _send(steps, {**message, "nested": True} if nested else message, blocking), blocking)
+    await postpone_cancellation(steps, _send(steps, {**message, "nested": True} if nested else message, blocking), blocking)
 
 
 def _is_saga_ending(steps: Steps, blocking: bool) -> bool:
     """Reports whether the running branch is in a saga that is going to compensate.
 
-    Such a branch skips its values and replies, and ends at its next step or wait. It may still have to
+    Such a branch records no values, replies or verdicts, and ends at its next step or wait. It may still have to
     add the compensation of its last step.
     """
     block = block_of.get()
@@ -54,20 +54,6 @@ def _is_saga_ending(steps: Steps, blocking: bool) -> bool:
     if steps.history.cancellation is not None or block.closed or any(each.is_cancelled for each in block.outwards()):
         return True
     return not blocking and (steps.replay().orphaned or idle.is_cancellation_due())
-
-
-async def _postpone_cancellation(steps: Steps, sending: Awaitable[None], blocking: bool) -> None:
-    """Awaits the record of a value or a reply. If the branch's saga is cancelled meanwhile, the branch learns that at its next await."""
-    if blocking or inside.get():
-        await sending
-        return
-    with awaiting_result():
-        try:
-            await sending
-        except asyncio.CancelledError:
-            if not await steps.sagas.lets_branch_take_result(is_replayed=False):
-                raise
-            idle.cancel_again()
 
 
 class Reply:
@@ -120,15 +106,24 @@ class Reply:
             if not blocking:
                 await self._steps.awake(blocking=False)
             await self._steps.await_rejections(blocking)
-            await going_on.check(self._steps, f"the validation of request {self._name!r}", blocking)
+            is_recorded = not _is_saga_ending(self._steps, blocking)
+            if is_recorded:
+                await going_on.check(self._steps, f"the validation of request {self._name!r}", blocking)
+                execute.check_branch(self._steps, blocking)
+            else:
+                self._steps.sagas.note_skipped_work()
             with _skipped_by_replays(self._steps, blocking):
-                reason = await _reason_from(check, blocking)
-                await self._record_verdict(reason, blocking)
-            accepted = reason is None
+                accepted = await postpone_cancellation(self._steps, self._judge(check, is_recorded, blocking), blocking)
         self._validated = True
         if not accepted:
             self._note_reply()
         return accepted
+
+    async def _judge(self, check: Callable[[], Any], is_recorded: bool, blocking: bool) -> bool:
+        reason = await _reason_from(check, blocking)
+        if is_recorded:
+            await self._record_verdict(reason, blocking)
+        return reason is None
 
     def _marker(self, accepted: bool) -> str:
         """Returns the name of the step that records a verdict. All SDKs build it alike."""
@@ -198,10 +193,11 @@ class Reply:
             await steps.awake(blocking=False)
         await steps.await_rejections(blocking)
         await going_on.check(steps, f"the reply to request {self._name!r}", blocking)
+        execute.check_branch(steps, blocking)
         with _skipped_by_replays(steps, blocking):
             if await self._is_repeatable("error" in message, blocking):
                 message["binding"] = True
-            await _postpone_cancellation(steps, _record(steps, message, blocking), blocking)
+            await postpone_cancellation(steps, _record(steps, message, blocking), blocking)
 
 
 def _is_interrupted(steps: Steps) -> bool:
@@ -247,7 +243,6 @@ def _result(steps: Steps, data: bytes, what: str) -> Json:
 @contextlib.contextmanager
 def _skipped_by_replays(steps: Steps, blocking: bool) -> Iterator[None]:
     """Surrounds work that a replay skips, and takes no time for. So no result may overtake the branch meanwhile."""
-    execute.check_branch(steps, blocking)
     with steps.doing(""), steps.holding_results(not blocking and not inside.get()):
         yield
 
@@ -255,6 +250,7 @@ def _skipped_by_replays(steps: Steps, blocking: bool) -> Iterator[None]:
 async def _send(steps: Steps, message: Json, blocking: bool) -> None:
     if not blocking:
         await steps.awake(blocking=False)
+    execute.check_branch(steps, blocking)
     with _skipped_by_replays(steps, blocking):
         await _record(steps, message, blocking)
 

@@ -403,7 +403,7 @@ class Replay:
     def _advances_sagas(self, view: idle.View) -> bool:
         """Is called when the history has nothing more for the handler. False: no saga keeps the task from being suspended."""
         steps, sagas = self._steps, self._steps.sagas
-        if steps.catching_up or steps.attempt.stopping or self._skipped_step() is not None:
+        if steps.catching_up or sagas.repeats or steps.attempt.stopping or self._skipped_step() is not None:
             return False
         if sagas.has_cancelled and steps.unrecorded.find("") is None:
             sagas.start_compensations()

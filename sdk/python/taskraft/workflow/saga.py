@@ -166,6 +166,8 @@ class Saga:
             return
         if error is None:
             was_open = steps.history.has_passed_cancellation or self._block.has_skipped_work or self._block.recorded is not None
+        elif steps.sagas.find_failed_repeat() is not None:
+            was_open = False  # the attempt fails, and the next one calls that step again
         else:  # every attempt may end with this error, and none would compensate
             was_open = isinstance(error, Exception) and final_in(error) is None and steps.went_on() is None
         if was_open:
@@ -302,6 +304,8 @@ class Saga:
             steps.keepable &= not any(key[0] == CALL for key in history.cancels)
             if blocking and not inside.get():
                 steps.lock.wait_for(lambda: not steps.running)
+        if blocking and not inside.get() and steps.history.cancellation is not None:
+            steps.sagas.await_repeats()
 
     async def _mark(self, steps: Steps, text: str, blocking: bool) -> None:
         block = self._block
@@ -309,6 +313,8 @@ class Saga:
             await waits.apply_cancels(steps, "saga", blocking)
         elif block.recorded is None and not self._is_marked:
             self._is_marked = True
+            if not blocking:
+                await steps.sagas.await_ending()
             steps.history.count += 1
             name, result = marker_name(next(iter(block.undos)), block.note), base64.b64encode(json.dumps(text).encode())
             await execute.mark(steps, {"name": name, "result": result.decode(), "content_type": "application/json"}, blocking)

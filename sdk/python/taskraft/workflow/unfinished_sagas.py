@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NoReturn
 
 from ..errors import Parked, Stopped
@@ -40,6 +40,8 @@ class UnfinishedSagas:
         self._compensating_thread = threading.RLock()
         self._watcher: asyncio.Task[None] | None = None
         self.has_met_cancellation = False  # the replay of a cancelled task has got as far as the task had come
+        self.repeats: set[str] = set()  # the steps of a cancelled task that are being called again, or are in their backoffs
+        self.failed_repeats: dict[str, tuple[Block, Exception]] = {}  # the sagas and retryable errors of such steps
 
     def __bool__(self) -> bool:
         return bool(self._entered or self._cancelled or self._interrupted)
@@ -121,7 +123,43 @@ class UnfinishedSagas:
     @property
     def is_any_leaving(self) -> bool:
         """Whether a cancellation is on its way out of a block."""
-        return any(map(_is_leaving, list(self._entered)))
+        return any(block.is_leaving for block in list(self._entered))
+
+    def _is_any_awaiting_steps(self) -> bool:
+        blocks = (*self._entered, *self._cancelled)
+        return any(block.running_steps and (block.stopped or block.is_leaving) for block in blocks)
+
+    async def await_ending(self) -> None:
+        """Is called on an event loop before anything new is recorded. It returns when no saga that is ending has a running step."""
+        here = block_of.get()
+        if self._is_any_awaiting_steps() and not inside.get() and not (here is not None and here.closed):
+            await self._steps.replay().until(lambda: not self._is_any_awaiting_steps())
+
+    @contextlib.contextmanager
+    def repeating(self, step: str) -> Iterator[None]:
+        """Surrounds the tries and backoffs of a cancelled task's step, which precede the compensations."""
+        steps = self._steps
+        with steps.lock:
+            self.repeats.add(step)
+            self.failed_repeats.pop(step, None)
+        try:
+            yield
+        finally:
+            with steps.lock:
+                self.repeats.discard(step)
+            steps.notify()
+
+    def await_repeats(self) -> None:
+        """Blocks until the repeats of other threads have ended. Raises Parked if one has suspended the task or failed the attempt."""
+        steps = self._steps
+        with steps.lock:
+            steps.lock.wait_for(lambda: not self.repeats or bool(steps.park))
+        if steps.park:
+            raise Parked(steps.park)
+
+    def find_failed_repeat(self) -> Exception | None:
+        """Returns the error of a repeat that the next attempt has to try again. The handler may have failed its saga instead."""
+        return next((error for block, error in list(self.failed_repeats.values()) if not block.closed), None)
 
     def start_compensations(self) -> None:
         """Starts the compensations of the cancelled sagas on the running event loop."""
@@ -241,7 +279,7 @@ class UnfinishedSagas:
         steps, block = self._steps, block_of.get()
         if block is None or steps.park or steps.attempt.stopping:
             return False
-        if not any(each.owner is asyncio.current_task() or _is_leaving(each) for each in block.outwards()):
+        if not any(each.owner is asyncio.current_task() or each.is_leaving for each in block.outwards()):
             return False
         if is_replayed and steps.went_on() is not None:
             return False
@@ -260,7 +298,9 @@ class UnfinishedSagas:
                 await steps.replay().until(lambda: self.has_met_cancellation)
             else:
                 await steps.come_to_rest(blocking=True)
-                if threading.get_ident() == steps.thread and (error := self.find_unreached()) is not None:
+                self.await_repeats()
+                error = self.find_unreached() if threading.get_ident() == steps.thread else self.find_failed_repeat()
+                if error is not None:
                     await steps.fail(error, blocking=True)
                 self.has_met_cancellation = True
         here = block_of.get()
@@ -269,9 +309,9 @@ class UnfinishedSagas:
         raise Compensating
 
     def find_unreached(self) -> Exception | None:
-        """Returns the error for a replay that ends before the history does, and may thus lack compensations."""
+        """Returns the error for a run that may lack compensations, because it ends before the history does or a repeat has failed."""
         key = self._steps.went_on()
-        return None if key is None else self._handler_error or outcomes.of_unreached(key[1])
+        return self.find_failed_repeat() if key is None else self._handler_error or outcomes.of_unreached(key[1])
 
     def deliver_cancellation(self) -> bool:
         """Is called when no branch on the event loop can get any further. Reports whether the handler is still running."""
@@ -283,7 +323,8 @@ class UnfinishedSagas:
     async def end_cancelled_task(self, error: BaseException | None, blocking: bool) -> bool:
         """Is called when the handler of a cancelled task has ended. True: every saga has had its turn to compensate."""
         steps = self._steps
-        if error is not None and not self.has_met_cancellation:
+        # A saga that has lost a race in an earlier run ends the handler with Compensating, if the winner now waits to compensate too.
+        if error is not None and not self.has_met_cancellation and not isinstance(error, Compensating):
             if not isinstance(error, Exception) or steps.undo_error is not None or not (self or final_in(error)):
                 return False  # the next attempt may get further
             self._handler_error = error
@@ -296,8 +337,3 @@ class UnfinishedSagas:
             self._reopen_last_sagas()
         await self.compensate_all(blocking)
         return True
-
-
-def _is_leaving(block: Block) -> bool:
-    """Reports whether the asyncio task that has entered a block is being cancelled."""
-    return block.is_cancelled or (block.owner is not None and block.owner.cancelling() > block.earlier_cancels)

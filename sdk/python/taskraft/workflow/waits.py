@@ -123,8 +123,10 @@ async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool)
         if block.closed:
             raise Compensating
     is_own = all(kind in (RUN, BACKOFF) or is_marker(each) for kind, each, _ in keys)  # the SDK waits, not the handler
+    if steps.sagas and not is_own and not blocking:
+        await steps.sagas.await_ending()
     is_closed_backoff = steps.history.cancellation is not None and any(kind == BACKOFF for kind, _, _ in keys)
-    if not is_own or is_closed_backoff:
+    if not is_own or (is_closed_backoff and name not in steps.sagas.repeats):
         await going_on.check(steps, f"the wait for {name!r}", blocking)
 
 
