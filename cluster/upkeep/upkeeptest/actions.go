@@ -109,9 +109,9 @@ func (s *BackupStore) Put(ctx context.Context, name string, content *io.SectionR
 }
 
 // List implements chain.Store.
-func (s *BackupStore) List(ctx context.Context, dir string) (map[string]int64, error) {
+func (s *BackupStore) List(ctx context.Context, dir string, found func(string, int64)) error {
 	if s.Down.Load() {
-		return nil, ErrStoreDown
+		return ErrStoreDown
 	}
-	return s.Dir.List(ctx, dir)
+	return s.Dir.List(ctx, dir, found)
 }

@@ -267,7 +267,8 @@ func TestDir(t *testing.T) {
 	}
 	must(t, errors.Join(d.Delete(ctx, "a/2"), d.Delete(ctx, "a/3")))
 	for dir, want := range map[string]int{"": 2, "a": 1} {
-		if sizes, err := d.List(ctx, dir); err != nil || len(sizes) != want || sizes["a/1"] != 3 {
+		sizes := make(map[string]int64)
+		if err := d.List(ctx, dir, func(name string, size int64) { sizes[name] = size }); err != nil || len(sizes) != want || sizes["a/1"] != 3 {
 			t.Errorf("List(%q) = %v, %v", dir, sizes, err)
 		}
 	}

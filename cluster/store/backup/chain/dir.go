@@ -106,31 +106,30 @@ func (d Dir) Get(ctx context.Context, name string, offset int64) (io.ReadCloser,
 }
 
 // List implements Store.
-func (d Dir) List(_ context.Context, dir string) (map[string]int64, error) {
+func (d Dir) List(_ context.Context, dir string, found func(name string, size int64)) error {
 	dirs, err := os.ReadDir(string(d))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	sizes := make(map[string]int64)
 	for _, sub := range dirs {
 		if !sub.IsDir() || sub.Name() == "lost+found" || (dir != "" && sub.Name() != dir) {
 			continue
 		}
 		entries, err := os.ReadDir(d.path(sub.Name()))
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, e := range entries {
 			info, err := e.Info()
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return nil, err
+				return err
 			}
 			if err == nil && !info.IsDir() {
-				sizes[sub.Name()+"/"+e.Name()] = info.Size()
+				found(sub.Name()+"/"+e.Name(), info.Size())
 			}
 		}
 	}
-	return sizes, nil
+	return nil
 }
 
 // Delete implements Store.

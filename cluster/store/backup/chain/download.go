@@ -11,9 +11,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/backup"
 )
 
-// errStalled is the error of a request to the store that has delivered nothing for requestTimeout.
-var errStalled = fmt.Errorf("%w: no data for %v", ErrUnavailable, requestTimeout)
-
 // download passes the stored bytes of a file to consume, and verifies their checksum. It returns
 // backup.ErrDamaged only if it has received the whole file.
 func (r Repository) download(ctx context.Context, f File, consume func(io.Reader) error) error {
@@ -58,17 +55,18 @@ func (r *resumingReader) Read(p []byte) (int, error) {
 		return 0, r.err
 	}
 	var n int
+	start := time.Now()
 	if r.request != nil {
 		var err error
-		n, err = r.readRequest(p)
+		n, err = r.readRequest(p, r.repository.stallTimeout(start))
 		if errors.Is(err, io.EOF) && r.offset >= r.file.Size {
 			r.err = io.EOF
 		}
 	}
 	if n == 0 && r.err == nil {
 		// Only a new request that delivers nothing counts as a failure of the store.
-		r.err = r.repository.retry(r.ctx, func() (err error) {
-			n, err = r.readRequest(p)
+		r.err = r.repository.retry(r.ctx, start, func(stallTimeout time.Duration) (err error) {
+			n, err = r.readRequest(p, stallTimeout)
 			return err
 		})
 	}
@@ -78,13 +76,13 @@ func (r *resumingReader) Read(p []byte) (int, error) {
 
 // readRequest reads from the current request, which it starts if there is none. It returns either
 // data or an error. After an error there is no current request.
-func (r *resumingReader) readRequest(p []byte) (n int, err error) {
+func (r *resumingReader) readRequest(p []byte, stallTimeout time.Duration) (n int, err error) {
 	if r.request == nil {
 		ctx, cancel := context.WithCancelCause(r.ctx)
 		r.request = &fileRequest{ctx: ctx, cancel: cancel}
 	}
 	request := r.request
-	stallTimer := time.AfterFunc(requestTimeout, func() { request.cancel(errStalled) })
+	stallTimer := cancelOnStall(stallTimeout, request.cancel)
 	defer stallTimer.Stop()
 	if request.body == nil {
 		request.body, err = r.repository.Store.Get(request.ctx, r.file.Name(), r.offset)

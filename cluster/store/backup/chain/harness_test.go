@@ -110,14 +110,13 @@ func (w *testEnv) Get(_ context.Context, name string, offset int64) (io.ReadClos
 }
 
 // List ignores the directory, so that other clusters' files reach the code under test.
-func (w *testEnv) List(context.Context, string) (map[string]int64, error) {
-	sizes := make(map[string]int64)
+func (w *testEnv) List(_ context.Context, _ string, found func(string, int64)) error {
 	w.withLock(func() {
 		for name, b := range w.files {
-			sizes[name] = int64(len(b))
+			found(name, int64(len(b)))
 		}
 	})
-	return sizes, nil
+	return nil
 }
 
 func (w *testEnv) Delete(_ context.Context, name string) error {

@@ -122,3 +122,57 @@ func TestCorruptEncryptedFileIsDamaged(t *testing.T) {
 		}
 	})
 }
+
+// slowListingStore lists a number of files, one per second, and then hangs if hangs is set.
+type slowListingStore struct {
+	Store
+	files int
+	hangs bool
+}
+
+func (s slowListingStore) List(ctx context.Context, _ string, found func(string, int64)) error {
+	for range s.files {
+		<-time.After(time.Second)
+		found("unknown", 1)
+	}
+	if s.hangs {
+		<-ctx.Done()
+	}
+	return ctx.Err()
+}
+
+func TestOutageTimeoutEndsRequestsThatHang(t *testing.T) {
+	withBackedUpEnv(t, func(t *testing.T, w *testEnv) {
+		f := w.storedFiles()[0]
+		list := func(s Store) error {
+			w.cfg.Store = s
+			_, err := w.cfg.List(t.Context(), "")
+			return err
+		}
+		downloadAfter := func(bytes int64) error {
+			w.cfg.Store = faultyStore{w, func(ctx context.Context, _ string, body io.Reader) io.Reader {
+				part := io.LimitReader(body, bytes)
+				bytes = 0
+				return io.MultiReader(part, stalledReader{ctx})
+			}}
+			return w.cfg.Check(t.Context(), f)
+		}
+		for _, timeout := range []time.Duration{3 * time.Second, 30 * time.Second} {
+			w.cfg.OutageTimeout = timeout
+			for name, request := range map[string]func() error{
+				"listing":          func() error { return list(slowListingStore{hangs: true}) },
+				"download":         func() error { return downloadAfter(0) },
+				"started download": func() error { return downloadAfter(10) },
+			} {
+				start := time.Now()
+				err := request()
+				if waited := time.Since(start); !errors.Is(err, ErrUnavailable) || waited < timeout || waited > timeout+minStallTimeout {
+					t.Errorf("%s with a timeout of %v: %v after %v", name, timeout, err, waited)
+				}
+			}
+			if err := list(slowListingStore{files: 100}); err != nil {
+				t.Errorf("a long listing with a timeout of %v: %v", timeout, err)
+			}
+		}
+	})
+}

@@ -26,8 +26,8 @@ type Store interface {
 	// Get reads a file from a byte offset, which may be at or beyond the end. It returns
 	// fs.ErrNotExist if the file is missing.
 	Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error)
-	// List returns the size of each file in a directory, or in all directories if dir is empty.
-	List(ctx context.Context, dir string) (map[string]int64, error)
+	// List calls found for each file in a directory, or in all directories if dir is empty.
+	List(ctx context.Context, dir string, found func(name string, size int64)) error
 	// Delete removes a file. It succeeds if the file does not exist.
 	Delete(ctx context.Context, name string) error
 }
@@ -37,16 +37,16 @@ type Repository struct {
 	Store  Store
 	Cipher backup.Cipher // nil disables encryption
 
-	// OutageTimeout is how long a listing or a download is retried while the store is unavailable.
-	// A download that makes progress is always resumed. Masters leave the timeout at zero, because
-	// they report each failure and then retry the whole operation.
+	// OutageTimeout is how long a listing or a download waits for an unavailable store, whether its
+	// requests fail or hang. It never ends a request that makes progress. With zero, a request is tried
+	// once, and may stall for requestTimeout. That suits masters, because they report each failure and
+	// then retry the whole operation.
 	OutageTimeout time.Duration
 	// OnRetry, if not nil, is called with the error before each retry.
 	OnRetry func(error)
 }
 
 const (
-	listTimeout     = 5 * time.Minute
 	requestTimeout  = 20 * time.Second
 	minTransferRate = 256 << 10 // bytes per second
 )
@@ -69,10 +69,19 @@ func (r Repository) KeyID() string {
 // first entries. It ignores files whose names it cannot parse.
 func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
 	var sizes map[string]int64
-	err := r.retry(ctx, func() (err error) {
-		ctx, cancel := context.WithTimeout(ctx, listTimeout)
-		defer cancel()
-		sizes, err = r.Store.List(ctx, cluster)
+	err := r.retry(ctx, time.Now(), func(stallTimeout time.Duration) error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		stallTimer := cancelOnStall(stallTimeout, cancel)
+		defer stallTimer.Stop()
+		sizes = make(map[string]int64)
+		err := r.Store.List(ctx, cluster, func(name string, size int64) {
+			sizes[name] = size
+			stallTimer.Reset(stallTimeout)
+		})
+		if err != nil && ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		return err
 	})
 	if err != nil {

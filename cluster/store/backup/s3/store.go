@@ -150,19 +150,18 @@ func (s *Store) Get(ctx context.Context, name string, offset int64) (io.ReadClos
 	return content, nil
 }
 
-// List returns the sizes of the objects under dir, or of all objects if dir is empty.
-func (s *Store) List(ctx context.Context, dir string) (map[string]int64, error) {
+// List calls found for each object under dir, or for all objects if dir is empty.
+func (s *Store) List(ctx context.Context, dir string, found func(name string, size int64)) error {
 	if dir != "" {
 		dir += "/"
 	}
-	sizes := make(map[string]int64)
 	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + dir, Recursive: true}) {
 		if o.Err != nil {
-			return nil, classify(o.Err)
+			return classify(o.Err)
 		}
-		sizes[strings.TrimPrefix(o.Key, s.prefix)] = o.Size
+		found(strings.TrimPrefix(o.Key, s.prefix), o.Size)
 	}
-	return sizes, classify(ctx.Err()) // a cancelled listing can end without an error
+	return classify(ctx.Err()) // a cancelled listing can end without an error
 }
 
 // Delete removes an object. It succeeds if the object is missing, which Google Cloud Storage reports

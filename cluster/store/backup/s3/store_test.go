@@ -92,7 +92,7 @@ func TestErrorsAreClassified(t *testing.T) {
 			if err == nil || errors.Is(err, chain.ErrUnavailable) != tt.unavailable || errors.Is(err, fs.ErrNotExist) != tt.missing {
 				t.Errorf("%+v: Get returned %v", tt, err)
 			}
-			if _, err := s.List(t.Context(), ""); errors.Is(err, chain.ErrUnavailable) != tt.unavailable {
+			if err := s.List(t.Context(), "", func(string, int64) {}); errors.Is(err, chain.ErrUnavailable) != tt.unavailable {
 				t.Errorf("%+v: List returned %v", tt, err)
 			}
 			if err := s.Delete(t.Context(), "a/b"); (err == nil) != tt.missing {

@@ -36,7 +36,7 @@ func storeRows(from *storeFlags) settings.Table {
 		{Flag: "store", Arg: "STORE", Value: settings.Text(&from.location, mastercmd.CheckStore), Doc: "backup store to read: s3://BUCKET/PREFIX or a directory", Example: "/mnt/backups"},
 		{Flag: "cluster-id", Arg: "ID", Value: settings.Text(&from.cluster, settings.Match("a cluster id", `[0-9a-f]+`)), Doc: "cluster whose backups to read, if the store has several"},
 	}.MarkAsFilters(), settings.Table{
-		{Flag: "store-timeout", Arg: "DURATION", Default: "5m", Value: settings.Duration(&from.outageTimeout, 0, 24*time.Hour), Doc: "how long to retry a request while the backup store is unavailable"},
+		{Flag: "store-timeout", Arg: "DURATION", Default: "5m", Value: settings.Duration(&from.outageTimeout, 0, 24*time.Hour), Doc: "how long to wait for a backup store that fails or hangs; 0 tries once, for up to 20s"},
 	}, from.accessConfig.AccessRows())
 }
 
@@ -94,7 +94,7 @@ func storeFailure(ctx context.Context, location string, err error, advice string
 		return ctx.Err()
 	}
 	if errors.Is(err, chain.ErrUnavailable) {
-		return exit.With(exit.Deadline, "check --backup-endpoint and the store's health, and run the command again; --store-timeout sets how long it retries", "%s: %w", location, err)
+		return exit.With(exit.Deadline, "check --backup-endpoint and the store's health, and run the command again; --store-timeout sets how long it waits", "%s: %w", location, err)
 	}
 	return exit.With(exit.Data, advice, "%s: %w", location, err)
 }
