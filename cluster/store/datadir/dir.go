@@ -26,6 +26,7 @@ const (
 	outputName    = "output"
 	securityName  = "security.json"
 	historyName   = "history"
+	deletionsName = "deletions"
 )
 
 // maxReasonBytes limits how much of the condemned file is read.
@@ -254,6 +255,10 @@ func (d *Dir) OutputPath() string { return d.filePath(outputName) }
 // HistoryPath returns the directory for the dashboard's chart data. Like the event log, it may be
 // missing even if the other data exists.
 func (d *Dir) HistoryPath() string { return d.filePath(historyName) }
+
+// DeletionsPath returns the directory for the deletions that the backup store may still lack. It may be
+// missing.
+func (d *Dir) DeletionsPath() string { return d.filePath(deletionsName) }
 
 // FileSystem returns the file system's type, under the same name as Probe.
 func (d *Dir) FileSystem() string { return d.fsName }

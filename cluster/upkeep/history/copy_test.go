@@ -121,7 +121,7 @@ func TestHistoryRestoreSurvivesStoreOutage(t *testing.T) {
 		backups := chain.Config{Store: bucket, Retention: time.Hour, History: true}
 		origin := startMaster(t)
 		archiveTask(origin, "a")
-		uploader := mirror.NewUploader(backups, origin.Dir.Identity().ClusterID, new(mirror.DeletionBuffer), new(chain.Counters), origin.Log, origin.History.Sources()...)
+		uploader := mirror.NewUploader(backups, origin.Dir.Identity().ClusterID, mirror.NewDeletionSpool(origin.Dir.DeletionsPath()), new(chain.Counters), origin.Log, origin.History.Sources()...)
 		must(t, uploader.Pass(t.Context(), mirror.State{Now: time.Now(), Complete: true}))
 
 		bucket.Down.Store(true)

@@ -74,11 +74,13 @@ type Service struct {
 	// (retainedLogIntervals).
 	recentIndex atomic.Uint64
 	counters    chain.Counters
-	deletions   mirror.DeletionBuffer
+	deletions   *mirror.DeletionSpool
 }
 
 // New returns a Service.
-func New(cfg Config) *Service { return &Service{Config: cfg} }
+func New(cfg Config) *Service {
+	return &Service{Config: cfg, deletions: mirror.NewDeletionSpool(cfg.Dir.DeletionsPath())}
+}
 
 // Needs returns the oldest log index that must be kept because backups may still have to upload it.
 // It returns 0 if backups need no entries.
@@ -129,7 +131,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	if s.Backups.Store != nil && s.Backups.History {
 		wg.Go(func() { s.trackDeletionsLoop(ctx) })
-		wg.Go(func() { s.trimDeletionsLoop(ctx) })
+		wg.Go(func() { s.drainDeletionsLoop(ctx) })
 	}
 	for ctx.Err() == nil {
 		l, changed := s.Leader.Get()
@@ -157,7 +159,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { shipper.Run(termCtx) })
 	if s.Backups.History {
-		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.deletions, &s.counters, s.Log, s.History.Sources()...)
+		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, s.deletions, &s.counters, s.Log, s.History.Sources()...)
 		wg.Go(func() { s.uploadHistoryLoop(termCtx, uploader) })
 		wg.Go(func() { s.saveDeletionsLoop(termCtx, uploader) })
 	}
@@ -203,21 +205,31 @@ func (s *Service) uploadHistoryLoop(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
-// trackDeletionsLoop buffers the state's recent deletions. It keeps up with bulk
+// trackDeletionsLoop writes the state's recent deletions to the master's disk. It keeps up with bulk
 // deletions even if the backup store is slow or down.
 func (s *Service) trackDeletionsLoop(ctx context.Context) {
+	wasFailing := false
 	for await.Sleep(ctx, deletionPollInterval) {
 		state := s.State.Archive()
-		s.deletions.Record(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
+		// A hung disk must not hold up the shutdown.
+		err := await.Call(ctx, func() error {
+			return s.deletions.Record(ctx, mirror.State{Erased: state.Erased, Erasures: state.Erasures})
+		})
+		if err != nil && !wasFailing && ctx.Err() == nil {
+			s.Log.Warn("failed to keep deletions for the backup store; will retry", slog.Any("err", err))
+		}
+		wasFailing = err != nil
 	}
 }
 
-// trimDeletionsLoop keeps a follower's buffer of deletions small while the store works.
-func (s *Service) trimDeletionsLoop(ctx context.Context) {
-	for await.Sleep(ctx, time.Minute) {
+// drainDeletionsLoop lets a follower upload the deletions that the leader has missed, and drop the others.
+func (s *Service) drainDeletionsLoop(ctx context.Context) {
+	for await.Sleep(ctx, s.Backups.LogInterval) {
 		if s.uploader.Load() == nil {
 			// The leader reports the store's failures. A hung file system must not hold up the shutdown.
-			_ = await.Call(ctx, func() error { return s.deletions.Trim(ctx, s.Backups.Repository, s.Dir.Identity().ClusterID) })
+			_ = await.Call(ctx, func() error {
+				return s.deletions.Drain(ctx, s.Backups.Repository, s.Dir.Identity().ClusterID, s.historyState())
+			})
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,8 +13,12 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/backup/mirror"
+	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/cluster/store/spill"
 	"github.com/taskraft/taskraft/cluster/upkeep/upkeeptest"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 const logInterval = time.Minute
@@ -124,6 +129,42 @@ func TestOutageKeepsTheLogAndRaisesTheAlarm(t *testing.T) {
 			t.Errorf("the alarm has outlasted the outage: %+v", s)
 		}
 	})
+}
+
+func TestDeletionsOfAnOutageOutlastARestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	for _, leads := range []bool{true, false} {
+		withService(t, func(t *testing.T, f serviceFixture) {
+			id := f.master.Submit("deleted")
+			f.master.Commit(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
+			stop := f.master.Go(f.Run)
+			time.Sleep(2 * logInterval) // the store gets history files, which need all later deletions
+			f.bucket.Down.Store(true)
+			for f.State.Archive().Erased < 2*fsm.KeepErasures { // every repeat counts as a deletion
+				f.master.Commit(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: slices.Repeat([]uint64{id}, fsm.MaxBatch)}}})
+				time.Sleep(deletionPollInterval)
+			}
+			stop()
+
+			f.bucket.Down.Store(false)
+			f.Leader.Set(leader.Leader{Name: "n1", Self: leads})
+			f.master.Go(New(f.Config).Run)
+			time.Sleep(2 * logInterval)
+			files, err := f.Backups.List(t.Context(), mirror.Dir(f.Dir.Identity().ClusterID))
+			must(t, err)
+			var stored segment.Spans
+			for _, file := range files {
+				if file.Timeline == "deletions" {
+					stored = stored.Plus(segment.Span{From: file.First, To: file.Last})
+				}
+			}
+			if len(stored) != 1 || stored[0].From != 1 || stored[0].To+fsm.KeepErasures < f.State.Archive().Erased {
+				t.Errorf("leader %v: the store has the deletions %v, want all that the state has dropped", leads, stored)
+			}
+		})
+	}
 }
 
 func TestFollowerKeepsItsRecentLog(t *testing.T) {

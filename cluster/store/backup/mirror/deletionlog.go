@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 
@@ -28,81 +27,21 @@ const (
 	// that the replicated state retains, so they are normally saved long before the state drops
 	// them.
 	deletionsPerFile = fsm.KeepErasures / 8
-	// maxUnsavedDeletions limits the erasures that wait in memory while the store is slow or down.
-	// That many take about 100 MiB.
-	maxUnsavedDeletions = 1 << 20
 )
 
-// deletionLog tracks an Uploader's files of deletionStream, and the erasures that are not saved
-// yet.
+// deletionLog tracks an Uploader's files of deletionStream.
 type deletionLog struct {
 	// mu is held during calls to the store, so that an older listing cannot overwrite the record of
 	// a concurrent upload.
 	mu     sync.Mutex
 	listed bool
-	files  []chain.File // in ascending order
-
-	*DeletionBuffer
-}
-
-// DeletionBuffer holds the deletions that may not be saved yet. Every master has one, so that a new
-// leader can save the deletions of an outage of the store. The zero value is ready to use.
-type DeletionBuffer struct {
-	lastSaved atomic.Uint64
-	recentMu  sync.Mutex
-	// buffered holds the deletions that the replicated state retains, and the earlier ones that are
-	// not saved yet.
-	buffered State
+	files  []chain.File // sorted by First; they may overlap
+	spool  *DeletionSpool
 }
 
 // oldestDeletionNumber returns the sequence number of the oldest deletion in s.Erasures. Deletions
 // are numbered from 1.
 func (s State) oldestDeletionNumber() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
-
-// Record buffers the deletions in s.Erasures until they are saved. It never waits for the
-// store. The replicated state retains only the latest deletions, so the caller must call it often
-// enough not to miss any.
-func (l *DeletionBuffer) Record(s State) { l.record(s) }
-
-// Trim lets a follower's buffer drop the deletions that the leader has saved. It lists the store only
-// if the buffer has grown.
-func (l *DeletionBuffer) Trim(ctx context.Context, r chain.Repository, cluster string) error {
-	l.recentMu.Lock()
-	hasGrown := len(l.buffered.Erasures) > fsm.KeepErasures+deletionsPerFile
-	l.recentMu.Unlock()
-	if !hasGrown {
-		return nil
-	}
-	files, err := r.List(ctx, Dir(cluster))
-	files, _ = splitDeletionFiles(files)
-	if len(files) > 0 {
-		l.lastSaved.Store(files[len(files)-1].Last)
-	}
-	return err
-}
-
-// record adds the deletions in s.Erasures to the buffer. It returns a copy of s whose Erasures are
-// all buffered deletions.
-func (l *DeletionBuffer) record(s State) State {
-	l.recentMu.Lock()
-	defer l.recentMu.Unlock()
-	recent := &l.buffered
-	forgetsUnsaved := l.lastSaved.Load()+1 < s.oldestDeletionNumber()
-	continues := s.oldestDeletionNumber() <= recent.Erased+1
-	switch {
-	case s.Erased < recent.Erased:
-	case forgetsUnsaved && continues && len(recent.Erasures) < maxUnsavedDeletions:
-		recent.Erasures = append(recent.Erasures, s.Erasures[recent.Erased+1-s.oldestDeletionNumber():]...)
-		recent.Erased = s.Erased
-	default:
-		// Clip the slice, so that appending to it does not write into the array that the state
-		// machine also appends to.
-		recent.Erasures = slices.Clip(s.Erasures)
-		recent.Erased = s.Erased
-	}
-	s.Erased, s.Erasures = recent.Erased, recent.Erasures
-	return s
-}
 
 // SaveDeletions uploads the deletions that the replicated state has dropped from its list of the
 // latest ones, or soon will. Call it concurrently with Pass, because a pass can take hours.
@@ -110,37 +49,60 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	l := &u.deletions
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lastSaved.Store(u.savedDeletions().Last())
-	s = l.record(s)
-	first := max(l.lastSaved.Load()+1, s.oldestDeletionNumber())
-	if !l.listed || first+deletionsPerFile > s.Erased+1 {
+	if !l.listed {
 		return nil
+	}
+	uploaded, err := l.spool.upload(ctx, u.cfg.Repository, u.dir, u.savedDeletions(), s)
+	u.addDeletionFiles(uploaded...)
+	if err != nil {
+		return err
+	}
+	f, isWritten, err := writeLatestDeletions(ctx, u.cfg.Repository, u.dir, u.savedDeletions().Last(), s)
+	if isWritten {
+		u.addDeletionFiles(f)
+	}
+	return err
+}
+
+// addDeletionFiles records uploaded files. The caller must hold deletions.mu.
+func (u *Uploader) addDeletionFiles(files ...chain.File) {
+	for _, f := range files {
+		u.counters.Bytes.Add(uint64(f.Size))
+		u.deletions.files, _ = splitDeletionFiles(append(u.deletions.files, f))
+	}
+}
+
+// writeLatestDeletions stores the deletions in s.Erasures whose numbers are above after, if there are enough for
+// a file.
+func writeLatestDeletions(ctx context.Context, r chain.Repository, dir string, after uint64, s State) (_ chain.File, isWritten bool, _ error) {
+	first := max(after+1, s.oldestDeletionNumber())
+	if first+deletionsPerFile > s.Erased+1 {
+		return chain.File{}, false, nil
 	}
 	var content bytes.Buffer
 	for _, e := range s.Erasures[first-s.oldestDeletionNumber():] {
 		if _, err := protodelim.MarshalTo(&content, e); err != nil {
-			return err
+			return chain.File{}, false, err
 		}
 	}
-	f, err := u.cfg.Write(ctx, u.newFile(deletionStream, segment.Span{From: first, To: s.Erased}, s), content.Bytes())
-	if err != nil {
-		return err
-	}
-	l.files = append(l.files, f)
-	l.lastSaved.Store(f.Last)
-	u.counters.Bytes.Add(uint64(f.Size))
-	return nil
+	f, err := r.Write(ctx, newFile(dir, deletionStream, segment.Span{From: first, To: s.Erased}, s), content.Bytes())
+	return f, err == nil, err
 }
 
 // savedDeletions returns the sequence numbers of the deletions that are stored with the current
 // encryption key. The caller must hold deletions.mu.
-func (u *Uploader) savedDeletions() (saved segment.Spans) {
-	for _, f := range u.deletions.files {
-		if f.Key == u.cfg.KeyID() {
-			saved = append(saved, fileSpan(f))
+func (u *Uploader) savedDeletions() segment.Spans {
+	return spansWithKey(u.deletions.files, u.cfg.KeyID())
+}
+
+// spansWithKey returns the positions in the files that have an encryption key.
+func spansWithKey(files []chain.File, keyID string) (spans segment.Spans) {
+	for _, f := range files {
+		if f.Key == keyID {
+			spans = append(spans, fileSpan(f))
 		}
 	}
-	return saved.Plus()
+	return spans.Plus()
 }
 
 // countKnownDeletions returns how many of the latest deletions are available without a gap, from

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -82,34 +83,78 @@ func TestEveryRestorePointHasItsTasksAfterManyDeletions(t *testing.T) {
 	})
 }
 
-func TestDeletionsDuringAnOutageAreSavedByTheNextLeader(t *testing.T) {
+func newSpool(t *testing.T) *DeletionSpool {
+	return NewDeletionSpool(filepath.Join(t.TempDir(), "deletions"))
+}
+
+// deleteDuringOutage deletes three tasks among many others, and passes the states to record. It returns a restore
+// point for each remainder of the tasks.
+func (b *uploadEnv) deleteDuringOutage(othersPerTask int, record func(State) error) map[string]fsm.Archive {
+	points := map[string]fsm.Archive{}
+	for i, remaining := range []string{"-bcd", "--cd", "---d"} {
+		b.deleteTask("abc"[i])
+		for range othersPerTask / (fsm.KeepErasures / 2) {
+			b.eraseOthers(fsm.KeepErasures / 2)
+			if err := record(State{Erased: b.erased, Erasures: b.erasures}); err != nil {
+				b.Fatal(err)
+			}
+		}
+		points[remaining] = b.restorePoint()
+	}
+	return points
+}
+
+func wantSpooled(t *testing.T, path string, limit int) {
+	t.Helper()
+	if files, _ := filepath.Glob(filepath.Join(path, "*.history")); len(files) > limit {
+		t.Errorf("%d files stay in the spool, want at most %d", len(files), limit)
+	}
+}
+
+func TestDeletionsOfALongOutageOutlastRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		b := newEnvWithTasks(t, "abcd")
-		var nextLeader, follower DeletionBuffer
-		points := map[string]fsm.Archive{}
-		for i, remaining := range []string{"-bcd", "--cd", "---d"} {
-			b.deleteTask("abc"[i])
-			for range 3 {
-				b.eraseOthers(fsm.KeepErasures / 2)
-				nextLeader.Record(State{Erased: b.erased, Erasures: b.erasures})
-				follower.Record(State{Erased: b.erased, Erasures: b.erasures})
-			}
-			points[remaining] = b.restorePoint()
-		}
-		b.uploader = NewUploader(b.cfg, "c", &nextLeader, new(chain.Counters), discardLogger, &b.fakeSource)
+		path := filepath.Join(t.TempDir(), "deletions")
+		points := b.deleteDuringOutage(400_000, func(s State) error { return NewDeletionSpool(path).Record(t.Context(), s) })
+		b.uploader = NewUploader(b.cfg, "c", NewDeletionSpool(path), new(chain.Counters), discardLogger, &b.fakeSource)
 		b.passAfter(time.Second)
 		for want, state := range points {
 			b.wantRestored(state, want, nil)
 		}
 		b.passAfter(time.Second)
-		if err := follower.Trim(t.Context(), b.cfg.Repository, "c"); err != nil {
-			t.Fatal(err)
-		}
-		follower.Record(State{Erased: b.erased, Erasures: b.erasures})
-		for _, buffer := range []*DeletionBuffer{&nextLeader, &follower} {
-			if n := len(buffer.buffered.Erasures); n != fsm.KeepErasures {
-				t.Errorf("%d erasures stay in memory", n)
+		wantSpooled(t, path, 0)
+	})
+}
+
+func TestFollowerSavesTheDeletionsThatTheLeaderHasMissed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newEnvWithTasks(t, "abcd")
+		paths := []string{filepath.Join(t.TempDir(), "deletions"), filepath.Join(t.TempDir(), "deletions")}
+		followers := []*DeletionSpool{NewDeletionSpool(paths[0]), NewDeletionSpool(paths[1])}
+		points := b.deleteDuringOutage(100_000, func(s State) error {
+			return errors.Join(followers[0].Record(t.Context(), s), followers[1].Record(t.Context(), s))
+		})
+		b.newLeader()
+		b.passAfter(time.Second)
+		var stored []int
+		for i, spool := range followers {
+			if err := spool.Drain(t.Context(), b.cfg.Repository, "c", State{time.Now(), b.erased, true, b.erasures}); err != nil {
+				t.Fatal(err)
 			}
+			wantSpooled(t, paths[i], 0)
+			stored = append(stored, len(b.deletionFiles()))
+		}
+		if stored[0] != stored[1] {
+			t.Errorf("the second follower has raised the number of files from %d to %d", stored[0], stored[1])
+		}
+		for range 2 {
+			for want, state := range points {
+				b.wantRestored(state, want, nil)
+			}
+			b.passAfter(listInterval)
 		}
 	})
 }

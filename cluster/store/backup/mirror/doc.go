@@ -27,7 +27,7 @@
 //
 // A restore applies the deletions between a file's upload and the restore point. The replicated
 // state retains only the latest deletions, so the backup store holds all of them in a separate
-// stream.
+// stream. Until it has them, every master keeps them in a [DeletionSpool].
 //
 // Once the last restore point before a deletion has expired, the deleted tasks are purged from the
 // stored files.

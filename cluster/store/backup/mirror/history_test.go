@@ -77,7 +77,7 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 		counters := new(chain.Counters)
 		erased := uint64(0)
 		cfg := chain.Config{Store: chain.Dir(dir), Retention: time.Hour}
-		u := NewUploader(cfg, "c", new(DeletionBuffer), counters, discardLogger, source)
+		u := NewUploader(cfg, "c", newSpool(t), counters, discardLogger, source)
 		pass := func(complete bool) (files []string) {
 			t.Helper()
 			time.Sleep(time.Second)
@@ -103,7 +103,7 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 			if n < filesPerMerge && counters.Bytes.Load() != n+1 {
 				t.Fatalf("%d bytes are uploaded for %d", counters.Bytes.Load(), n+1)
 			}
-			u = NewUploader(cfg, "c", new(DeletionBuffer), counters, discardLogger, source) // simulates a new leader
+			u = NewUploader(cfg, "c", newSpool(t), counters, discardLogger, source) // simulates a new leader
 		}
 		files := pass(true)
 		restores("merged", 40)
@@ -139,7 +139,7 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 				t.Fatal(err)
 			}
 			cfg.Cipher = keys
-			u = NewUploader(cfg, "c", new(DeletionBuffer), counters, discardLogger, source)
+			u = NewUploader(cfg, "c", newSpool(t), counters, discardLogger, source)
 			pass(true)
 			restores("after a change of the key", 37)
 		}
@@ -158,7 +158,7 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 
 func TestRangeThatNoMasterOffersIsUploadedLater(t *testing.T) {
 	r, source := chain.Repository{Store: chain.Dir(t.TempDir())}, &fakeSource{have: segment.Between(0, 3)}
-	u := NewUploader(chain.Config{Repository: r}, "c", new(DeletionBuffer), new(chain.Counters), discardLogger, source)
+	u := NewUploader(chain.Config{Repository: r}, "c", newSpool(t), new(chain.Counters), discardLogger, source)
 	for i, more := range []segment.Span{{From: 8, To: 9}, {From: 4, To: 7}} {
 		source.have = source.have.Plus(more)
 		firstErr := u.Pass(t.Context(), State{Now: time.Now(), Complete: true})
@@ -184,7 +184,7 @@ func TestUploadSkipsEvictedPositions(t *testing.T) {
 	r := chain.Repository{Store: chain.Dir(t.TempDir())}
 	source := &evictingSource{fakeSource{have: segment.Between(0, 9)}}
 	copy(source.data[:], "0123456789")
-	u := NewUploader(chain.Config{Repository: r}, "c", new(DeletionBuffer), new(chain.Counters), discardLogger, source)
+	u := NewUploader(chain.Config{Repository: r}, "c", newSpool(t), new(chain.Counters), discardLogger, source)
 	if err := u.Pass(t.Context(), State{Now: time.Now(), Complete: true}); err != nil {
 		t.Fatal(err)
 	}

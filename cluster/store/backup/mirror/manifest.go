@@ -36,7 +36,7 @@ func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segmen
 	old := u.files[manifestStream]
 	n := u.spansWhere(manifestStream, func(*storedFile) bool { return true }).Last() + 1
 	if len(listed) > 0 {
-		if _, err := u.put(ctx, u.newFile(manifestStream, segment.Span{From: n, To: n}, s), body); err != nil {
+		if _, err := u.put(ctx, newFile(u.dir, manifestStream, segment.Span{From: n, To: n}, s), body); err != nil {
 			return err
 		}
 	}

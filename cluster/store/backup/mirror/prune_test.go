@@ -54,7 +54,7 @@ func newUploadEnv(t *testing.T, lock time.Duration) *uploadEnv {
 }
 
 func (b *uploadEnv) newLeader() {
-	b.uploader = NewUploader(b.cfg, "c", new(DeletionBuffer), new(chain.Counters), discardLogger, &b.fakeSource)
+	b.uploader = NewUploader(b.cfg, "c", newSpool(b.T), new(chain.Counters), discardLogger, &b.fakeSource)
 }
 
 func (b *uploadEnv) useKeys(text string) {

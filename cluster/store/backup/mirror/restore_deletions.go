@@ -59,10 +59,12 @@ func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s Sta
 			agree = proto.Equal(list[forgotten], s.Erasures[0])
 			list = list[:forgotten]
 		}
-		numbers = numbers.Plus(fileSpan(f))
-		for _, e := range list {
-			set.add(e)
+		for i, e := range list {
+			if f.First+uint64(i) > numbers.Last() { // the files of several masters can overlap
+				set.add(e)
+			}
 		}
+		numbers = numbers.Plus(fileSpan(f))
 	}
 	if !agree {
 		set, numbers = newDeletionSet(), nil

@@ -71,10 +71,10 @@ type storedFile struct {
 // NewUploader returns an Uploader for a master that has just become the leader. Sources whose items
 // name their task's queue must come before the others, such as stored output. Purging learns from
 // the former which tasks belong to a deleted queue.
-func NewUploader(cfg chain.Config, cluster string, deletions *DeletionBuffer, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
+func NewUploader(cfg chain.Config, cluster string, spool *DeletionSpool, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
 	return &Uploader{
 		cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log,
-		deletions: deletionLog{DeletionBuffer: deletions}, unneededSince: map[chain.File]time.Time{},
+		deletions: deletionLog{spool: spool}, unneededSince: map[chain.File]time.Time{},
 	}
 }
 
@@ -201,7 +201,7 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 				want.From = next
 				continue
 			}
-			f, err := u.put(ctx, u.newFile(stream, segment.Span{From: want.From, To: last}, s), blocks)
+			f, err := u.put(ctx, newFile(u.dir, stream, segment.Span{From: want.From, To: last}, s), blocks)
 			if err != nil {
 				return err
 			}
@@ -227,8 +227,8 @@ func firstExportable(source Source, stream string, span segment.Span) uint64 {
 }
 
 // newFile describes a file whose content is read from the cluster now.
-func (u *Uploader) newFile(stream string, span segment.Span, s State) chain.File {
-	return chain.File{Cluster: u.dir, Timeline: stream, Kind: chain.History, First: span.From, Last: span.To, Time: s.Now.UTC(), Mark: uint32(s.Erased)}
+func newFile(dir, stream string, span segment.Span, s State) chain.File {
+	return chain.File{Cluster: dir, Timeline: stream, Kind: chain.History, First: span.From, Last: span.To, Time: s.Now.UTC(), Mark: uint32(s.Erased)}
 }
 
 func (u *Uploader) put(ctx context.Context, f chain.File, content []byte) (chain.File, error) {
