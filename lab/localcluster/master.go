@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/taskraft/taskraft/internal/security/localuser"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -57,6 +58,9 @@ func (m *Master) Start() error {
 		"--data-dir", filepath.Join(m.cluster.dir, m.Name),
 		"--grpc-addr", m.GRPC, "--http-addr", m.HTTP,
 	}, membershipFlags, m.cluster.args, m.Args)
+	if _, err := localuser.Self(); err != nil { // a master without a key would not start on this system
+		args = append(args, "--same-user=false")
+	}
 	if m.Bind == "" {
 		args = append(args, "--raft-addr", m.Raft)
 	} else {

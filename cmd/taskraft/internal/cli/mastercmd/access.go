@@ -38,14 +38,8 @@ func (m *masterConfig) accessRows() settings.Table {
 // setUpAccess looks up the process's user for --same-user, and opens the audit log. The caller must
 // call closeAudit when the master stops.
 func (m *masterConfig) setUpAccess(log *slog.Logger) (closeAudit func(), err error) {
-	if m.sameUser || (!m.isSameUserSet && !m.hasClusterKey && !m.insecure) {
-		m.owner, err = localuser.Self()
-	}
-	if err != nil && m.sameUser {
-		return nil, exit.With(exit.Bind, "use a cluster key, or run the master without --same-user", "--same-user: %w", err)
-	}
-	if err != nil {
-		log.Warn("every user of this machine has full access: use a cluster key", "err", err)
+	if err := m.setOwner(localuser.Self); err != nil {
+		return nil, err
 	}
 	if m.auditFile == "" {
 		return func() {}, nil
@@ -60,6 +54,21 @@ func (m *masterConfig) setUpAccess(log *slog.Logger) (closeAudit func(), err err
 			log.Warn("the last lines of the audit log were lost", "err", err)
 		}
 	}, nil
+}
+
+// setOwner restricts a master without a cluster key to the user that self returns, unless it is told not to.
+// It fails on a system that cannot tell users apart, because all of them would have full access.
+func (m *masterConfig) setOwner(self func() (*localuser.Owner, error)) (err error) {
+	isDefault := !m.isSameUserSet && !m.hasClusterKey && !m.insecure
+	if !m.sameUser && !isDefault {
+		return nil
+	}
+	if m.owner, err = self(); err != nil {
+		return exit.With(exit.Bind,
+			"create a key with taskraft key new and add --cluster-key-file, or give every user of this machine full access with --same-user=false",
+			"a master without a cluster key must keep other users out, and cannot here: %w", err)
+	}
+	return nil
 }
 
 // checkCertificate reports a certificate without its key, a key without its certificate, and either
