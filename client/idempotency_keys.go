@@ -26,13 +26,24 @@ func (c *Client) SubmitUntil(ctx context.Context, until time.Time, tasks []Task)
 // after the masters' time has passed the until argument of the key's [Client.SubmitUntil].
 // Otherwise a delayed submit could create a duplicate task.
 func (c *Client) ForgetRequests(ctx context.Context, ids ...string) (time.Time, error) {
-	resp, err := mutate(ctx, c, "forget request ids", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
-		return taskraftv1.NewTaskServiceClient(conn).ForgetRequests(ctx, &taskraftv1.ForgetRequestsRequest{RequestIds: ids, Call: call})
-	})
+	resp, err := c.forgetRequests(ctx, ids)
 	if err != nil {
 		return time.Time{}, err
 	}
 	return resp.GetTime().AsTime(), nil
+}
+
+// ReleaseKeys is like [Client.ForgetRequests], but returns how many of the keys it has freed. A key stays
+// if several queues or kinds use it.
+func (c *Client) ReleaseKeys(ctx context.Context, keys ...string) (released uint64, err error) {
+	resp, err := c.forgetRequests(ctx, keys)
+	return resp.GetForgotten(), err
+}
+
+func (c *Client) forgetRequests(ctx context.Context, ids []string) (*taskraftv1.ForgetRequestsResponse, error) {
+	return mutate(ctx, c, "forget request ids", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
+		return taskraftv1.NewTaskServiceClient(conn).ForgetRequests(ctx, &taskraftv1.ForgetRequestsRequest{RequestIds: ids, Call: call})
+	})
 }
 
 // ReleaseBatches tells the masters that you are done with batches that you have submitted. Both

@@ -93,15 +93,24 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o Res
 	return out, wrapError(op, err, true)
 }
 
-// ResumeCluster ends the pauses of queues, schedules and retention that a restore has added. Pauses
+// ResumeCluster ends the pauses of queues, schedules, timers and retention that a restore has added. Pauses
 // from before the backup, and those set since the restore, stay. It requires feature level 8.
 func (c *Client) ResumeCluster(ctx context.Context) (*taskraftv1.ResumeClusterResponse, error) {
-	var resp *taskraftv1.ResumeClusterResponse
+	return c.resumeCluster(ctx, new(taskraftv1.ResumeClusterRequest))
+}
+
+// PreviewResumeCluster returns how many tasks and dead letters would expire at [Client.ResumeCluster].
+// It changes nothing.
+func (c *Client) PreviewResumeCluster(ctx context.Context) (*taskraftv1.ResumeClusterResponse, error) {
+	return c.resumeCluster(ctx, &taskraftv1.ResumeClusterRequest{ValidateOnly: true})
+}
+
+func (c *Client) resumeCluster(ctx context.Context, req *taskraftv1.ResumeClusterRequest) (resp *taskraftv1.ResumeClusterResponse, _ error) {
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		resp, err = taskraftv1.NewClusterServiceClient(conn).ResumeCluster(ctx, new(taskraftv1.ResumeClusterRequest))
+		resp, err = taskraftv1.NewClusterServiceClient(conn).ResumeCluster(ctx, req)
 		return err
 	})
-	return resp, wrapError("resume the cluster", err, true)
+	return resp, wrapError("resume the cluster", err, !req.GetValidateOnly())
 }
 
 // sendBackup streams the whole backup to one master. first is the stream's opening message, which

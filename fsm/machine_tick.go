@@ -128,8 +128,8 @@ func (m *Machine) HasPendingWork() bool {
 
 // nextDueTask returns the task that is due next. It ignores timeouts at or before skipTimeoutsUpTo.
 func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
-	next, ok := m.tasksByDueTime.First()
-	it, hasTimeout := m.timeouts.firstAfter(skipTimeoutsUpTo)
+	next, ok := m.tasksByDueTime.Next(m.tasksByDueTime.skippedBefore)
+	it, hasTimeout := m.firstTimeoutAfter(skipTimeoutsUpTo)
 	if hasTimeout && (!ok || it.Before(next)) {
 		return it, true
 	}
@@ -156,13 +156,17 @@ func (m *Machine) taskForReadyFastPath(it index.Key) *Task {
 // handleDueTask makes the transition that a task is due for, such as a timeout, an expiry, or
 // becoming Ready.
 func (m *Machine) handleDueTask(it index.Key) {
-	if t := m.taskForReadyFastPath(it); t != nil {
-		m.makeReadyWithoutDecoding(m.cachedQueue(t.Queue), t)
-		return
+	t := m.taskForReadyFastPath(it)
+	isFastPath := t != nil
+	if !isFastPath {
+		t, _ = m.tasks.Get(it.ID)
 	}
-	t, _ := m.tasks.Get(it.ID)
 	q := m.cachedQueue(t.Queue)
 	switch at := t.Expiry(); {
+	case q.areTimersPaused(t):
+		m.skipTimer(t, it)
+	case isFastPath:
+		m.makeReadyWithoutDecoding(q, t)
 	case t.State == Running && t.Broadcast() != nil:
 		m.onBroadcastDeadline(q, t)
 	case t.State == Running:

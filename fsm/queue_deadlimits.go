@@ -66,6 +66,16 @@ func (l deadLimits) expiry(t *Task) int64 { return base.AddTime(t.FinishedAt, l.
 // state. The prediction assumes that a child task expires by its own age. In fact, a child is
 // retained as long as the workflow that started it.
 
+// DeadLoss counts the dead letters that retention removes from the state.
+type DeadLoss struct {
+	Removed  uint64
+	Archived uint64 // those of Removed that the archive takes with their payloads
+}
+
+func (l DeadLoss) plus(other DeadLoss) DeadLoss {
+	return DeadLoss{l.Removed + other.Removed, l.Archived + other.Archived}
+}
+
 // deadAndCancelledLists holds two lists for a queue: its DEAD tasks, and its tasks that were cancelled
 // with a parent.
 type deadAndCancelledLists [2][]deadRecord
@@ -76,10 +86,16 @@ type deadRecord struct {
 	// broadcast.
 	count uint64
 	size  retainedSize
+	// removal is the loss if retention removes this dead letter.
+	removal DeadLoss
 }
 
-func (m *Machine) addDeadLetter(to *deadAndCancelledLists, t *Task, l deadLimits) {
-	r := deadRecord{index.Key{At: l.expiry(t), ID: t.ID}, 1, m.retainedSizeOf(t)}
+func (m *Machine) addDeadLetter(to *deadAndCancelledLists, t *Task, p retentionPolicy, now int64) {
+	expiry := deadLimitsFromSettings(p.settings, p.level).expiry(t)
+	r := deadRecord{index.Key{At: expiry, ID: t.ID}, 1, m.retainedSizeOf(t), DeadLoss{Removed: 1}}
+	if p.archivesWholeTask(t, now) {
+		r.removal.Archived = 1
+	}
 	if t.Broadcast() != nil {
 		for target := range m.Targets(t.ID, 0) {
 			r.count++
@@ -92,7 +108,7 @@ func (m *Machine) addDeadLetter(to *deadAndCancelledLists, t *Task, l deadLimits
 
 // countOverLimits returns how many records retention would delete from each of the two lists at the
 // time now, because they exceed the limits l.
-func (d *deadAndCancelledLists) countOverLimits(l deadLimits, now int64) (lost [2]uint64) {
+func (d *deadAndCancelledLists) countOverLimits(l deadLimits, now int64) (lost [2]DeadLoss) {
 	for i, list := range d {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.ID, a.ID)) })
 		var count uint64
@@ -105,64 +121,108 @@ func (d *deadAndCancelledLists) countOverLimits(l deadLimits, now int64) (lost [
 			count += r.count
 			trailingOversize = trailingOversize && !l.maxBytes.allows(r.size)
 			if trailingOversize {
-				lost[i]++
+				lost[i] = lost[i].plus(r.removal)
 				continue
 			}
 			size = size.plus(r.size)
 			if count > l.maxCount || !l.maxBytes.allows(size) || r.At <= now {
-				lost[i]++
+				lost[i] = lost[i].plus(r.removal)
 			}
 		}
 	}
 	return lost
 }
 
-// DeadLossOfQueue returns how many dead letters retention would delete if the SetQueue were applied
+// DeadLossOfQueue returns the dead letters that retention would remove if the SetQueue were applied
 // at the time now.
-func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
+func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) DeadLoss {
 	q := m.queueStates[queueName(c.GetQueue())]
 	if q == nil {
-		return 0
+		return DeadLoss{}
 	}
-	before := q.deadLimits()
-	after := deadLimitsFromSettings(mergeSettings(q.rec.settings, c.GetSettings(), c.GetUnset()), m.level)
+	policy := m.retentionPolicyFor(mergeSettings(q.rec.settings, c.GetSettings(), c.GetUnset()))
+	before, after := q.deadLimits(), deadLimitsFromSettings(policy.settings, m.level)
 	if q.rec.retentionPaused {
 		if c.Paused == nil || *c.Paused {
-			return 0
+			return DeadLoss{}
 		}
 	} else if after.maxAge >= before.maxAge && after.maxCount >= before.maxCount && after.maxBytes.covers(before.maxBytes) {
-		return 0
+		return DeadLoss{}
 	}
+	isChanged := func(other *queueState) bool { return other == q }
+	return m.predictDeletionsWithClusterLimit(m.predictQueueLoss(q, policy, now), m.RetainCount(), isChanged, now)
+}
+
+// ShortensDeadLetterAge reports whether the SetQueue lowers the age limit of its queue's dead letters.
+func (m *Machine) ShortensDeadLetterAge(c *fsmpb.SetQueue) bool {
+	settings := new(fsmpb.QueueSettings)
+	if q := m.queueStates[queueName(c.GetQueue())]; q != nil {
+		settings = q.rec.settings
+	}
+	changed := mergeSettings(settings, c.GetSettings(), c.GetUnset())
+	return deadLimitsFromSettings(changed, m.level).maxAge < deadLimitsFromSettings(settings, m.level).maxAge
+}
+
+// DeadLossOfResumption returns the dead letters that retention would remove after a ResumeRestored at the
+// time now.
+func (m *Machine) DeadLossOfResumption(now int64) DeadLoss {
+	var lost [2]DeadLoss
+	for _, name := range m.queues.Keys() {
+		if q := m.queueStates[name]; q.rec.retentionPaused {
+			for i, loss := range m.predictQueueLoss(q, q.policy(), now) {
+				lost[i] = lost[i].plus(loss)
+			}
+		}
+	}
+	return m.predictDeletionsWithClusterLimit(lost, m.RetainCount(), func(*queueState) bool { return true }, now)
+}
+
+// DeadLossOfRetention returns the dead letters that retention would remove after a SetRetention.
+func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) DeadLoss {
+	limit := cmp.Or(c.GetCount(), m.retention.defaultMaxCount())
+	return m.predictDeletionsWithClusterLimit([2]DeadLoss{}, limit, func(*queueState) bool { return false }, m.now)
+}
+
+// predictQueueLoss returns what a queue's own limits would remove from its two lists of dead letters.
+func (m *Machine) predictQueueLoss(q *queueState, p retentionPolicy, now int64) [2]DeadLoss {
 	var dead deadAndCancelledLists
 	for class := deadLetter; class <= cancelledDependent; class++ {
 		for it := range q.retentionLists[class].removalOrder.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)
-			m.addDeadLetter(&dead, t, after)
+			m.addDeadLetter(&dead, t, p, now)
 		}
 	}
-	return m.predictDeletionsWithClusterLimit(dead.countOverLimits(after, now), m.RetainCount(), q)
+	return dead.countOverLimits(deadLimitsFromSettings(p.settings, p.level), now)
 }
 
-// DeadLossOfRetention returns how many dead letters retention would delete after a SetRetention.
-func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
-	return m.predictDeletionsWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
-}
-
-// predictDeletionsWithClusterLimit returns how many dead letters retention would delete, given the
-// cluster-wide limit on records. changed is the queue whose settings change, or nil. queueLoss is
-// how many records that queue's own limits would delete from each of its two lists of dead letters.
+// predictDeletionsWithClusterLimit returns the dead letters that retention would remove, given the
+// cluster-wide limit on records. queueLoss is the result of predictQueueLoss for the queues that change.
 // The records of other queues whose retention is paused count towards the cluster-wide limit, but
-// are not deleted.
-func (m *Machine) predictDeletionsWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
+// are not removed.
+func (m *Machine) predictDeletionsWithClusterLimit(queueLoss [2]DeadLoss, limit uint64, isChanged func(*queueState) bool, now int64) (lost DeadLoss) {
 	for i, class := range [...]recordClass{deadLetter, cancelledDependent} {
-		all, paused := uint64(m.retention.counts[class]), uint64(0)
-		m.queues.Scan(func(name string, rec *queueRecord) bool {
-			if rec.retentionPaused && m.queueStates[name] != changed {
-				paused += uint64(m.queueStates[name].retentionLists[class].count)
+		lost = lost.plus(queueLoss[i])
+		all := uint64(m.retention.counts[class])
+		if all-queueLoss[i].Removed <= limit {
+			continue
+		}
+		var paused, unarchived uint64
+		for _, name := range m.queues.Keys() {
+			q := m.queueStates[name]
+			if q.rec.retentionPaused && !isChanged(q) {
+				paused += uint64(q.retentionLists[class].count)
+				continue
 			}
-			return all > limit
-		})
-		lost += max(queueLoss[i], all-min(all, max(limit, paused)))
+			for it := range q.retentionLists[class].removalOrder.From(index.Key{}) {
+				if !q.policy().archivesWholeTask(m.tasks.Head(it.ID), now) {
+					unarchived++
+				}
+			}
+		}
+		// Assume the worst: that the limit first removes the records that the archive does not take.
+		remaining := all - queueLoss[i].Removed
+		excess := remaining - min(remaining, max(limit, paused))
+		lost = lost.plus(DeadLoss{Removed: excess, Archived: excess - min(excess, unarchived)})
 	}
 	return lost
 }
@@ -181,14 +241,14 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 			if dead[t.Queue] == nil {
 				dead[t.Queue] = new(deadAndCancelledLists)
 			}
-			m.addDeadLetter(dead[t.Queue], t, deadLimitsFromSettings(m.queueStates[t.Queue].rec.settings, level))
+			m.addDeadLetter(dead[t.Queue], t, retentionPolicy{settings: m.queueStates[t.Queue].rec.settings, level: level}, now)
 		}
 	}
 	lost := make(map[string]uint64)
 	for name, d := range dead { // order-free: each queue has its own count
 		if rec := m.queueStates[name].rec; !rec.retentionPaused {
-			if n := d.countOverLimits(deadLimitsFromSettings(rec.settings, level), now); n[0]+n[1] > 0 {
-				lost[name] = n[0] + n[1]
+			if n := d.countOverLimits(deadLimitsFromSettings(rec.settings, level), now); n[0].Removed+n[1].Removed > 0 {
+				lost[name] = n[0].Removed + n[1].Removed
 			}
 		}
 	}

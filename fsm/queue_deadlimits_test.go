@@ -5,6 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -62,6 +63,9 @@ func TestUpgradeKeepsWhatTheQueueAllowed(t *testing.T) {
 func TestDeadLossIsPredicted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newMachineAtLevel(t, rapid.Uint32Range(3, Level).Draw(t, "level"))
+		if w.m.atLevel(feature.Archive) && rapid.Bool().Draw(t, "archive") {
+			w.apply(archiveCmd(rapid.Int64Range(Hour, 2*oneDay).Draw(t, "period")))
+		}
 		for range 12 {
 			w.addDead(1, rapid.IntRange(0, 50).Draw(t, "size"))
 			w.advance(rapid.Int64Range(0, 2).Draw(t, "hours") * Hour)
@@ -71,14 +75,15 @@ func TestDeadLossIsPredicted(t *testing.T) {
 			Retain: age.Draw(t, "retain"), RetainDead: age.Draw(t, "retain_dead"),
 			RetainDeadCount: rapid.Ptr(rapid.Uint64Max(14), true).Draw(t, "count"), RetainDeadBytes: rapid.Ptr(rapid.Uint64Max(400), true).Draw(t, "bytes"),
 		}})
+		w.apply(tickCmd()) // the state machine's time catches up
 		predicted := w.m.DeadLossOfQueue(c.GetSetQueue(), w.now)
 		if rapid.Bool().Draw(t, "over all queues") {
 			c = retentionCmd(rapid.Uint64Max(14).Draw(t, "limit"))
 			predicted = w.m.DeadLossOfRetention(c.GetSetRetention())
 		}
 		w.apply(c, tickCmd())
-		if 12-w.deadCount() != int(predicted) {
-			t.Fatalf("%d were deleted, and %d predicted", 12-w.deadCount(), predicted)
+		if got := (DeadLoss{uint64(12 - w.deadCount()), w.m.archive.Counts[SeriesFailed]}); got != predicted {
+			t.Fatalf("the loss is %+v, and %+v was predicted", got, predicted)
 		}
 	})
 }
@@ -89,9 +94,9 @@ func TestDeadLossWithPausedQueues(t *testing.T) {
 	w.addDead(5, 0)
 	w.m.Rebase(RebasePoint{Index: w.index, Term: 1, Now: w.now, Level: Level, Paused: true})
 	limit, resume := retentionCmd(3), &fsmpb.SetQueue{Paused: new(false)}
-	byLimit := w.m.DeadLossOfRetention(limit.GetSetRetention())
+	byLimit := w.m.DeadLossOfRetention(limit.GetSetRetention()).Removed
 	w.apply(limit, tickCmd())
-	byResume := w.m.DeadLossOfQueue(resume, w.now)
+	byResume := w.m.DeadLossOfQueue(resume, w.now).Removed
 	w.apply(queueCmd(resume), tickCmd())
 	if byLimit != 0 || byResume != 3 || w.deadCount() != 2 {
 		t.Errorf("predicted %d for the limit and %d for the resume, and %d are left; want 0, 3 and 2", byLimit, byResume, w.deadCount())
@@ -114,9 +119,9 @@ func TestPausedRestorePausesRetention(t *testing.T) {
 		t.Fatalf("%d of 3 dead letters while the queue is paused, or one has an expiry", w.deadCount())
 	}
 	resume := &fsmpb.SetQueue{Paused: new(false)}
-	all := w.m.DeadLossOfQueue(resume, w.now)
+	all := w.m.DeadLossOfQueue(resume, w.now).Removed
 	w.apply(queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{RetainDead: new(30 * oneDay)}}))
-	if one := w.m.DeadLossOfQueue(resume, w.now); all != 3 || one != 1 {
+	if one := w.m.DeadLossOfQueue(resume, w.now).Removed; all != 3 || one != 1 {
 		t.Errorf("a resume would delete %d, and %d with a longer retention; want 3 and 1", all, one)
 	}
 	w.apply(queueCmd(resume), queueCmd(&fsmpb.SetQueue{Paused: new(true)}), tickCmd())

@@ -157,3 +157,8 @@ func (p retentionPolicy) archivesNow(t *Task, now int64) bool {
 	}
 	return period > 0
 }
+
+// archivesWholeTask is like archivesNow, but also requires that the archive keeps the task's payload.
+func (p retentionPolicy) archivesWholeTask(t *Task, now int64) bool {
+	return p.archivesValues() && p.archivesNow(t, now)
+}

@@ -6,6 +6,7 @@ package fsm
 // pauseQueue pauses a queue until resumeAt, or until it is resumed if resumeAt is 0. This replaces
 // the end of an earlier pause.
 func (m *Machine) pauseQueue(q *queueState, resumeAt int64) {
+	m.reviewSkippedTimers(q)
 	rec := m.editQueue(q)
 	rec.isPaused = true
 	rec.isPausedByRestore = false
@@ -15,6 +16,7 @@ func (m *Machine) pauseQueue(q *queueState, resumeAt int64) {
 // resumeQueue ends everything that an operator can end: the queue's pause, the pause of its
 // retention after a restore, and the holds of handlers.
 func (m *Machine) resumeQueue(q *queueState) {
+	m.reviewSkippedTimers(q)
 	rec := m.editQueue(q)
 	rec.isPaused = false
 	rec.isPausedByRestore = false
@@ -27,6 +29,7 @@ func (m *Machine) resumeQueue(q *queueState) {
 // paused stays paused, because it would delete records that nobody has examined yet.
 func (m *Machine) endTimedPause(q *queueState) {
 	m.workBudget--
+	m.reviewSkippedTimers(q)
 	m.editQueue(q).isPaused = q.rec.isPausedByRestore
 	m.setResumeAt(q, 0)
 	m.updateIdle(q)

@@ -103,6 +103,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		UnnamedSubmitted: m.unnamedQueueTotals.submittedCount, UnnamedTrimmed: m.unnamedQueueTotals.removedTaskCount,
 		Locked: m.lock.Locked, LockChanges: m.lock.Changes,
 		RestoreId: []byte(m.restoreID), Restores: m.restoreHistory, Archive: m.archive.toRecord(), Level6From: m.level6UpgradeTime,
+		SkippedTimers: m.tasksByDueTime.skippedToProto(),
 	}
 	m.admission.snapshot(meta)
 	m.deadLetters.snapshot(meta)

@@ -27,7 +27,9 @@ type snapshotLoader struct {
 	// lastTask is the task that was decoded from the last task record. Its ID is 0 until a record
 	// has been read.
 	lastTask *Task
-	lastID   uint64 // ID of the last task that was added
+	// skippedTimers comes from the meta record, and applies after the tasks.
+	skippedTimers *fsmpb.TimerPosition
+	lastID                         uint64 // ID of the last task that was added
 	// tasksWithAttempts holds the tasks that have a fencing token. They are indexed at the end of
 	// the load, in the order of those tokens.
 	tasksWithAttempts    []*Task
@@ -257,6 +259,7 @@ func (l *snapshotLoader) loadMeta(r *fsmpb.Meta) error {
 	m.lock = Lock{r.Locked, r.LockChanges}
 	m.restoreID = string(r.RestoreId)
 	m.level6UpgradeTime = r.Level6From
+	l.skippedTimers = r.SkippedTimers
 
 	m.admission.loadMeta(r)
 	m.batches.loadMeta(r)
@@ -381,6 +384,7 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	}
 	l.m.tasksByDueTime.sorterDuringLoad.mergeInto(&l.m.tasksByDueTime.Sorted)
 	l.m.tasksByDueTime.sorterDuringLoad = nil
+	l.m.tasksByDueTime.loadSkipped(l.skippedTimers)
 	for _, s := range l.m.stores() {
 		s.FinishLoad()
 	}

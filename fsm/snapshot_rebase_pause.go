@@ -57,6 +57,7 @@ func (m *Machine) resumeRestored() Result {
 		if !q.rec.isPausedByRestore && !q.rec.retentionPaused {
 			continue
 		}
+		m.reviewSkippedTimers(q)
 		rec := m.editQueue(q)
 		if rec.isPausedByRestore && rec.resumeAt == 0 { // otherwise a timed pause of the backup has yet to end
 			rec.isPaused = false

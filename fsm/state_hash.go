@@ -87,5 +87,6 @@ func (m *Machine) Hash() uint64 {
 	if parts, owners := m.archive.Counts[SeriesValues], m.blobs.refsFromArchivedTasks.byBlob.Len(); parts > 0 || owners > 0 {
 		h = h.Word(parts).Word(uint64(owners))
 	}
+	h = m.tasksByDueTime.addToHash(h)
 	return uint64(h)
 }

@@ -203,6 +203,9 @@ func (m *Machine) updateOptionalFeatureIndexes(old, t *Task) {
 type dueIndex struct {
 	index.Sorted
 	sorterDuringLoad *dueTimeSorter // set while a snapshot is being read
+	// skippedBefore is replicated, and used only in Machine.tasksByDueTime. Ticks have skipped all
+	// earlier timers (see task_timers_paused.go).
+	skippedBefore index.Key
 }
 
 // dueIndexFor returns the due index that t belongs in.
@@ -220,7 +223,11 @@ func (x *dueIndex) add(at int64, id uint64) {
 	case x.sorterDuringLoad != nil:
 		x.sorterDuringLoad.add(at, id)
 	default:
-		x.Sorted.Add(index.Key{At: at, ID: id})
+		key := index.Key{At: at, ID: id}
+		x.Sorted.Add(key)
+		if key.Before(x.skippedBefore) {
+			x.skippedBefore = key
+		}
 	}
 }
 

@@ -94,7 +94,7 @@ func (m *Machine) applyBulkCancelsBeforeReplace(specs []*fsmpb.TaskSpec) {
 		for _, t := range append(m.olderVersionsOf(spec), m.holderToReplace(spec)) {
 			switch {
 			case t == nil || !t.IsPending() || m.sweeps.pendingCancellation(t.ID) == 0:
-			case t.HasExpired(m.now):
+			case t.HasExpired(m.now) && !m.queueStates[t.Queue].areTimersPaused(t):
 				m.expireTask(m.queueStates[t.Queue], t)
 			default:
 				m.applyPendingCancellation(m.queueStates[t.Queue], t)

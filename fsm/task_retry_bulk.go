@@ -87,12 +87,20 @@ func (m *Machine) resumesWithCaller(t *Task, deadRetry *fsmpb.DeadRetry) bool {
 // BulkRetryCovers reports whether a bulk retry that has begun at the time start applies to the archived task t.
 // It does if only a limit on counts or bytes has removed t from the state, and t is not stale.
 func (m *Machine) BulkRetryCovers(t *Task, start int64) bool {
+	return t.FinishedAt <= start && m.RetentionEnd(t, nil) > start && !m.isStale(t)
+}
+
+// RetentionEnd returns when the finished task t reaches its age limit, after a change of its queue's
+// settings, which may be nil.
+func (m *Machine) RetentionEnd(t *Task, change *fsmpb.SetQueue) int64 {
 	settings := new(fsmpb.QueueSettings)
 	if q := m.queueStates[t.Queue]; q != nil {
 		settings = q.rec.settings
 	}
-	expiry := base.AddTime(t.FinishedAt, m.retentionPolicyFor(settings).ageLimit(t.Options, classifyFinish(t)))
-	return t.FinishedAt <= start && expiry > start && !m.isStale(t)
+	if change != nil {
+		settings = mergeSettings(settings, change.GetSettings(), change.GetUnset())
+	}
+	return base.AddTime(t.FinishedAt, m.retentionPolicyFor(settings).ageLimit(t.Options, classifyFinish(t)))
 }
 
 // MatchingIDs returns the IDs of the tasks that match a filter, in ascending order. It reads no task.

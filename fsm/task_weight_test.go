@@ -46,7 +46,7 @@ func TestDefaultLimitsKeepLargeDeadLetters(t *testing.T) {
 	}
 	w.wantDead(n)
 	limit := &fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{RetainDeadBytes: new(uint64(DefaultRetainBytes))}}
-	if lost := w.m.DeadLossOfQueue(limit, w.now); lost != 1 {
+	if lost := w.m.DeadLossOfQueue(limit, w.now).Removed; lost != 1 {
 		t.Errorf("a limit is predicted to delete %d dead letters, want 1", lost)
 	}
 	w.do(queueCmd(limit))

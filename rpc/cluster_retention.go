@@ -41,7 +41,10 @@ func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionR
 		out.BlobBytes = uint64(m.BlobUsage().Limit)
 		out.Warnings = clusterRetentionWarnings(m, set)
 		if set.BlobBytes == nil {
-			out.DeadLettersDeleted = m.DeadLossOfRetention(set)
+			loss := m.DeadLossOfRetention(set)
+			out.DeadLettersDeleted = loss.Removed
+			out.DeadLettersArchived = loss.Archived
+			out.Warnings = append(out.Warnings, archivingWarnings("the cluster", loss)...)
 		}
 	}); err != nil {
 		return nil, s.toStatus(err)

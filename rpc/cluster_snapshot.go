@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/fault"
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -109,9 +110,24 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 var _ io.Reader = (*snapshotReader)(nil)
 
 // ResumeCluster ends the pauses that a restore has added.
-func (s *Server) ResumeCluster(ctx context.Context, _ *taskraftv1.ResumeClusterRequest) (*taskraftv1.ResumeClusterResponse, error) {
+func (s *Server) ResumeCluster(ctx context.Context, req *taskraftv1.ResumeClusterRequest) (*taskraftv1.ResumeClusterResponse, error) {
 	if !s.hasFeatureLevel(ctx, feature.RestorePauses) {
 		return nil, featureLevelError(feature.RestorePauses, "resuming a restored cluster")
+	}
+	out, now := new(taskraftv1.ResumeClusterResponse), s.node.Now()
+	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		loss := m.DeadLossOfResumption(now)
+		out.DeadLettersDeleted = loss.Removed
+		out.DeadLettersArchived = loss.Archived
+	})
+	if err == nil {
+		out.ExpiredTasks, err = s.forecastExpiries(ctx, "", now)
+	}
+	if err != nil {
+		return nil, s.toStatus(err)
+	}
+	if req.GetValidateOnly() {
+		return out, nil
 	}
 	cmd := newCommand(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_ResumeRestored{ResumeRestored: new(fsmpb.ResumeRestored)}
@@ -122,5 +138,7 @@ func (s *Server) ResumeCluster(ctx context.Context, _ *taskraftv1.ResumeClusterR
 	if res.Outcome != fsm.Accepted {
 		return nil, outcomeError(res.Outcome, nil)
 	}
-	return &taskraftv1.ResumeClusterResponse{Queues: res.IDs[0], Schedules: res.IDs[1]}, nil
+	out.Queues = res.IDs[0]
+	out.Schedules = res.IDs[1]
+	return out, nil
 }

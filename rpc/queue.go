@@ -108,6 +108,7 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 	}
 	if q != nil {
 		q.DeadLettersDeleted = before.GetDeadLettersDeleted()
+		q.DeadLettersArchived = before.GetDeadLettersArchived()
 		q.Warnings = before.GetWarnings()
 	}
 	return q, s.position(pos), nil
@@ -118,13 +119,27 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 // current state.
 func (s *Server) previewQueue(ctx context.Context, set *fsmpb.SetQueue, dryRun bool) (*taskraftv1.Queue, *taskraftv1.Position, error) {
 	q, now := &taskraftv1.Queue{Name: set.GetQueue()}, s.node.Now()
+	var shortensAge, resumesTimers bool
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		if current := m.Queue(set.GetQueue()); dryRun && current != nil {
 			q = toAPIQueue(current, m.Presence())
 		}
-		q.DeadLettersDeleted = m.DeadLossOfQueue(set, now)
-		q.Warnings = queueRetentionWarnings(m, set)
+		loss := m.DeadLossOfQueue(set, now)
+		q.DeadLettersDeleted = loss.Removed
+		q.DeadLettersArchived = loss.Archived
+		q.Warnings = append(queueRetentionWarnings(m, set), archivingWarnings("queue "+set.GetQueue(), loss)...)
+		shortensAge = m.ShortensDeadLetterAge(set)
+		resumesTimers = set.Paused != nil && !set.GetPaused() && m.HasPausedTimers(set.GetQueue())
 	})
+	var warnings []string
+	if err == nil && shortensAge {
+		warnings, err = s.evictedExpiryWarnings(ctx, set, now)
+		q.Warnings = append(q.Warnings, warnings...)
+	}
+	if err == nil && resumesTimers {
+		warnings, err = s.taskExpiryWarnings(ctx, set.GetQueue(), now)
+		q.Warnings = append(q.Warnings, warnings...)
+	}
 	if err != nil {
 		return nil, nil, s.toStatus(err)
 	}

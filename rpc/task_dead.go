@@ -139,7 +139,7 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count) + evicted, Position: s.position(pos), Warnings: warnings}, nil
 }
 
-// forecastPageSize is how many DEAD tasks forecastDead examines in one read of the state, so that
+// forecastPageSize is how many tasks a forecast examines in one read of the state, so that
 // it holds the state's lock only briefly.
 const forecastPageSize = 256
 

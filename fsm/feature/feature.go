@@ -145,5 +145,6 @@ const (
 	KeptKeys       = 8 // a deletion leaves the task's idempotency key
 	KnownChildren  = 8 // a workflow that succeeds records the child tasks that it leaves unfinished
 	RestorePauses  = 8 // one command ends the pauses that a restore has added
+	PausedTimers   = 8 // no timer of a task fires while a restore pauses its queue
 	UnarchivedKeys = 8 // a unique key is noted if the archive will lack its task, but not that task's neighbours
 )

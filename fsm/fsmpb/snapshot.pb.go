@@ -93,6 +93,8 @@ type Meta struct {
 	Exhausted     bool            `protobuf:"varint,181,opt,name=exhausted,proto3" json:"exhausted,omitempty"`                             // Tick.exhausted
 	StartCeilings []*QueueCeiling `protobuf:"bytes,182,rep,name=start_ceilings,json=startCeilings,proto3" json:"start_ceilings,omitempty"` // sorted by queue
 	StartHolds    []*StartHold    `protobuf:"bytes,183,rep,name=start_holds,json=startHolds,proto3" json:"start_holds,omitempty"`          // sorted by queue
+	// Level 8: ticks have skipped the timers before this position, because a restore has paused their queues.
+	SkippedTimers *TimerPosition `protobuf:"bytes,190,opt,name=skipped_timers,json=skippedTimers,proto3" json:"skipped_timers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,6 +451,66 @@ func (x *Meta) GetStartHolds() []*StartHold {
 	return nil
 }
 
+func (x *Meta) GetSkippedTimers() *TimerPosition {
+	if x != nil {
+		return x.SkippedTimers
+	}
+	return nil
+}
+
+// TimerPosition is a position in a list of tasks that is sorted by due time and id.
+type TimerPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            int64                  `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`
+	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimerPosition) Reset() {
+	*x = TimerPosition{}
+	mi := &file_snapshot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimerPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimerPosition) ProtoMessage() {}
+
+func (x *TimerPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimerPosition.ProtoReflect.Descriptor instead.
+func (*TimerPosition) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TimerPosition) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *TimerPosition) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
 // QueueCeiling is the size up to which a queue may grow while the leader is low on disk or memory.
 // In Meta.ceilings it limits growth through follow-ups, and in Meta.start_ceilings growth through
 // the queue's own attempts.
@@ -462,7 +524,7 @@ type QueueCeiling struct {
 
 func (x *QueueCeiling) Reset() {
 	*x = QueueCeiling{}
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +536,7 @@ func (x *QueueCeiling) String() string {
 func (*QueueCeiling) ProtoMessage() {}
 
 func (x *QueueCeiling) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +549,7 @@ func (x *QueueCeiling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCeiling.ProtoReflect.Descriptor instead.
 func (*QueueCeiling) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{1}
+	return file_snapshot_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *QueueCeiling) GetQueue() string {
@@ -516,7 +578,7 @@ type QueueHold struct {
 
 func (x *QueueHold) Reset() {
 	*x = QueueHold{}
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +590,7 @@ func (x *QueueHold) String() string {
 func (*QueueHold) ProtoMessage() {}
 
 func (x *QueueHold) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +603,7 @@ func (x *QueueHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHold.ProtoReflect.Descriptor instead.
 func (*QueueHold) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *QueueHold) GetQueue() string {
@@ -572,7 +634,7 @@ type StartHold struct {
 
 func (x *StartHold) Reset() {
 	*x = StartHold{}
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -584,7 +646,7 @@ func (x *StartHold) String() string {
 func (*StartHold) ProtoMessage() {}
 
 func (x *StartHold) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -597,7 +659,7 @@ func (x *StartHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartHold.ProtoReflect.Descriptor instead.
 func (*StartHold) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StartHold) GetQueue() string {
@@ -647,7 +709,7 @@ type RoomPlace struct {
 
 func (x *RoomPlace) Reset() {
 	*x = RoomPlace{}
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +721,7 @@ func (x *RoomPlace) String() string {
 func (*RoomPlace) ProtoMessage() {}
 
 func (x *RoomPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +734,7 @@ func (x *RoomPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomPlace.ProtoReflect.Descriptor instead.
 func (*RoomPlace) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RoomPlace) GetQueue() string {
@@ -715,7 +777,7 @@ type Relisting struct {
 
 func (x *Relisting) Reset() {
 	*x = Relisting{}
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +789,7 @@ func (x *Relisting) String() string {
 func (*Relisting) ProtoMessage() {}
 
 func (x *Relisting) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +802,7 @@ func (x *Relisting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relisting.ProtoReflect.Descriptor instead.
 func (*Relisting) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Relisting) GetBatch() uint64 {
@@ -814,7 +876,7 @@ type DeferralRecord struct {
 
 func (x *DeferralRecord) Reset() {
 	*x = DeferralRecord{}
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +888,7 @@ func (x *DeferralRecord) String() string {
 func (*DeferralRecord) ProtoMessage() {}
 
 func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +901,7 @@ func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeferralRecord.ProtoReflect.Descriptor instead.
 func (*DeferralRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeferralRecord) GetWhat() *Deferral {
@@ -898,7 +960,7 @@ type RestoreRecord struct {
 
 func (x *RestoreRecord) Reset() {
 	*x = RestoreRecord{}
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +972,7 @@ func (x *RestoreRecord) String() string {
 func (*RestoreRecord) ProtoMessage() {}
 
 func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +985,7 @@ func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecord.ProtoReflect.Descriptor instead.
 func (*RestoreRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RestoreRecord) GetAt() int64 {
@@ -971,7 +1033,7 @@ type ArchiveRecord struct {
 
 func (x *ArchiveRecord) Reset() {
 	*x = ArchiveRecord{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1045,7 @@ func (x *ArchiveRecord) String() string {
 func (*ArchiveRecord) ProtoMessage() {}
 
 func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1058,7 @@ func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecord.ProtoReflect.Descriptor instead.
 func (*ArchiveRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ArchiveRecord) GetRetain() int64 {
@@ -1071,7 +1133,7 @@ type ValueOwner struct {
 
 func (x *ValueOwner) Reset() {
 	*x = ValueOwner{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1145,7 @@ func (x *ValueOwner) String() string {
 func (*ValueOwner) ProtoMessage() {}
 
 func (x *ValueOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1158,7 @@ func (x *ValueOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValueOwner.ProtoReflect.Descriptor instead.
 func (*ValueOwner) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ValueOwner) GetBlob() string {
@@ -1153,7 +1215,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1227,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1240,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Erasure) GetTask() uint64 {
@@ -1244,7 +1306,7 @@ type ArchivedTasks struct {
 
 func (x *ArchivedTasks) Reset() {
 	*x = ArchivedTasks{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +1318,7 @@ func (x *ArchivedTasks) String() string {
 func (*ArchivedTasks) ProtoMessage() {}
 
 func (x *ArchivedTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +1331,7 @@ func (x *ArchivedTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedTasks.ProtoReflect.Descriptor instead.
 func (*ArchivedTasks) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ArchivedTasks) GetTasks() []*ArchivedTask {
@@ -1303,7 +1365,7 @@ type ArchivedTask struct {
 
 func (x *ArchivedTask) Reset() {
 	*x = ArchivedTask{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1377,7 @@ func (x *ArchivedTask) String() string {
 func (*ArchivedTask) ProtoMessage() {}
 
 func (x *ArchivedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1390,7 @@ func (x *ArchivedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedTask.ProtoReflect.Descriptor instead.
 func (*ArchivedTask) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ArchivedTask) GetNumber() uint64 {
@@ -1363,7 +1425,7 @@ type TokenRecord struct {
 
 func (x *TokenRecord) Reset() {
 	*x = TokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1437,7 @@ func (x *TokenRecord) String() string {
 func (*TokenRecord) ProtoMessage() {}
 
 func (x *TokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1450,7 @@ func (x *TokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRecord.ProtoReflect.Descriptor instead.
 func (*TokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TokenRecord) GetNumber() uint64 {
@@ -1462,7 +1524,7 @@ type RemovedTokenRecord struct {
 
 func (x *RemovedTokenRecord) Reset() {
 	*x = RemovedTokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1536,7 @@ func (x *RemovedTokenRecord) String() string {
 func (*RemovedTokenRecord) ProtoMessage() {}
 
 func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1549,7 @@ func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedTokenRecord.ProtoReflect.Descriptor instead.
 func (*RemovedTokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemovedTokenRecord) GetName() string {
@@ -1558,7 +1620,7 @@ type DeadRetry struct {
 
 func (x *DeadRetry) Reset() {
 	*x = DeadRetry{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1632,7 @@ func (x *DeadRetry) String() string {
 func (*DeadRetry) ProtoMessage() {}
 
 func (x *DeadRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1645,7 @@ func (x *DeadRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRetry.ProtoReflect.Descriptor instead.
 func (*DeadRetry) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeadRetry) GetWhat() *RetryDead {
@@ -1652,7 +1714,7 @@ type EndedFence struct {
 
 func (x *EndedFence) Reset() {
 	*x = EndedFence{}
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1726,7 @@ func (x *EndedFence) String() string {
 func (*EndedFence) ProtoMessage() {}
 
 func (x *EndedFence) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1739,7 @@ func (x *EndedFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedFence.ProtoReflect.Descriptor instead.
 func (*EndedFence) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EndedFence) GetFence() uint64 {
@@ -1757,7 +1819,7 @@ type SupersededResult struct {
 
 func (x *SupersededResult) Reset() {
 	*x = SupersededResult{}
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1831,7 @@ func (x *SupersededResult) String() string {
 func (*SupersededResult) ProtoMessage() {}
 
 func (x *SupersededResult) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1844,7 @@ func (x *SupersededResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededResult.ProtoReflect.Descriptor instead.
 func (*SupersededResult) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SupersededResult) GetFence() uint64 {
@@ -1943,7 +2005,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2017,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2030,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskRecord) GetId() uint64 {
@@ -2697,7 +2759,7 @@ type StepRecord struct {
 
 func (x *StepRecord) Reset() {
 	*x = StepRecord{}
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2771,7 @@ func (x *StepRecord) String() string {
 func (*StepRecord) ProtoMessage() {}
 
 func (x *StepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2784,7 @@ func (x *StepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRecord.ProtoReflect.Descriptor instead.
 func (*StepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StepRecord) GetKind() uint32 {
@@ -2903,7 +2965,7 @@ type KeptRecord struct {
 
 func (x *KeptRecord) Reset() {
 	*x = KeptRecord{}
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +2977,7 @@ func (x *KeptRecord) String() string {
 func (*KeptRecord) ProtoMessage() {}
 
 func (x *KeptRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +2990,7 @@ func (x *KeptRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptRecord.ProtoReflect.Descriptor instead.
 func (*KeptRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KeptRecord) GetFence() uint64 {
@@ -3042,7 +3104,7 @@ type WaitRecord struct {
 
 func (x *WaitRecord) Reset() {
 	*x = WaitRecord{}
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3116,7 @@ func (x *WaitRecord) String() string {
 func (*WaitRecord) ProtoMessage() {}
 
 func (x *WaitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3129,7 @@ func (x *WaitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRecord.ProtoReflect.Descriptor instead.
 func (*WaitRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WaitRecord) GetKind() uint32 {
@@ -3181,7 +3243,7 @@ type BatchRecord struct {
 
 func (x *BatchRecord) Reset() {
 	*x = BatchRecord{}
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3255,7 @@ func (x *BatchRecord) String() string {
 func (*BatchRecord) ProtoMessage() {}
 
 func (x *BatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3268,7 @@ func (x *BatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRecord.ProtoReflect.Descriptor instead.
 func (*BatchRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BatchRecord) GetId() uint64 {
@@ -3390,7 +3452,7 @@ type ChunkRecord struct {
 
 func (x *ChunkRecord) Reset() {
 	*x = ChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3402,7 +3464,7 @@ func (x *ChunkRecord) String() string {
 func (*ChunkRecord) ProtoMessage() {}
 
 func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3415,7 +3477,7 @@ func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkRecord.ProtoReflect.Descriptor instead.
 func (*ChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChunkRecord) GetBatch() uint64 {
@@ -3463,7 +3525,7 @@ type ReleaseRecord struct {
 
 func (x *ReleaseRecord) Reset() {
 	*x = ReleaseRecord{}
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3475,7 +3537,7 @@ func (x *ReleaseRecord) String() string {
 func (*ReleaseRecord) ProtoMessage() {}
 
 func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3488,7 +3550,7 @@ func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRecord.ProtoReflect.Descriptor instead.
 func (*ReleaseRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReleaseRecord) GetParent() uint64 {
@@ -3549,7 +3611,7 @@ type BroadcastRecord struct {
 
 func (x *BroadcastRecord) Reset() {
 	*x = BroadcastRecord{}
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +3623,7 @@ func (x *BroadcastRecord) String() string {
 func (*BroadcastRecord) ProtoMessage() {}
 
 func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +3636,7 @@ func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRecord.ProtoReflect.Descriptor instead.
 func (*BroadcastRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BroadcastRecord) GetSpec() *BroadcastSpec {
@@ -3644,7 +3706,7 @@ type TargetRecord struct {
 
 func (x *TargetRecord) Reset() {
 	*x = TargetRecord{}
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3718,7 @@ func (x *TargetRecord) String() string {
 func (*TargetRecord) ProtoMessage() {}
 
 func (x *TargetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3731,7 @@ func (x *TargetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetRecord.ProtoReflect.Descriptor instead.
 func (*TargetRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TargetRecord) GetBroadcast() uint64 {
@@ -3731,7 +3793,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3743,7 +3805,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3756,7 +3818,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QueueRecord) GetName() string {
@@ -3933,7 +3995,7 @@ type HandlerHoldRecord struct {
 
 func (x *HandlerHoldRecord) Reset() {
 	*x = HandlerHoldRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3945,7 +4007,7 @@ func (x *HandlerHoldRecord) String() string {
 func (*HandlerHoldRecord) ProtoMessage() {}
 
 func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3958,7 +4020,7 @@ func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandlerHoldRecord.ProtoReflect.Descriptor instead.
 func (*HandlerHoldRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HandlerHoldRecord) GetKey() string {
@@ -4001,7 +4063,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4013,7 +4075,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4026,7 +4088,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -4060,7 +4122,7 @@ type KeyTimeRecord struct {
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4134,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4147,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -4152,7 +4214,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4164,7 +4226,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4177,7 +4239,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -4473,7 +4535,7 @@ type StuckHandlerRecord struct {
 
 func (x *StuckHandlerRecord) Reset() {
 	*x = StuckHandlerRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4485,7 +4547,7 @@ func (x *StuckHandlerRecord) String() string {
 func (*StuckHandlerRecord) ProtoMessage() {}
 
 func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4498,7 +4560,7 @@ func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckHandlerRecord.ProtoReflect.Descriptor instead.
 func (*StuckHandlerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StuckHandlerRecord) GetFence() uint64 {
@@ -4541,7 +4603,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4553,7 +4615,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4566,7 +4628,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -4604,7 +4666,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4678,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4691,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -4691,7 +4753,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4765,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4778,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4779,7 +4841,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4791,7 +4853,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4804,7 +4866,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -4840,7 +4902,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +4914,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +4927,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -4909,7 +4971,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +4983,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +4996,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{38}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -4981,7 +5043,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4993,7 +5055,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5006,7 +5068,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{39}
+	return file_snapshot_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -5065,7 +5127,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5077,7 +5139,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5090,7 +5152,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{40}
+	return file_snapshot_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -5376,7 +5438,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5388,7 +5450,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5401,7 +5463,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{41}
+	return file_snapshot_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -5480,7 +5542,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5492,7 +5554,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5505,7 +5567,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{42}
+	return file_snapshot_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -5646,7 +5708,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5658,7 +5720,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5671,7 +5733,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{43}
+	return file_snapshot_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -6020,7 +6082,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6032,7 +6094,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6045,7 +6107,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{44}
+	return file_snapshot_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -6118,7 +6180,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6130,7 +6192,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6143,7 +6205,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{45}
+	return file_snapshot_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -6183,7 +6245,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6257,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6270,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{46}
+	return file_snapshot_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -6260,7 +6322,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6272,7 +6334,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6285,7 +6347,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{47}
+	return file_snapshot_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -6332,7 +6394,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6344,7 +6406,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6357,7 +6419,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{48}
+	return file_snapshot_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -6423,7 +6485,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6497,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6510,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{49}
+	return file_snapshot_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -6484,7 +6546,7 @@ type BlobsRecord struct {
 
 func (x *BlobsRecord) Reset() {
 	*x = BlobsRecord{}
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6496,7 +6558,7 @@ func (x *BlobsRecord) String() string {
 func (*BlobsRecord) ProtoMessage() {}
 
 func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6509,7 +6571,7 @@ func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRecord.ProtoReflect.Descriptor instead.
 func (*BlobsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{50}
+	return file_snapshot_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BlobsRecord) GetPayload() string {
@@ -6553,7 +6615,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6565,7 +6627,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6578,7 +6640,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{51}
+	return file_snapshot_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BlobRecord) GetUpload() uint64 {
@@ -6662,7 +6724,7 @@ type BlobChunkRecord struct {
 
 func (x *BlobChunkRecord) Reset() {
 	*x = BlobChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[52]
+	mi := &file_snapshot_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6674,7 +6736,7 @@ func (x *BlobChunkRecord) String() string {
 func (*BlobChunkRecord) ProtoMessage() {}
 
 func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[52]
+	mi := &file_snapshot_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6687,7 +6749,7 @@ func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobChunkRecord.ProtoReflect.Descriptor instead.
 func (*BlobChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{52}
+	return file_snapshot_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BlobChunkRecord) GetId() uint64 {
@@ -6708,7 +6770,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xfc\r\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xc1\x0e\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -6769,7 +6831,11 @@ const file_snapshot_proto_rawDesc = "" +
 	"\texhausted\x18\xb5\x01 \x01(\bR\texhausted\x12B\n" +
 	"\x0estart_ceilings\x18\xb6\x01 \x03(\v2\x1a.taskraft.fsm.QueueCeilingR\rstartCeilings\x129\n" +
 	"\vstart_holds\x18\xb7\x01 \x03(\v2\x17.taskraft.fsm.StartHoldR\n" +
-	"startHolds\"8\n" +
+	"startHolds\x12C\n" +
+	"\x0eskipped_timers\x18\xbe\x01 \x01(\v2\x1b.taskraft.fsm.TimerPositionR\rskippedTimers\"3\n" +
+	"\rTimerPosition\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x12\n" +
+	"\x04task\x18\x02 \x01(\x04R\x04task\"8\n" +
 	"\fQueueCeiling\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\"7\n" +
@@ -7434,169 +7500,171 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
-	(*QueueCeiling)(nil),       // 1: taskraft.fsm.QueueCeiling
-	(*QueueHold)(nil),          // 2: taskraft.fsm.QueueHold
-	(*StartHold)(nil),          // 3: taskraft.fsm.StartHold
-	(*RoomPlace)(nil),          // 4: taskraft.fsm.RoomPlace
-	(*Relisting)(nil),          // 5: taskraft.fsm.Relisting
-	(*DeferralRecord)(nil),     // 6: taskraft.fsm.DeferralRecord
-	(*RestoreRecord)(nil),      // 7: taskraft.fsm.RestoreRecord
-	(*ArchiveRecord)(nil),      // 8: taskraft.fsm.ArchiveRecord
-	(*ValueOwner)(nil),         // 9: taskraft.fsm.ValueOwner
-	(*Erasure)(nil),            // 10: taskraft.fsm.Erasure
-	(*ArchivedTasks)(nil),      // 11: taskraft.fsm.ArchivedTasks
-	(*ArchivedTask)(nil),       // 12: taskraft.fsm.ArchivedTask
-	(*TokenRecord)(nil),        // 13: taskraft.fsm.TokenRecord
-	(*RemovedTokenRecord)(nil), // 14: taskraft.fsm.RemovedTokenRecord
-	(*DeadRetry)(nil),          // 15: taskraft.fsm.DeadRetry
-	(*EndedFence)(nil),         // 16: taskraft.fsm.EndedFence
-	(*SupersededResult)(nil),   // 17: taskraft.fsm.SupersededResult
-	(*TaskRecord)(nil),         // 18: taskraft.fsm.TaskRecord
-	(*StepRecord)(nil),         // 19: taskraft.fsm.StepRecord
-	(*KeptRecord)(nil),         // 20: taskraft.fsm.KeptRecord
-	(*WaitRecord)(nil),         // 21: taskraft.fsm.WaitRecord
-	(*BatchRecord)(nil),        // 22: taskraft.fsm.BatchRecord
-	(*ChunkRecord)(nil),        // 23: taskraft.fsm.ChunkRecord
-	(*ReleaseRecord)(nil),      // 24: taskraft.fsm.ReleaseRecord
-	(*BroadcastRecord)(nil),    // 25: taskraft.fsm.BroadcastRecord
-	(*TargetRecord)(nil),       // 26: taskraft.fsm.TargetRecord
-	(*QueueRecord)(nil),        // 27: taskraft.fsm.QueueRecord
-	(*HandlerHoldRecord)(nil),  // 28: taskraft.fsm.HandlerHoldRecord
-	(*RoundsRecord)(nil),       // 29: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 30: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 31: taskraft.fsm.SessionRecord
-	(*StuckHandlerRecord)(nil), // 32: taskraft.fsm.StuckHandlerRecord
-	(*StuckNeedsRecord)(nil),   // 33: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 34: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 35: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 36: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 37: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 38: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 39: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 40: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 41: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 42: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 43: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 44: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 45: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 46: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 47: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 48: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 49: taskraft.fsm.GroupedRecord
-	(*BlobsRecord)(nil),        // 50: taskraft.fsm.BlobsRecord
-	(*BlobRecord)(nil),         // 51: taskraft.fsm.BlobRecord
-	(*BlobChunkRecord)(nil),    // 52: taskraft.fsm.BlobChunkRecord
-	nil,                        // 53: taskraft.fsm.SessionRecord.LabelsEntry
-	nil,                        // 54: taskraft.fsm.SessionRecord.SchedulesEntry
-	(*Issuer)(nil),             // 55: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 56: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 57: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 58: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 59: taskraft.fsm.Label
-	(*Amount)(nil),             // 60: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 61: taskraft.fsm.TaskSpec
-	(*AttemptProgress)(nil),    // 62: taskraft.fsm.AttemptProgress
-	(*BroadcastSpec)(nil),      // 63: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 64: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 65: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 66: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 67: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 68: taskraft.fsm.Change
+	(*TimerPosition)(nil),      // 1: taskraft.fsm.TimerPosition
+	(*QueueCeiling)(nil),       // 2: taskraft.fsm.QueueCeiling
+	(*QueueHold)(nil),          // 3: taskraft.fsm.QueueHold
+	(*StartHold)(nil),          // 4: taskraft.fsm.StartHold
+	(*RoomPlace)(nil),          // 5: taskraft.fsm.RoomPlace
+	(*Relisting)(nil),          // 6: taskraft.fsm.Relisting
+	(*DeferralRecord)(nil),     // 7: taskraft.fsm.DeferralRecord
+	(*RestoreRecord)(nil),      // 8: taskraft.fsm.RestoreRecord
+	(*ArchiveRecord)(nil),      // 9: taskraft.fsm.ArchiveRecord
+	(*ValueOwner)(nil),         // 10: taskraft.fsm.ValueOwner
+	(*Erasure)(nil),            // 11: taskraft.fsm.Erasure
+	(*ArchivedTasks)(nil),      // 12: taskraft.fsm.ArchivedTasks
+	(*ArchivedTask)(nil),       // 13: taskraft.fsm.ArchivedTask
+	(*TokenRecord)(nil),        // 14: taskraft.fsm.TokenRecord
+	(*RemovedTokenRecord)(nil), // 15: taskraft.fsm.RemovedTokenRecord
+	(*DeadRetry)(nil),          // 16: taskraft.fsm.DeadRetry
+	(*EndedFence)(nil),         // 17: taskraft.fsm.EndedFence
+	(*SupersededResult)(nil),   // 18: taskraft.fsm.SupersededResult
+	(*TaskRecord)(nil),         // 19: taskraft.fsm.TaskRecord
+	(*StepRecord)(nil),         // 20: taskraft.fsm.StepRecord
+	(*KeptRecord)(nil),         // 21: taskraft.fsm.KeptRecord
+	(*WaitRecord)(nil),         // 22: taskraft.fsm.WaitRecord
+	(*BatchRecord)(nil),        // 23: taskraft.fsm.BatchRecord
+	(*ChunkRecord)(nil),        // 24: taskraft.fsm.ChunkRecord
+	(*ReleaseRecord)(nil),      // 25: taskraft.fsm.ReleaseRecord
+	(*BroadcastRecord)(nil),    // 26: taskraft.fsm.BroadcastRecord
+	(*TargetRecord)(nil),       // 27: taskraft.fsm.TargetRecord
+	(*QueueRecord)(nil),        // 28: taskraft.fsm.QueueRecord
+	(*HandlerHoldRecord)(nil),  // 29: taskraft.fsm.HandlerHoldRecord
+	(*RoundsRecord)(nil),       // 30: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 31: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 32: taskraft.fsm.SessionRecord
+	(*StuckHandlerRecord)(nil), // 33: taskraft.fsm.StuckHandlerRecord
+	(*StuckNeedsRecord)(nil),   // 34: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 35: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 36: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 37: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 38: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 39: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 40: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 41: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 42: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 43: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 44: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 45: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 46: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 47: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 48: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 49: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 50: taskraft.fsm.GroupedRecord
+	(*BlobsRecord)(nil),        // 51: taskraft.fsm.BlobsRecord
+	(*BlobRecord)(nil),         // 52: taskraft.fsm.BlobRecord
+	(*BlobChunkRecord)(nil),    // 53: taskraft.fsm.BlobChunkRecord
+	nil,                        // 54: taskraft.fsm.SessionRecord.LabelsEntry
+	nil,                        // 55: taskraft.fsm.SessionRecord.SchedulesEntry
+	(*Issuer)(nil),             // 56: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 57: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 58: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 59: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 60: taskraft.fsm.Label
+	(*Amount)(nil),             // 61: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 62: taskraft.fsm.TaskSpec
+	(*AttemptProgress)(nil),    // 63: taskraft.fsm.AttemptProgress
+	(*BroadcastSpec)(nil),      // 64: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 65: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 66: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 67: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 68: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 69: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
-	15, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
-	13, // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
-	14, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	7,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
-	8,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
-	5,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
-	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
-	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
-	4,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	55, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
-	1,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
-	3,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
-	56, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
-	10, // 13: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	9,  // 14: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
-	12, // 15: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
-	12, // 16: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
-	18, // 17: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
-	57, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	58, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	16, // 20: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	17, // 21: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	59, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	59, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	60, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	25, // 25: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	26, // 26: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	61, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	61, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	19, // 29: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	21, // 30: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	21, // 31: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	20, // 32: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
-	6,  // 33: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	50, // 34: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
-	62, // 35: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
-	21, // 36: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	61, // 37: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	61, // 38: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	61, // 39: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	63, // 40: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	64, // 41: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	29, // 42: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	30, // 43: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	28, // 44: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
-	28, // 45: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
-	30, // 46: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	65, // 47: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	53, // 48: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	60, // 49: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	33, // 50: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	32, // 51: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
-	54, // 52: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
-	60, // 53: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	36, // 54: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	66, // 55: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	61, // 56: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	41, // 57: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	41, // 58: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	67, // 59: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	68, // 60: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 61: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	18, // 62: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	27, // 63: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	31, // 64: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	34, // 65: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	35, // 66: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	37, // 67: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	39, // 68: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	42, // 69: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	22, // 70: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	23, // 71: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	24, // 72: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	40, // 73: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	38, // 74: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	51, // 75: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
-	52, // 76: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
-	44, // 77: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	45, // 78: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	46, // 79: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	47, // 80: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	49, // 81: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	18, // 82: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	18, // 83: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	18, // 84: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	85, // [85:85] is the sub-list for method output_type
-	85, // [85:85] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	16, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
+	14, // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
+	15, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
+	8,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
+	9,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
+	6,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
+	2,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
+	3,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
+	5,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
+	56, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	2,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
+	4,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
+	1,  // 12: taskraft.fsm.Meta.skipped_timers:type_name -> taskraft.fsm.TimerPosition
+	57, // 13: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	11, // 14: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	10, // 15: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
+	13, // 16: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
+	13, // 17: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
+	19, // 18: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
+	58, // 19: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	59, // 20: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	17, // 21: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	18, // 22: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	60, // 23: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	60, // 24: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	61, // 25: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	26, // 26: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	27, // 27: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	62, // 28: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	62, // 29: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	20, // 30: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	22, // 31: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	22, // 32: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	21, // 33: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
+	7,  // 34: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
+	51, // 35: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
+	63, // 36: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
+	22, // 37: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	62, // 38: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	62, // 39: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	62, // 40: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	64, // 41: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	65, // 42: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	30, // 43: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	31, // 44: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	29, // 45: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	29, // 46: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	31, // 47: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	66, // 48: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	54, // 49: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	61, // 50: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	34, // 51: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	33, // 52: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
+	55, // 53: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
+	61, // 54: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	37, // 55: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	67, // 56: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	62, // 57: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	42, // 58: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	42, // 59: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	68, // 60: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	69, // 61: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 62: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	19, // 63: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	28, // 64: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	32, // 65: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	35, // 66: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	36, // 67: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	38, // 68: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	40, // 69: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	43, // 70: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	23, // 71: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	24, // 72: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	25, // 73: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	41, // 74: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	39, // 75: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	52, // 76: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	53, // 77: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	45, // 78: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	46, // 79: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	47, // 80: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	48, // 81: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	50, // 82: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	19, // 83: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	19, // 84: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	19, // 85: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	86, // [86:86] is the sub-list for method output_type
+	86, // [86:86] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -7605,7 +7673,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[43].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[44].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -7634,7 +7702,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

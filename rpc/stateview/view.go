@@ -55,12 +55,17 @@ func (v View) Queue(name string) *fsm.Queue {
 // Queues yields the queues, sorted by name.
 func (v View) Queues() iter.Seq[*fsm.Queue] { return v.scope.queues(v.m) }
 
-// DeadLossOfQueue returns how many dead letters a change of a queue would delete.
-func (v View) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
+// DeadLossOfQueue returns the dead letters that a change of a queue would remove.
+func (v View) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) fsm.DeadLoss {
 	if !v.scope.Queue(c.GetQueue()) {
-		return 0
+		return fsm.DeadLoss{}
 	}
 	return v.m.DeadLossOfQueue(c, now)
+}
+
+// ForecastExpiries continues the forecast for the queue f.Queue, and reports whether it is complete.
+func (v View) ForecastExpiries(f *fsm.ExpiryForecast, limit int) (done bool) {
+	return !v.scope.Queue(f.Queue) || !v.m.HasPausedTimers(f.Queue) || v.m.ForecastExpiries(f, limit)
 }
 
 // DeadGroups yields the groups of dead tasks with id > after, in the queues whose errors the caller may read.

@@ -1550,13 +1550,14 @@ func (x *SetRetentionRequest) GetBlobBytes() uint64 {
 }
 
 type SetRetentionResponse struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	RetainCount        uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`                          // The limit now in effect.
-	DeadLettersDeleted uint64                 `protobuf:"varint,130,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"` // How many dead letters retention deletes because of the change.
-	BlobBytes          uint64                 `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`                                // The limit for blobs that is now in effect.
-	Warnings           []string               `protobuf:"bytes,131,rep,name=warnings,proto3" json:"warnings,omitempty"`                                                  // Which finished tasks the change keeps for a shorter time, as text for people.
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	RetainCount         uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`                             // The limit now in effect.
+	DeadLettersDeleted  uint64                 `protobuf:"varint,130,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`    // How many dead letters retention removes because of the change.
+	DeadLettersArchived uint64                 `protobuf:"varint,132,opt,name=dead_letters_archived,json=deadLettersArchived,proto3" json:"dead_letters_archived,omitempty"` // Of these, at least how many the archive keeps with their payloads.
+	BlobBytes           uint64                 `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`                                   // The limit for blobs that is now in effect.
+	Warnings            []string               `protobuf:"bytes,131,rep,name=warnings,proto3" json:"warnings,omitempty"`                                                     // Which finished tasks the change keeps for a shorter time, as text for people.
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *SetRetentionResponse) Reset() {
@@ -1599,6 +1600,13 @@ func (x *SetRetentionResponse) GetRetainCount() uint64 {
 func (x *SetRetentionResponse) GetDeadLettersDeleted() uint64 {
 	if x != nil {
 		return x.DeadLettersDeleted
+	}
+	return 0
+}
+
+func (x *SetRetentionResponse) GetDeadLettersArchived() uint64 {
+	if x != nil {
+		return x.DeadLettersArchived
 	}
 	return 0
 }
@@ -2019,6 +2027,7 @@ func (x *RestoreSnapshotResponse) GetRetentionPaused() bool {
 
 type ResumeClusterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	ValidateOnly  bool                   `protobuf:"varint,1,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the tasks and dead letters that would expire.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2053,12 +2062,23 @@ func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
 	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
+func (x *ResumeClusterRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 type ResumeClusterResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queues        uint64                 `protobuf:"varint,1,opt,name=queues,proto3" json:"queues,omitempty"`       // How many queues were resumed.
-	Schedules     uint64                 `protobuf:"varint,2,opt,name=schedules,proto3" json:"schedules,omitempty"` // How many schedules were resumed.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Queues    uint64                 `protobuf:"varint,1,opt,name=queues,proto3" json:"queues,omitempty"`       // How many queues were resumed.
+	Schedules uint64                 `protobuf:"varint,2,opt,name=schedules,proto3" json:"schedules,omitempty"` // How many schedules were resumed.
+	// How many tasks have passed their deadline or expires_in during the pause. They become DEAD or CANCELLED now.
+	ExpiredTasks        uint64 `protobuf:"varint,3,opt,name=expired_tasks,json=expiredTasks,proto3" json:"expired_tasks,omitempty"`
+	DeadLettersDeleted  uint64 `protobuf:"varint,4,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`    // How many dead letters retention removes now.
+	DeadLettersArchived uint64 `protobuf:"varint,5,opt,name=dead_letters_archived,json=deadLettersArchived,proto3" json:"dead_letters_archived,omitempty"` // Of these, how many the archive keeps with their payloads.
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ResumeClusterResponse) Reset() {
@@ -2101,6 +2121,27 @@ func (x *ResumeClusterResponse) GetQueues() uint64 {
 func (x *ResumeClusterResponse) GetSchedules() uint64 {
 	if x != nil {
 		return x.Schedules
+	}
+	return 0
+}
+
+func (x *ResumeClusterResponse) GetExpiredTasks() uint64 {
+	if x != nil {
+		return x.ExpiredTasks
+	}
+	return 0
+}
+
+func (x *ResumeClusterResponse) GetDeadLettersDeleted() uint64 {
+	if x != nil {
+		return x.DeadLettersDeleted
+	}
+	return 0
+}
+
+func (x *ResumeClusterResponse) GetDeadLettersArchived() uint64 {
+	if x != nil {
+		return x.DeadLettersArchived
 	}
 	return 0
 }
@@ -2616,10 +2657,11 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\x12\"\n" +
 	"\n" +
 	"blob_bytes\x18\x02 \x01(\x04H\x00R\tblobBytes\x88\x01\x01B\r\n" +
-	"\v_blob_bytes\"\xa8\x01\n" +
+	"\v_blob_bytes\"\xdd\x01\n" +
 	"\x14SetRetentionResponse\x12!\n" +
 	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\x121\n" +
-	"\x14dead_letters_deleted\x18\x82\x01 \x01(\x04R\x12deadLettersDeleted\x12\x1d\n" +
+	"\x14dead_letters_deleted\x18\x82\x01 \x01(\x04R\x12deadLettersDeleted\x123\n" +
+	"\x15dead_letters_archived\x18\x84\x01 \x01(\x04R\x13deadLettersArchived\x12\x1d\n" +
 	"\n" +
 	"blob_bytes\x18\x02 \x01(\x04R\tblobBytes\x12\x1b\n" +
 	"\bwarnings\x18\x83\x01 \x03(\tR\bwarnings\"F\n" +
@@ -2650,11 +2692,15 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\rpaused_queues\x18n \x03(\tR\fpausedQueues\x12)\n" +
 	"\x10paused_schedules\x18o \x03(\tR\x0fpausedSchedules\x121\n" +
 	"\x14expired_dead_letters\x18\x82\x01 \x01(\x04R\x12expiredDeadLetters\x12*\n" +
-	"\x10retention_paused\x18\x83\x01 \x01(\bR\x0fretentionPaused\"\x16\n" +
-	"\x14ResumeClusterRequest\"M\n" +
+	"\x10retention_paused\x18\x83\x01 \x01(\bR\x0fretentionPaused\";\n" +
+	"\x14ResumeClusterRequest\x12#\n" +
+	"\rvalidate_only\x18\x01 \x01(\bR\fvalidateOnly\"\xd8\x01\n" +
 	"\x15ResumeClusterResponse\x12\x16\n" +
 	"\x06queues\x18\x01 \x01(\x04R\x06queues\x12\x1c\n" +
-	"\tschedules\x18\x02 \x01(\x04R\tschedules\"\x14\n" +
+	"\tschedules\x18\x02 \x01(\x04R\tschedules\x12#\n" +
+	"\rexpired_tasks\x18\x03 \x01(\x04R\fexpiredTasks\x120\n" +
+	"\x14dead_letters_deleted\x18\x04 \x01(\x04R\x12deadLettersDeleted\x122\n" +
+	"\x15dead_letters_archived\x18\x05 \x01(\x04R\x13deadLettersArchived\"\x14\n" +
 	"\x12WatchLeaderRequest\"+\n" +
 	"\x13GetStateHashRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"s\n" +

@@ -83,7 +83,7 @@ type ClusterServiceClient interface {
 	// RestoreSnapshot restores a backup into this cluster, in which nothing must ever have been
 	// submitted or configured. The leader serves it.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, RestoreSnapshotResponse], error)
-	// ResumeCluster ends the pauses of queues, schedules and retention that a restore has added. Pauses from before
+	// ResumeCluster ends the pauses of queues, schedules, timers and retention that a restore has added. Pauses from before
 	// the backup, and those set since the restore, stay. Needs feature level 8.
 	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
 	// WatchLeader sends the current leader, and then every change of leader or of the masters.
@@ -346,7 +346,7 @@ type ClusterServiceServer interface {
 	// RestoreSnapshot restores a backup into this cluster, in which nothing must ever have been
 	// submitted or configured. The leader serves it.
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, RestoreSnapshotResponse]) error
-	// ResumeCluster ends the pauses of queues, schedules and retention that a restore has added. Pauses from before
+	// ResumeCluster ends the pauses of queues, schedules, timers and retention that a restore has added. Pauses from before
 	// the backup, and those set since the restore, stay. Needs feature level 8.
 	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
 	// WatchLeader sends the current leader, and then every change of leader or of the masters.

@@ -539,12 +539,14 @@ type Queue struct {
 	BlockedKeys     []*BlockedKey `protobuf:"bytes,120,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"`
 	BlockedKeyCount uint64        `protobuf:"varint,121,opt,name=blocked_key_count,json=blockedKeyCount,proto3" json:"blocked_key_count,omitempty"` // The number of all such keys.
 	DeadKeyCount    uint64        `protobuf:"varint,122,opt,name=dead_key_count,json=deadKeyCount,proto3" json:"dead_key_count,omitempty"`          // Of these, the keys whose first task is DEAD. They need an operator.
-	// A paused restore has suspended retention. No record is removed until the queue is resumed.
+	// A paused restore has suspended retention and timers. No record or task expires until the queue is resumed.
 	RetentionPaused bool `protobuf:"varint,130,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"`
-	// Only in the response to an update or a resume: how many dead letters retention deletes because
+	// Only in the response to an update or a resume: how many dead letters retention removes because
 	// of that change.
-	DeadLettersDeleted uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
-	// Only in the response to an update: which finished tasks that change keeps for a shorter time, as text for people.
+	DeadLettersDeleted  uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
+	DeadLettersArchived uint64 `protobuf:"varint,133,opt,name=dead_letters_archived,json=deadLettersArchived,proto3" json:"dead_letters_archived,omitempty"` // Of these, how many the archive keeps with their payloads.
+	// Only in the response to an update or a resume: which tasks that change expires, archives or keeps for a shorter time, as
+	// text for people.
 	Warnings     []string               `protobuf:"bytes,132,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Blobs        []*BlobHolding         `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                                   // The states whose tasks have large values.
 	RequestIds   uint64                 `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`      // Stored idempotency keys that follow the queue's idempotency_window.
@@ -781,6 +783,13 @@ func (x *Queue) GetRetentionPaused() bool {
 func (x *Queue) GetDeadLettersDeleted() uint64 {
 	if x != nil {
 		return x.DeadLettersDeleted
+	}
+	return 0
+}
+
+func (x *Queue) GetDeadLettersArchived() uint64 {
+	if x != nil {
+		return x.DeadLettersArchived
 	}
 	return 0
 }
@@ -2366,7 +2375,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x8a\f\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xbf\f\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -2396,7 +2405,8 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x11blocked_key_count\x18y \x01(\x04R\x0fblockedKeyCount\x12$\n" +
 	"\x0edead_key_count\x18z \x01(\x04R\fdeadKeyCount\x12*\n" +
 	"\x10retention_paused\x18\x82\x01 \x01(\bR\x0fretentionPaused\x121\n" +
-	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeleted\x12\x1b\n" +
+	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeleted\x123\n" +
+	"\x15dead_letters_archived\x18\x85\x01 \x01(\x04R\x13deadLettersArchived\x12\x1b\n" +
 	"\bwarnings\x18\x84\x01 \x03(\tR\bwarnings\x12/\n" +
 	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobs\x12 \n" +
 	"\vrequest_ids\x18\x96\x01 \x01(\x04R\n" +

@@ -650,13 +650,16 @@ class QueueRecord(Record):
     dead_key_count: Field[int] = Field(int, 0)
     """Of these, the keys whose first task is DEAD. They need an operator."""
     retention_paused: Field[bool] = Field(bool, False)
-    """A paused restore has suspended retention. No record is removed until the queue is resumed."""
+    """A paused restore has suspended retention and timers. No record or task expires until the
+    queue is resumed."""
     dead_letters_deleted: Field[int] = Field(int, 0)
-    """Only in the response to an update or a resume: how many dead letters retention deletes
+    """Only in the response to an update or a resume: how many dead letters retention removes
     because of that change."""
+    dead_letters_archived: Field[int] = Field(int, 0)
+    """Of these, how many the archive keeps with their payloads."""
     warnings: Field[list[str]] = repeated(str)
-    """Only in the response to an update: which finished tasks that change keeps for a shorter
-    time, as text for people."""
+    """Only in the response to an update or a resume: which tasks that change expires, archives
+    or keeps for a shorter time, as text for people."""
     blobs: Field[list[BlobHolding]] = repeated(BlobHolding)
     """The states whose tasks have large values."""
     request_ids: Field[int] = Field(int, 0)

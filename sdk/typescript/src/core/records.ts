@@ -620,13 +620,15 @@ export interface QueueRecord {
   blockedKeyCount: number;
   /** Of these, the keys whose first task is DEAD. They need an operator. */
   deadKeyCount: number;
-  /** A paused restore has suspended retention. No record is removed until the queue is resumed. */
+  /** A paused restore has suspended retention and timers. No record or task expires until the queue is resumed. */
   retentionPaused: boolean;
-  /** Only in the response to an update or a resume: how many dead letters retention deletes because of that change. */
+  /** Only in the response to an update or a resume: how many dead letters retention removes because of that change. */
   deadLettersDeleted: number;
+  /** Of these, how many the archive keeps with their payloads. */
+  deadLettersArchived: number;
   /**
-   * Only in the response to an update: which finished tasks that change keeps for a shorter time, as text for
-   * people.
+   * Only in the response to an update or a resume: which tasks that change expires, archives or keeps for a
+   * shorter time, as text for people.
    */
   warnings: Array<string>;
   /** The states whose tasks have large values. */
@@ -1579,6 +1581,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     dead_key_count: "number",
     retention_paused: "boolean",
     dead_letters_deleted: "number",
+    dead_letters_archived: "number",
     warnings: "string[]",
     blobs: "BlobHolding[]",
     request_ids: "number",

@@ -59,7 +59,9 @@ func deadListCommand(a *app.App) *cobra.Command {
 		Use: "list [flags]", Short: "List DEAD tasks, newest first", Rows: slices.Concat(f.rows(), rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
-				return app.PrintLimited(a, newTaskList(a), c.Dead(ctx, f.deadFilter()), limit, "no dead tasks")
+				archived := findArchivedDead(ctx, c, f.deadFilter())
+				defer archived.report(a)
+				return app.PrintLimited(a, newTaskList(a), c.Dead(ctx, f.deadFilter()), limit, archived.emptyText())
 			})
 		},
 	})
@@ -110,14 +112,16 @@ messages of a group, use taskraft dead messages --group GROUP.`,
 					groups = append(groups, g)
 				}
 				slices.SortStableFunc(groups, groupOrders[order])
-				return printGroups(a, groups, cmp.Or(limit, len(groups)))
+				archived := findArchivedDead(ctx, c, f.deadFilter())
+				defer archived.report(a)
+				return printGroups(a, groups, cmp.Or(limit, len(groups)), archived.emptyText())
 			})
 		},
 	})
 }
 
 // printGroups prints up to limit groups, and reports how many it has omitted.
-func printGroups(a *app.App, groups []*taskraftv1.DeadGroup, limit int) error {
+func printGroups(a *app.App, groups []*taskraftv1.DeadGroup, limit int, emptyText string) error {
 	list := newGroupList(a)
 	for _, g := range groups[:min(limit, len(groups))] {
 		if err := list.Add(g); err != nil {
@@ -129,7 +133,7 @@ func printGroups(a *app.App, groups []*taskraftv1.DeadGroup, limit int) error {
 	case len(groups) > limit:
 		a.Info("%s not shown: raise --limit", phrase.Plural(len(groups)-limit, "more group"))
 	case len(groups) == 0 && a.Printer().IsHumanReadable():
-		a.Info("no dead tasks")
+		a.Info("%s", emptyText)
 	}
 	if len(groups) > 0 && app.IsTerminal(a.Err) && a.Printer().IsHumanReadable() {
 		a.Info("for all messages of a group: taskraft dead messages --group %s", groups[0].GetId())
@@ -168,7 +172,7 @@ func deadRetryCommand(a *app.App) *cobra.Command {
 		Long: `Retry the DEAD tasks with the given ids, or all DEAD tasks that match the flags. The number
 of matches is shown first, and on a terminal you are asked to confirm. Dependent tasks that
 were cancelled because these tasks failed are retried too, and wait for their parents again.
-So are the matches that a full dead-letter queue has moved to the archive.
+So are the matches that a full dead-letter queue has moved to the archive with their payloads.
 
 A match stays DEAD, and is not counted, if its queue is full, if a later task has had its
 unique key, if it has expired, or if it is the child of a workflow that has gone on
@@ -214,7 +218,13 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 		a.Info("skipped %s: a retry by id runs an outdated or expired task, and otherwise gives the reason", phrase.Plural(int(matched-n), "matching task"))
 	}
 	if matched+n == 0 {
-		a.Info("no dead task matches")
+		archived := findArchivedDead(callCtx, c, f)
+		if archived.filter == "" {
+			a.Info("no dead task matches")
+		} else {
+			a.Info("no dead task can be retried in bulk: retry the archived ones by their ids")
+			archived.report(a)
+		}
 		return nil
 	}
 	if n == 0 {

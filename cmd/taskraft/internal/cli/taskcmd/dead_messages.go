@@ -47,7 +47,9 @@ Stack traces are left out: taskraft task get shows them.`,
 					}
 					tally.Add(t.GetId(), traceback.Summary(cmp.Or(t.GetError(), t.GetReason())))
 				}
-				return printMessages(a, &tally, hasOlder, limit)
+				archived := findArchivedDead(ctx, c, f.deadFilter())
+				defer archived.report(a)
+				return printMessages(a, &tally, hasOlder, limit, archived.emptyText())
 			})
 		},
 	})
@@ -55,7 +57,7 @@ Stack traces are left out: taskraft task get shows them.`,
 
 // printMessages prints up to limit messages, and reports how many tasks and messages there are.
 // hasOlder tells that some matching tasks were not examined.
-func printMessages(a *app.App, tally *errortally.Tally, hasOlder bool, limit int) error {
+func printMessages(a *app.App, tally *errortally.Tally, hasOlder bool, limit int, emptyText string) error {
 	type M = errortally.Message
 	example := func(m M) string { return strconv.FormatUint(m.Example, 10) }
 	list := show.NewList(a.Printer(), "messages", example, []show.Column[M]{
@@ -70,7 +72,7 @@ func printMessages(a *app.App, tally *errortally.Tally, hasOlder bool, limit int
 				return
 			}
 		}
-	}, limit, "no dead tasks")
+	}, limit, emptyText)
 	summary := fmt.Sprintf("%s in %s", phrase.Plural(len(messages), "distinct message"), phrase.Plural(tally.Examined(), "dead task"))
 	switch {
 	case hasOlder:

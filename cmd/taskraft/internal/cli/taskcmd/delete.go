@@ -16,8 +16,10 @@ func taskDeleteCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "delete ID… [flags]", Short: "Delete the records of finished tasks",
 		Long: `Delete the records of finished tasks and of their child tasks, also from the archive. Their
-idempotency keys stay until they expire. A deletion runs no compensation: cancel a DEAD
-workflow first if it is inside a saga.`,
+idempotency keys stay until they expire, or until taskraft task release-key frees them.
+
+A deletion runs no compensation: cancel a DEAD workflow first if it is inside a saga. A child
+task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 		Example: "  taskraft task delete $(taskraft task list --state dead -o name)",
 		Rows:    a.Config.ClientRows(),
 		Args:    IDArgs(&ids, "taskraft task delete 1042"),

@@ -3,7 +3,9 @@ package taskcmd
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +14,12 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
+
+// sentSignal is the structured output of `task signal`.
+type sentSignal struct {
+	Task string `json:"id"` // a string, like every task id in JSON
+	Name string `json:"name"`
+}
 
 func taskSignalCommand(a *app.App) *cobra.Command {
 	var signal client.Signal
@@ -32,8 +40,11 @@ to repeat, use --request-id.`,
 				if err != nil {
 					return err
 				}
-				a.Info("task %d received the signal %s", id, signal.Name)
-				return nil
+				sent := sentSignal{Task: strconv.FormatUint(id, 10), Name: signal.Name}
+				return a.Printer().PrintObject(sent, sent.Task, func(io.Writer) error {
+					a.Info("task %d received the signal %s", id, signal.Name)
+					return nil
+				})
 			})
 		},
 	})

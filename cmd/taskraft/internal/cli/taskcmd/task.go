@@ -24,7 +24,8 @@ var taskStates = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING", "SUCCEEDE
 func Command(a *app.App) *cobra.Command {
 	return a.Group("task", "List, inspect, wait for, update, cancel, retry and delete tasks",
 		taskListCommand(a), taskGetCommand(a), taskWaitCommand(a), taskResultCommand(a), taskLogsCommand(a), taskHistoryCommand(a),
-		taskSignalCommand(a), taskAskCommand(a), taskValueCommand(a), taskUpdateCommand(a), taskCancelCommand(a), taskKillCommand(a), taskRetryCommand(a), taskDeleteCommand(a))
+		taskSignalCommand(a), taskAskCommand(a), taskValueCommand(a), taskUpdateCommand(a), taskCancelCommand(a), taskKillCommand(a), taskRetryCommand(a), taskDeleteCommand(a),
+		taskReleaseKeyCommand(a))
 }
 
 func taskListCommand(a *app.App) *cobra.Command {

@@ -1,0 +1,65 @@
+package taskcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+)
+
+func taskReleaseKeyCommand(a *app.App) *cobra.Command {
+	const example = "taskraft task release-key order-17"
+	return a.Command(app.Spec{
+		Use: "release-key KEY… [flags]", Short: "Release idempotency keys before they expire",
+		Long: `Release idempotency keys (--request-id), so that the next submit with such a key creates a new
+task. The tasks are not affected. Make sure that no producer still repeats the first submit,
+because that would create a task too. A key that several queues or kinds use stays.`,
+		Example: "  taskraft task delete 1042\n  " + example,
+		Rows:    a.Config.ClientRows(),
+		Args: func(_ *cobra.Command, keys []string) []settings.Problem {
+			if len(keys) == 0 {
+				return app.MissingArg("KEY", example)
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, keys []string) error {
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+				code := exit.OK
+				for _, key := range keys {
+					err := releaseKey(ctx, a, c, key)
+					if err != nil && (len(keys) == 1 || ctx.Err() != nil) {
+						return err
+					}
+					if err != nil {
+						code = WorseExitCode(code, a.ReportForArg(key, err))
+					}
+				}
+				if code != exit.OK {
+					return exit.Silent(code)
+				}
+				return nil
+			})
+		},
+	})
+}
+
+func releaseKey(ctx context.Context, a *app.App, c *client.Client, key string) error {
+	ctx, cancel := a.CallContext(ctx)
+	defer cancel()
+	released, err := c.ReleaseKeys(ctx, key)
+	if err != nil {
+		return fmt.Errorf("key %s: %w", phrase.Quoted(key), err)
+	}
+	if released == 0 {
+		return exit.With(exit.NotFound, "check the key, or submit with another one",
+			"key %s was not released: it is unknown or has expired, you cannot submit to its queue, or several queues or kinds use it", phrase.Quoted(key))
+	}
+	a.Info("key %s released", phrase.Quoted(key))
+	return nil
+}
