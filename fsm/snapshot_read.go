@@ -29,7 +29,7 @@ type snapshotLoader struct {
 	lastTask *Task
 	// skippedTimers comes from the meta record, and applies after the tasks.
 	skippedTimers *fsmpb.TimerPosition
-	lastID                         uint64 // ID of the last task that was added
+	lastID        uint64 // ID of the last task that was added
 	// tasksWithAttempts holds the tasks that have a fencing token. They are indexed at the end of
 	// the load, in the order of those tokens.
 	tasksWithAttempts    []*Task

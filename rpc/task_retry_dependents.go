@@ -11,7 +11,6 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -86,8 +85,10 @@ func (s *Server) awaitPendingRetries(ctx context.Context) error {
 		if err != nil || !isPending {
 			return err
 		}
-		if err := sleep.For(ctx, retryPollInterval); err != nil {
-			return err
+		select {
+		case <-time.After(retryPollInterval):
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -13,7 +14,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/taskraft/taskraft/internal/security/localuser"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -58,7 +58,7 @@ func (m *Master) Start() error {
 		"--data-dir", filepath.Join(m.cluster.dir, m.Name),
 		"--grpc-addr", m.GRPC, "--http-addr", m.HTTP,
 	}, membershipFlags, m.cluster.args, m.Args)
-	if _, err := localuser.Self(); err != nil { // a master without a key would not start on this system
+	if runtime.GOOS != "linux" { // a master without a key would not start
 		args = append(args, "--same-user=false")
 	}
 	if m.Bind == "" {
