@@ -676,6 +676,31 @@ for (const [how, handler] of Object.entries(besideCharge)) {
   }
 }
 
+test("a failed saga repeats the step that was cut off, although another branch has recorded later steps", async (t) => {
+  const shop = new Shop();
+  let hasLogged = false;
+  const order = flow((a) => {
+    const points = a.step("points", () => until(() => shop.effects.length > 0, "the charge"));
+    const paying = a.saga((onFailure) =>
+      Promise.all([slowCharge(a, shop).then(() => onFailure("refund", () => shop.effects.push("refund"))), points.then(() => Promise.reject(new Permanent("no account")))]),
+    );
+    const logging = async (): Promise<void> => {
+      await points;
+      await a.step("log 1", () => 0);
+      await a.step("log 2", () => 0);
+      hasLogged = true;
+    };
+    return Promise.all([paying, logging()]);
+  });
+  const first = serve(t, [order], { drainTimeout: 0.01 });
+  const sent = await order.submit();
+  await until(() => hasLogged, "the other branch");
+  await first.stop();
+  serve(t, [order]);
+  await assert.rejects(sent.result(PATIENCE), TaskDead);
+  assert.deepEqual(shop.effects, ["charge", "charge", "refund"]);
+});
+
 test("a replay does not repeat the failed step of a saga after which the handler has continued", async (t) => {
   const shop = new Shop();
   const order = flow(async (attempt) => {

@@ -14,6 +14,7 @@ import asyncio
 import enum
 import math
 
+from . import idle
 from .block import Block, awaiting_result, block_of
 from .context import inside
 from .state import Steps
@@ -43,6 +44,8 @@ async def await_replay(steps: Steps, is_before_cancellation: bool) -> Repeat | N
     """Is called before a new step on an event loop. None: its saga has not ended in the replay."""
     block = block_of.get()
     if block is None or inside.get() or block.closed or not (is_before_cancellation or _may_lack_steps(steps)):
+        return None
+    if idle.is_cancellation_due():  # the branch was cancelled before it got here, also in earlier runs
         return None
     with awaiting_result():
         try:

@@ -1,0 +1,59 @@
+"""A failed saga compensates the branch that succeeds meanwhile, and lets it start nothing else."""
+
+import asyncio
+import threading
+
+import pytest
+from workers import until
+
+import taskraft
+
+effects = []
+is_booking = threading.Event()
+
+
+@taskraft.task(queue="saga-children")
+def book_hotel_late() -> None:
+    is_booking.set()
+    own = taskraft.client().task(taskraft.attempt().task)
+    until(lambda: own.record_sync().state == "STOPPING", "the child's cancellation")
+    effects.append("hotel")
+
+
+@taskraft.task(queue="saga-children")
+def book_no_flight() -> None:
+    assert is_booking.wait(30)
+    raise taskraft.Permanent("sold out")
+
+
+@taskraft.task(queue="saga-children")
+async def book_side_by_side(uses_task_group: bool, charges: bool) -> None:
+    async with taskraft.Saga() as saga:
+        if charges:
+            saga.on_failure("refund", effects.append, "refund")
+
+        async def hotel():
+            await book_hotel_late.step("hotel")
+            saga.on_failure("undo hotel", effects.append, "undo hotel")
+            await taskraft.step("mail", effects.append, "mail")
+
+        if not uses_task_group:
+            await asyncio.gather(hotel(), book_no_flight.step("flight"))
+            return
+        async with asyncio.TaskGroup() as group:
+            group.create_task(hotel())
+            group.create_task(book_no_flight.step("flight"))
+
+
+@pytest.mark.parametrize("charges", [False, True])
+@pytest.mark.parametrize("uses_task_group", [False, True])
+def test_a_child_that_succeeds_after_its_cancellation_is_compensated(taskraft_master, uses_task_group, charges):
+    effects.clear()
+    is_booking.clear()
+    worker = taskraft.Worker(book_side_by_side, book_hotel_late, book_no_flight, slots=3)
+    worker.start()
+    try:
+        assert book_side_by_side.submit_sync(uses_task_group, charges).wait_sync(30).state == "DEAD"
+    finally:
+        worker.stop()
+    assert effects == ["hotel", "undo hotel", *["refund"] * charges]
