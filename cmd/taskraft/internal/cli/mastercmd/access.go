@@ -65,7 +65,7 @@ func (m *masterConfig) setOwner(self func() (*localuser.Owner, error)) (err erro
 	}
 	if m.owner, err = self(); err != nil {
 		return exit.With(exit.Bind,
-			"create a key with taskraft key new and add --cluster-key-file, or give every user of this machine full access with --same-user=false",
+			"add --cluster-key-file FILE (taskraft key new creates one), or give every user of this machine full access with --same-user=false",
 			"a master without a cluster key must keep other users out, and cannot here: %w", err)
 	}
 	return nil
