@@ -42,8 +42,8 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 		return nil, rejection
 	}
 	if errorReason(rejection) == reason.Forgotten && !wasDeleted {
-		message := fmt.Sprintf("retention had already removed task %d: its remaining traces and its child tasks are now deleted", req.GetId())
-		rejection = statusError(codes.NotFound, reason.Forgotten, message, map[string]string{"id": strconv.FormatUint(req.GetId(), 10)})
+		rejection = forgottenError(req.GetId(), reason.RecordDeleted,
+			"retention had already removed task %d: its remaining traces and its child tasks are now deleted", req.GetId())
 	}
 	if err := cmp.Or(s.deleteDescendants(ctx, descendants), rejection); err != nil {
 		return nil, err

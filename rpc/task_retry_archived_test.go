@@ -198,3 +198,26 @@ func TestEveryRetryBringsBackArchivedDependents(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryReachesArchivedDependentsLikeThoseInTheState(t *testing.T) {
+	k := startKeyedMaster(t)
+	admin := k.dialWithBearer(k.createToken("admin", "admin"))
+	archiveDead(t, admin, "archived", true)
+	parent := submit(t, admin, &v1.TaskSpec{Queue: "mail"})
+	for _, queue := range []string{"kept", "archived"} {
+		submit(t, admin, &v1.TaskSpec{Queue: queue, After: []uint64{parent}})
+	}
+	if _, err := admin.KillTask(t.Context(), &v1.KillTaskRequest{Id: parent}); err != nil {
+		t.Fatal(err)
+	}
+	for len(listIDs(t, admin, "archived=true")) == 0 {
+		runtime.Gosched()
+	}
+	operator := k.dialWithBearer(k.createToken("operator", "operate:mail"))
+	if resp, err := operator.RetryDead(t.Context(), &v1.RetryDeadRequest{Filter: &v1.DeadFilter{Queue: "mail"}}); resp.GetCount() != 1 || err != nil {
+		t.Fatalf("got %v, %v, want one retried task", resp, err)
+	}
+	if left := listIDs(t, admin, "state=CANCELLED"); len(left) > 0 {
+		t.Errorf("the dependents %v are still cancelled", left)
+	}
+}
