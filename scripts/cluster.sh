@@ -62,10 +62,12 @@ pid() {
 start() {
 	pid "$1" >/dev/null && return
 	mkdir -p "$dir"
+	local same_user= # only Linux tells the users of a port apart
+	[[ $(uname) == Linux ]] || same_user=--same-user=false
 	set -m # a process group of its own, which Ctrl-C in this terminal does not reach
 	"$bin" master --name "$1" --data-dir "$dir/$1" --peers "$(each peer)" \
 		--grpc-addr "$(grpc "$1")" --raft-addr "$(raft "$1")" --http-addr "$(http "$1")" \
-		${CLUSTER_FAKTORY:+--fwp-addr "$(faktory "$1")"} \
+		${CLUSTER_FAKTORY:+--fwp-addr "$(faktory "$1")"} ${same_user:+"$same_user"} \
 		>>"$dir/$1.log" 2>&1 </dev/null &
 	set +m
 	disown

@@ -75,6 +75,8 @@ export class Master {
     flags.push("--grpc-addr", grpc!, "--raft-addr", raft!, "--http-addr", http!);
     if (clusterKeyFile) {
       flags.push("--cluster-key-file", clusterKeyFile);
+    } else if (process.platform !== "linux") {
+      flags.push("--same-user=false"); // a master cannot tell users apart there, and would not start
     }
     const log = join(this.#directory, "log");
     const master = await startMaster(program, flags, this.ports, log);

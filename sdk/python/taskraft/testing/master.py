@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import sysconfig
+import sys
 import tempfile
 import time
 from collections.abc import Sequence
@@ -65,6 +66,8 @@ class Master:
             must_be_free(address)
         if self._key:
             command += ["--cluster-key-file", self._key]
+        elif sys.platform != "linux":  # where a master cannot tell users apart, and would not start
+            command += ["--same-user=false"]
         env = {k: v for k, v in os.environ.items() if not k.startswith("TASKRAFT_")}
         log = Path(self._dir.name, "log")
         with log.open("ab") as out:
