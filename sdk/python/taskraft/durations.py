@@ -62,6 +62,8 @@ def to_cron(value: Any) -> str:
 
 def to_seconds(value: Duration, option: str = "duration") -> float:
     """Returns a duration in seconds. The error for anything else begins with option."""
+    if type(value) is float:  # every step reports its duration
+        return value
     value = simplify(value)
     if isinstance(value, datetime.timedelta):
         return value.total_seconds()

@@ -28,6 +28,7 @@ from ..feature import WORKFLOWS
 from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
 from ..twins import finish
+from ..waiting import settle
 from . import cut_off, going_on, idle, resources, waits
 from .block import Compensating, awaiting_result, block_of
 from .context import inside
@@ -147,8 +148,9 @@ async def run(
         raise
     finally:
         steps.history.without_policy.discard(name)
-    with steps.lock:
-        steps.reruns.note_result(name)
+    if steps.reruns.unnamed or steps.history.rerun_markers:
+        with steps.lock:
+            steps.reruns.note_result(name)
     return step.read(done)
 
 
@@ -161,6 +163,7 @@ class _Step:
 
     details: Callable[[], str] | None = None
     lacks_record = True  # the history does not have the error that this call raises
+    _marker: int | None = None  # the position of the marker of reruns.py that names it
     _rerun = ""  # RERUN, if it runs while a rejection is owed
     _repeat: cut_off.Repeat | None = None  # set if it runs only so that its saga can compensate it
     _precedes_cancellation = False  # it may have been cut off before its task was cancelled
@@ -180,8 +183,9 @@ class _Step:
         self._outer = inside.get()
         self._nested = NESTED if self._outer else ""
         self._retried: list[Json] = []  # the failed tries that another try has followed
-        with steps.lock:
-            self._marker = steps.reruns.marker_of(name, lambda marker: open_result(steps, marker)[0])
+        if steps.history.rerun_markers:
+            with steps.lock:
+                self._marker = steps.reruns.marker_of(name, lambda marker: open_result(steps, marker)[0])
 
     async def done(self) -> Json:
         """Replays the failed tries, and returns the step once it is recorded."""
@@ -625,9 +629,8 @@ def check_branch(steps: Steps, blocking: bool) -> None:
     """Ends a branch whose saga or handler has failed, or whose attempt is no longer valid."""
     if inside.get():
         return
-    stopping, cleans_up = steps.attempt.stopping, sys.exc_info()[1] is not None
-    if stopping and stopping != "draining" and not cleans_up:
-        raise Stopped(stopping) if blocking else asyncio.CancelledError
+    if steps.attempt._stopping and steps.is_interrupted and sys.exc_info()[1] is None:  # cleanup may go on
+        raise Stopped(steps.attempt.stopping) if blocking else asyncio.CancelledError
     if (block := block_of.get()) is not None and block.closed:
         raise Compensating
     if not blocking and steps.replay().orphaned:
@@ -678,14 +681,25 @@ async def outcome_of(steps: Steps, answer: Future[str], blocking: bool, on_cance
     """Returns the masters' answer to a step. A cancelled handler waits for it too."""
     if blocking:
         return steps.result(answer)
-    ended = asyncio.wrap_future(answer)
+    if answer.done():
+        return answer.result()
+    loop = asyncio.get_running_loop()
+    answered: asyncio.Future[None] = loop.create_future()
+    answer.add_done_callback(functools.partial(_wake, loop, answered))  # cheaper than a shield around wrap_future
     try:
-        return await asyncio.shield(ended)
+        await answered
+        return answer.result()
     except asyncio.CancelledError:
+        ended = asyncio.wrap_future(answer)
         if on_cancel is not None:
             await on_cancel(ended)
         await asyncio.wait([ended])
         raise
+
+
+def _wake(loop: asyncio.AbstractEventLoop, waiter: asyncio.Future[None], _: Future[str]) -> None:
+    if not loop.is_closed():
+        loop.call_soon_threadsafe(settle, waiter, None)
 
 
 def unreadable(step: Json, why: ValueError) -> Permanent:

@@ -26,11 +26,11 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_r
                 return
         raise Stopped(steps.attempt.stopping) if blocking else asyncio.CancelledError
     sagas = steps.sagas
-    if sagas and not blocking:
+    if not blocking and sagas:
         await idle.receive_cancellation()
-    if sagas and not blocking and not sagas.has_met_cancellation and sagas.is_any_leaving:
-        _end_cancelled_branch()
-        await steps.come_to_rest(blocking=False)
+        if not sagas.has_met_cancellation and sagas.is_any_leaving:
+            _end_cancelled_branch()
+            await steps.come_to_rest(blocking=False)
     while True:
         _end_cancelled_branch()
         if sagas.has_met_cancellation:

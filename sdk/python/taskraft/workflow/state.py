@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 from typing import Any, NoReturn
 
 from ..errors import Parked, Permanent, Stopped, TaskraftError
@@ -430,6 +430,9 @@ class Steps:
         """Has the waiting threads and event loops look at the state again."""
         with self.lock:
             self.lock.notify_all()
+        self._poke_loops()
+
+    def _poke_loops(self) -> None:
         for loop, replay in (self._replays or {}).items():
             if asyncio._get_running_loop() is loop:
                 replay.poke()
@@ -473,18 +476,21 @@ class Steps:
 
     def claim(self, kind: str, name: str) -> None:
         """Is take for a name that has passed check. It needs lock."""
-        if (kind, name, 0) in self.history.used:
+        history, key = self.history, (kind, name, 0)
+        if key in history.used:
             raise Permanent(f"step {name!r} is used twice in one attempt")
-        self.history.used.add((kind, name, 0))
-        self.history.asked.add((kind, name, 0))
+        history.used.add(key)
+        history.asked.add(key)
         self.lock.notify_all()
 
     async def reserve(self, name: str, count: int, blocking: bool) -> None:
         """Makes room for more steps or waits, before any of them has an effect."""
         history = self.history
-        level = 0
-        if history.size.exceeded(history.count + count, level):
-            level = await self._level_of_limits(blocking)
+        with self.lock:
+            if not history.size.exceeded(history.count + count, level=0):
+                history.count += count
+                return
+        level = await self._level_of_limits(blocking)
         with self.lock:
             limit = history.size.exceeded(history.count + count, level)
             if limit and not self.compensating:
@@ -514,7 +520,8 @@ class Steps:
             with self.lock:
                 self.running -= 1
                 self.unconfirmed.pop(name, None)
-            self.notify()
+                self.lock.notify_all()
+            self._poke_loops()
 
     @contextlib.contextmanager
     def suspending_promptly(self) -> Iterator[None]:
@@ -576,10 +583,14 @@ class Steps:
         """Blocks for an answer of the masters."""
         # The attempt's report must not overtake a step that a saga may have to compensate.
         patient_until = time.monotonic() + allowance.SLACK * self.has_sagas
-        while not wait([answer], 0.25).done:
+        while True:
+            try:
+                return answer.result(0.25)
+            except TimeoutError:
+                if answer.done():
+                    return answer.result()
             if time.monotonic() >= patient_until and self.attempt.stopping != "draining":  # then there is still time for it
                 self.attempt.check()
-        return answer.result()
 
     @contextlib.contextmanager
     def holding_results(self, holds: bool) -> Iterator[None]:
