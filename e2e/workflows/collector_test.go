@@ -100,7 +100,7 @@ func TestCollectorsWaitForACallThatHoldsLocks(t *testing.T) {
 		}
 		must(t, s.startProcess(language+"-2", repoRoot, argv...))
 	}
-	time.Sleep(17 * time.Second) // in which a hung handler would be retried, and its retry would time out
+	time.Sleep(17 * time.Second) // simulates a transaction that outlasts a timeout, a hung handler's 10 s, and a retry
 	must(t, os.WriteFile(releasePath, nil, 0o600))
 	for language := range workers {
 		t.Run(language, func(t *testing.T) {
