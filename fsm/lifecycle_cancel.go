@@ -90,6 +90,7 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 func (m *Machine) killTask(q *queueState, old *Task, s State, reason string) {
 	t := *old
 	if m.atLevel(feature.Compensations) && (t.IsHeldBySession() || t.Saga != NoSaga || len(t.Steps().Calls) > 0) {
+		m.reopenCallsOfStoppingChildren(&t)
 		q.editOptions(&t, func(o *Options) { o.AfterKill = s })
 		if t.MustCompensate() {
 			q.clearCutOff(&t)

@@ -58,6 +58,10 @@ func (m *Machine) finishStopping(q *queueState, old *Task) {
 // takeBackAttempt ends an attempt that its worker has not received, and will not start. It is no
 // failure of the task, even if it has timed out.
 func (m *Machine) takeBackAttempt(q *queueState, old *Task) {
+	if old.State == Stopping && old.StopCause == CauseCancelled {
+		m.confirmStop(q, old, false)
+		return
+	}
 	if old.State == Stopping {
 		m.finishStopping(q, m.markUnconfirmed(old))
 		return
@@ -72,7 +76,7 @@ func (m *Machine) takeBackAttempt(q *queueState, old *Task) {
 const notReceivedError = "the assignment may not have reached the worker"
 
 // confirmStop is finishStopping for an attempt that counts as received by its worker. isCutOff
-// is false if the worker has reported the outcome of the handler.
+// is false if the handler's work is known to have ended.
 func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 	cause := old.StopCause
 	ended := EndedAttempt{Cause: cause, At: m.now}
@@ -85,6 +89,8 @@ func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 	}
 	t.EndAttempt(ended)
 	switch {
+	case isCutOff && mustRepeatForSaga(&t) && m.isStoppingForSaga(old) && m.hasCancelledCaller(old):
+		m.repeatChildForSaga(q, old, &t, cause)
 	case t.AfterKill != 0:
 		m.finishTask(q, old, &t, t.AfterKill, cause, old.Reason)
 	case cause == CauseCancelled && t.MustCompensate():
@@ -104,6 +110,14 @@ func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 	}
 }
 
+// repeatChildForSaga requeues a child task that was cut off while its saga was stopping it. t is a
+// modifiable copy of the stored task old, and has no attempt.
+func (m *Machine) repeatChildForSaga(q *queueState, old, t *Task, cause Cause) {
+	q.editOptions(t, func(o *Options) { o.AfterKill = 0 })
+	m.requeue(q, old, t, cause)
+	m.releaseCallerOfStoppedChild(t)
+}
+
 // loseAttempt finishes an attempt because its session has ended. The task returns to its old
 // position in the queue, unless it has crashed too many workers.
 //
@@ -115,9 +129,10 @@ func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	m.markCutOff(q, &t)
 	if old.State == Stopping {
 		m.emitAttemptInvalidated(old, cause)
-		if m.mustRepeatForSaga(&t) && m.isStoppingForSaga(old) {
+		// A saga that has given up the call gets a repeat only after a crash, so that it can leave a child that hangs.
+		if mustRepeatForSaga(&t) && m.isStoppingForSaga(old) && m.findDelayedCaller(old) != nil {
 			t.EndAttempt(EndedAttempt{Cause: cause, At: m.now})
-			m.requeue(q, old, &t, cause)
+			m.repeatChildForSaga(q, old, &t, cause)
 			return
 		}
 		m.finishStopping(q, old)

@@ -240,7 +240,7 @@ func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, re
 		old = &t
 	}
 	if confirms {
-		m.confirmStop(q, old, r.reportKind == VerbRelease)
+		m.confirmStop(q, old, m.mayReportUnfinishedWork(old))
 	}
 }
 

@@ -181,8 +181,15 @@ func (m *Machine) recordChildOutcomeAsStep(s *Steps, w *Wait, child *Task) {
 
 // childError is the error that a caller gets for a child task that is Dead or Cancelled.
 func childError(child *Task) string {
+	if child.State == Cancelled && mustRepeatForSaga(child) {
+		return ErrorCutOff
+	}
 	return Clip(child.State.String()+": "+cmp.Or(child.Error, child.Reason), MaxError)
 }
+
+// ErrorCutOff is the error that a saga gets for a child task that was cancelled, and may have had its
+// effect all the same.
+const ErrorCutOff = "CANCELLED: its work was cut off"
 
 // ErrorTooLarge is the error that a workflow gets for a child task whose result was too large to be
 // stored in the workflow's history.

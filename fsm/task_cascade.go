@@ -147,13 +147,13 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 		switch caller, w := m.findWaitingCaller(retryingCallerID, id); {
 		case w == nil:
 		case hasCancelledCall(caller, w):
-			if !ok || (t.State.Terminal() && !m.cancelStoppedSaga(t, ReasonCaller)) {
+			if !ok || (!m.reviveStoppedChild(t) && t.State.Terminal()) {
 				m.deliverChildOutcome(caller, w, t)
 			}
 		case caller.Attempts > 0:
 			m.retryChildOrDeliverOutcome(caller, w, t)
 		}
-	} else if caller, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil && (!hasCancelledCall(caller, w) || m.mustRepeatForSaga(t)) {
+	} else if caller, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil && (!hasCancelledCall(caller, w) || mustRepeatForSaga(t)) {
 		m.updateOrderingExemptionInSubtree(t)
 	} else {
 		m.stopAbandonedChild(t)

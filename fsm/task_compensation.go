@@ -81,6 +81,7 @@ func (m *Machine) beginCompensation(q *queueState, t *Task, s SagaState, reason 
 	if t.Saga != SagaOpen || t.AfterKill != 0 || base.Mutated("S58") {
 		return false
 	}
+	m.reopenCallsOfStoppingChildren(t)
 	q.setSagaState(t, s)
 	signal := Step{
 		StepKey: record.CancellationKey, Result: []byte(reason), At: m.now, LastFence: m.lastFence,
@@ -140,6 +141,14 @@ func (q *queueState) withdrawCancellation(t *Task) {
 // cancelStoppedSaga makes a workflow compensate that has died or was killed inside a saga, and reports
 // whether it does. It cannot if a retry would be rejected, for example because a later task has its unique key.
 func (m *Machine) cancelStoppedSaga(t *Task, reason string) bool {
+	if t.Saga != NoSaga && t.State == Stopping && t.AfterKill != 0 {
+		q, cancelled := m.queueStates[t.Queue], *t
+		q.editOptions(&cancelled, func(o *Options) { o.AfterKill = 0 })
+		cancelled.SetReason(reason)
+		m.beginCompensation(q, &cancelled, SagaCancelled, reason)
+		m.put(q, t, &cancelled)
+		return true
+	}
 	hasStopped := t.State == Dead || (t.State == Cancelled && t.AfterKill != 0)
 	if t.Saga == NoSaga || !hasStopped || m.retryOne(t, retryOptions{ignoreDependencies: true}) != Accepted {
 		return false

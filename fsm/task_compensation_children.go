@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -28,6 +29,29 @@ func awaitsCancelledChildren(t *Task) bool {
 	return len(calls) > 0 && hasCancelledCall(t, calls[0])
 }
 
+// findSagaCaller returns the workflow that has called t, if that is inside a saga and can still get the
+// outcome of t. A workflow that has died or was killed gets it when it is retried or cancelled. The
+// result lacks its payload.
+func (m *Machine) findSagaCaller(t *Task) *Task {
+	if !t.IsChild() {
+		return nil
+	}
+	caller := m.tasks.Head(t.Extras.Follows)
+	if caller == nil || caller.Saga == NoSaga {
+		return nil
+	}
+	if caller.Steps().FindCall(t.ID) == nil && m.findDelayedCaller(t) == nil {
+		return nil
+	}
+	return caller
+}
+
+// isStoppingForSaga reports whether t has to stop only because the saga that has called it is ending.
+// A child that is inside a saga of its own does not count.
+func (m *Machine) isStoppingForSaga(t *Task) bool {
+	return t.Reason == ReasonCaller && t.Saga == NoSaga && m.findSagaCaller(t) != nil
+}
+
 // hasCancelledCaller reports whether the workflow of the child task t is cancelled, and waits for t before
 // it compensates.
 func (m *Machine) hasCancelledCaller(t *Task) bool {
@@ -35,14 +59,13 @@ func (m *Machine) hasCancelledCaller(t *Task) bool {
 	return w != nil && hasCancelledCall(caller, w)
 }
 
-// isStoppingForSaga reports whether t has to stop only because the saga that has called it is ending, and
-// whether that saga waits for t. A child that compensates by itself does not count.
-func (m *Machine) isStoppingForSaga(t *Task) bool {
-	if !t.IsChild() || t.Reason != ReasonCaller || t.MustCompensate() || t.AfterKill != 0 {
-		return false
+// reviveStoppedChild is called when a cancelled saga finds that its child task t has finished or is
+// stopping. It lets t run again if an earlier kill or death has left work to undo, and reports whether it does.
+func (m *Machine) reviveStoppedChild(t *Task) bool {
+	if t.State == Cancelled && t.Reason == ReasonCaller && mustRepeatForSaga(t) {
+		return m.retryOne(t, retryOptions{ignoreDependencies: true}) == Accepted
 	}
-	caller, _ := m.findDelayedCaller(t)
-	return caller != nil || m.hasCancelledCaller(t)
+	return m.cancelStoppedSaga(t, ReasonCaller)
 }
 
 // graceOfStoppingChildren returns for how long a workflow has to wait at most, because the attempt with
@@ -63,50 +86,82 @@ func (m *Machine) graceOfStoppingChildren(t *Task, fence uint64) (grace int64) {
 	return grace
 }
 
-// findDelayedCaller returns the workflow that graceOfStoppingChildren has delayed after it has cancelled
-// child, and the index of that call in its recorded steps. It returns nil if there is none.
-func (m *Machine) findDelayedCaller(child *Task) (*Task, int) {
-	if !m.atLevel(feature.Compensations) || m.searchIndex.HasFinished(child.Extras.Follows) {
-		return nil, 0
-	}
-	t, ok := m.tasks.Get(child.Extras.Follows)
-	if !ok || t.Saga == NoSaga || t.State != Scheduled || t.Steps().Parked || t.IsBlocked() || len(t.Ended) == 0 {
-		return nil, 0
+// latestCancelledCalls returns the steps of the calls that t's last attempt has cancelled inside a saga, if
+// t may still be delayed for them. No handler has seen these steps yet.
+func latestCancelledCalls(t *Task) (calls []Step) {
+	if t.Saga == NoSaga || t.State != Scheduled || t.Steps().Parked || t.IsBlocked() || len(t.Ended) == 0 {
+		return nil
 	}
 	last := t.Ended[len(t.Ended)-1]
-	latest := t.Steps().AddedSince(last.Fence)
-	i := slices.IndexFunc(latest, func(d Step) bool { return d.Task == child.ID && d.Fence == last.Fence })
-	if last.Cause != CauseParked || i < 0 {
-		return nil, 0
+	for _, d := range t.Steps().AddedSince(last.Fence) {
+		if d.Kind == StepCall && d.Fence == last.Fence && last.Cause == CauseParked {
+			calls = append(calls, d)
+		}
 	}
-	return t, len(t.Steps().Done) - len(latest) + i
+	return calls
+}
+
+// findDelayedCaller returns the workflow that graceOfStoppingChildren has delayed after it has cancelled
+// child, or nil.
+func (m *Machine) findDelayedCaller(child *Task) *Task {
+	if !m.atLevel(feature.Compensations) || m.searchIndex.HasFinished(child.Extras.Follows) {
+		return nil
+	}
+	t, ok := m.tasks.Get(child.Extras.Follows)
+	if !ok || !slices.ContainsFunc(latestCancelledCalls(t), func(d Step) bool { return d.Task == child.ID }) {
+		return nil
+	}
+	return t
 }
 
 // releaseCallerOfStoppedChild is called when a child task has left its worker. It ends the delay of
 // graceOfStoppingChildren after the last such child.
 func (m *Machine) releaseCallerOfStoppedChild(child *Task) {
-	t, call := m.findDelayedCaller(child)
-	if t == nil {
+	old := m.findDelayedCaller(child)
+	if old == nil {
 		return
 	}
-	if child.State == Succeeded {
-		t = m.replaceCancelledCall(t, call, child)
+	q := m.queueStates[old.Queue]
+	if child.State == Succeeded || mustRepeatForSaga(child) {
+		t := *old
+		reopenCalls(&t, func(id uint64) bool { return id == child.ID })
+		if steps := t.Steps(); child.State.Terminal() { // as if it had finished during the attempt
+			m.fireDueTimers(steps)
+			m.recordChildOutcomeAsStep(steps, steps.FindCall(child.ID), child)
+		}
+		q.updateRequiredWorkerFeatures(&t)
+		m.put(q, old, &t)
+		old = &t
 	}
-	if m.graceOfStoppingChildren(t, t.Ended[len(t.Ended)-1].Fence) == 0 {
-		m.emit(Event{Kind: TaskReady, Task: m.reschedule(m.queueStates[t.Queue], t, m.now)})
+	if m.graceOfStoppingChildren(old, old.Ended[len(old.Ended)-1].Fence) == 0 {
+		m.emit(Event{Kind: TaskReady, Task: m.reschedule(q, old, m.now)})
 	}
 }
 
-// replaceCancelledCall gives a delayed workflow the result of a child task, as if that had arrived during
-// the attempt that has cancelled it. call is the index of the step that says "cancelled", which no handler
-// has seen yet. replaceCancelledCall returns the workflow's new record.
-func (m *Machine) replaceCancelledCall(old *Task, call int, child *Task) *Task {
-	q, t, s := m.queueStates[old.Queue], *old, old.Steps()
-	w := s.Done[call].Ends
-	steps := t.ReplaceSteps(slices.Delete(slices.Clone(s.Done), call, call+1), slices.Concat(s.Waits, s.Calls, []*Wait{w})) // also forgets a kept handler
-	m.fireDueTimers(steps)
-	m.recordChildOutcomeAsStep(steps, w, child)
-	q.updateRequiredWorkerFeatures(&t)
-	m.put(q, old, &t)
-	return &t
+// reopenCallsOfStoppingChildren is called before t is cancelled or killed, which ends its delay. t then
+// waits for those children like for its others. t must be a copy of the stored task.
+func (m *Machine) reopenCallsOfStoppingChildren(t *Task) {
+	reopenCalls(t, func(id uint64) bool {
+		child := m.tasks.Head(id)
+		return child != nil && child.IsHeldBySession() && child.Extras.CancelSignal == ""
+	})
+}
+
+// reopenCalls lets t wait again for those children of latestCancelledCalls that are selected. If there
+// are any, t gets its own copy of the steps, without a kept handler. t must be a copy of the stored task.
+func reopenCalls(t *Task, isSelected func(child uint64) bool) {
+	s := t.Steps()
+	calls, reopened := slices.Clone(s.Calls), make(map[uint64]bool)
+	for _, d := range latestCancelledCalls(t) {
+		if isSelected(d.Task) {
+			calls = append(calls, d.Ends)
+			reopened[d.Task] = true
+		}
+	}
+	if len(reopened) == 0 {
+		return
+	}
+	slices.SortFunc(calls, func(a, b *Wait) int { return cmp.Compare(a.Task, b.Task) })
+	done := slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool { return d.Kind == StepCall && reopened[d.Task] })
+	t.ReplaceSteps(done, slices.Concat(s.Waits, calls))
 }

@@ -142,7 +142,7 @@ func TestACancelledSagaLearnsOfItsChildsLateSuccess(t *testing.T) {
 		want State
 	}{
 		"the saga is cancelled":  {cancelCmd("", 1), Succeeded},
-		"the saga is killed":     {killCmd("", 1), Cancelled},
+		"the saga is killed":     {killCmd("", 1), Succeeded},
 		"the child is cancelled": {cancelCmd("", 2), Cancelled},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -157,6 +157,7 @@ func TestACancelledSagaLearnsOfItsChildsLateSuccess(t *testing.T) {
 			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: fence}))
 			w.wantState(child, tt.want)
 			if tt.want == Succeeded {
+				w.do(cancelCmd("", parent))
 				w.wantState(parent, Ready)
 				w.wantHistory(parent, "charge saga (cancelled) ship")
 			}
@@ -333,4 +334,18 @@ func TestAKilledChildCompensatesWhenItIsCancelled(t *testing.T) {
 	if r := w.do(cancelCmd("again", hotel)); r.Outcomes[0] != Duplicate {
 		t.Errorf("a second cancellation: got %v, want DUPLICATE", r.Outcomes)
 	}
+}
+
+func TestACancellationAfterAKillReachesAChildSagaThatIsStillStopping(t *testing.T) {
+	w := newSagaTest(t)
+	parent := w.submit(new(fsmpb.TaskSpec))
+	w.suspendInSaga(parent, callWait("hotel"))
+	hotel := parent + 1
+	w.suspendInSaga(hotel)
+	fence := w.startAttempt(hotel)
+	w.do(killCmd("", parent))
+	w.do(cancelCmd("", parent))
+	w.do(failCmd("w01", &fsmpb.Failure{Task: hotel, Fence: fence, Error: "stopped"}))
+	w.wantState(parent, Scheduled)
+	w.wantHistory(hotel, "charge saga (cancelled)")
 }

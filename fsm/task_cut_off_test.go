@@ -23,6 +23,10 @@ func (w workflowTest) play(id uint64, events string) {
 			w.do(&fsmpb.Command{Kind: &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: "w01", Boot: "a", Items: []*fsmpb.Handback{{Task: id, Fence: t.Fence}}}}})
 		case "fail", "die":
 			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Error: "declined", Permanent: event == "die"}))
+		case "drain":
+			w.do(&fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: t.Session, Draining: true}}})
+		case "linger":
+			w.advance(StopGrace)
 		case "hang":
 			w.advance(t.Timeout)
 		case "wait":
@@ -34,6 +38,15 @@ func (w workflowTest) play(id uint64, events string) {
 			w.do(cancelCmd("", id))
 		case "cancel-parent":
 			w.do(cancelCmd("", t.Extras.Follows))
+		case "kill-parent":
+			w.do(killCmd("", t.Extras.Follows))
+		case "give-up": // the parent's handler cancels the call
+			parent := w.task(t.Extras.Follows)
+			if parent.Steps().Parked {
+				w.do(signalCmd(&fsmpb.Signal{Task: parent.ID, Name: "give up"}))
+			}
+			suspend := &fsmpb.Suspend{Start: []*fsmpb.Park{sleepWait("after cancelling", 0)}, Cancel: []*fsmpb.Park{{Kind: uint32(StepCall), Name: "ship"}}}
+			w.do(failCmd("w01", &fsmpb.Failure{Task: parent.ID, Fence: w.startAttempt(parent.ID), Suspend: suspend}))
 		case "kill":
 			w.do(killCmd("", id))
 		case "retry":
@@ -49,10 +62,11 @@ func TestWhenACompensatingRunRepeatsSteps(t *testing.T) {
 		"crash cancel":                     true,
 		"cancel crash":                     true,
 		"release cancel":                   true,
-		"cancel release":                   true,
+		"cancel drain fail":                true,
 		"hang fail cancel":                 true,
 		"cancel hang fail":                 true,
 		"kill crash cancel":                true,
+		"kill cancel crash":                true,
 		"crash start fail cancel":          true,
 		"crash start backoff cancel":       true,
 		"crash cancel start backoff":       true,
@@ -60,7 +74,9 @@ func TestWhenACompensatingRunRepeatsSteps(t *testing.T) {
 		"crash cancel" + manyFailedRepeats: true,
 
 		"fail cancel":                   false,
+		"cancel release":                false,
 		"cancel fail":                   false,
+		"kill cancel fail":              false,
 		"crash start wait cancel":       false,
 		"cancel fail start crash":       false,
 		"crash cancel start die cancel": false,
@@ -83,24 +99,36 @@ var manyFailedRepeats = strings.Repeat(" start fail", KeepEnded+1)
 
 func TestAChildThatWasCutOffRunsToItsEndBeforeItsSagaCompensates(t *testing.T) {
 	for events, want := range map[string]State{
-		"crash cancel-parent":            Ready,
-		"cancel-parent crash":            Ready,
-		"crash start cancel-parent":      Running,
-		"crash start fail cancel-parent": Scheduled,
-		"fail cancel-parent":             Cancelled,
-		"cancel-parent fail":             Cancelled,
-		"cancel cancel-parent crash":     Cancelled,
-		"crash cancel-parent cancel":     Cancelled,
+		"crash cancel-parent":             Ready,
+		"cancel-parent crash":             Ready,
+		"crash start cancel-parent":       Running,
+		"crash start fail cancel-parent":  Scheduled,
+		"kill-parent crash cancel-parent": Ready,
+		"kill-parent cancel-parent crash": Ready,
+		"crash give-up":                   Running,
+		"give-up crash give-up":           Running,
+		"cancel-parent linger fail":       Ready,
+		"give-up linger fail":             Cancelled,
+		"give-up fail":                    Cancelled,
+		"hang fail cancel-parent":         Cancelled,
+		"fail cancel-parent":              Cancelled,
+		"cancel-parent fail":              Cancelled,
+		"cancel cancel-parent crash":      Cancelled,
+		"crash cancel-parent cancel":      Cancelled,
 	} {
 		t.Run(events, func(t *testing.T) {
-			w := newSagaTest(t)
+			w := newWorkflowTest(t)
+			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
 			parent := w.submit(new(fsmpb.TaskSpec))
-			w.suspendInSaga(parent, callWait("ship"))
+			w.suspendInSaga(parent, callWait("ship"), signalWait("give up", 0))
 			child := parent + 1
 			w.play(child, "start "+events)
 			w.wantState(child, want)
 			if want == Cancelled {
 				w.wantState(parent, Ready)
+				if ship := w.task(parent).Steps().Find(StepKey{Kind: StepCall, Name: "ship"}); (ship.Error == ErrorCutOff) != w.task(child).CutOff {
+					t.Errorf("the saga has got %q", ship.Error)
+				}
 				return
 			}
 			w.wantState(parent, Scheduled)
@@ -109,7 +137,31 @@ func TestAChildThatWasCutOffRunsToItsEndBeforeItsSagaCompensates(t *testing.T) {
 			}
 			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: w.task(child).Fence}))
 			w.wantState(parent, Ready)
-			w.wantHistory(parent, "charge saga (cancelled) ship")
+			if ship := w.task(parent).Steps().Find(StepKey{Kind: StepCall, Name: "ship"}); ship == nil || ship.Error != "" {
+				t.Errorf("the saga has got %+v, want the child's success", ship)
+			}
+		})
+	}
+}
+
+func TestASagaThatIsStoppedWhileItWaitsForACancelledChildGetsItsSuccess(t *testing.T) {
+	for _, events := range []string{"give-up cancel-parent", "give-up kill-parent", "give-up kill-parent cancel-parent"} {
+		t.Run(events, func(t *testing.T) {
+			w := newWorkflowTest(t)
+			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
+			parent := w.submit(new(fsmpb.TaskSpec))
+			w.suspendInSaga(parent, callWait("ship"), signalWait("give up", 0))
+			child := parent + 1
+			w.play(child, "start "+events)
+			if w.task(parent).State == Ready {
+				t.Fatal("the saga compensates beside its child")
+			}
+			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: w.task(child).Fence}))
+			w.do(cancelCmd("", parent))
+			w.wantState(parent, Ready)
+			if ship := w.task(parent).Steps().Find(StepKey{Kind: StepCall, Name: "ship"}); ship == nil || ship.Error != "" {
+				t.Errorf("the saga has got %+v, want the child's success", ship)
+			}
 		})
 	}
 }

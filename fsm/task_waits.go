@@ -243,8 +243,10 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	s := t.EditSteps()
 	// Cancellations are applied first, so that a wait that the command both cancels and starts gets
 	// a new timer.
-	m.cancelWaits(s, old.Fence, c.GetCancel())
-	fresh, arrived := selectUnstartedWaits(s, m.updateSagaState(q, &t, c.GetStart(), c.GetCancel()))
+	starts := m.updateSagaState(q, &t, c.GetStart(), c.GetCancel())
+	cancels, hasSparedChild := m.spareCutOffChildren(&t, c.GetCancel())
+	m.cancelWaits(s, old.Fence, cancels)
+	fresh, arrived := selectUnstartedWaits(s, starts)
 	if !m.canAddWaits(s, fresh) {
 		m.failForFullHistory(q, old, digest)
 		return
@@ -273,9 +275,15 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	if resumeRequested && !arrived {
 		m.moveToBackOfQueue(&t)
 	}
+	if hasSparedChild {
+		s.Handler = record.HandlerState{} // a kept handler takes the child for cancelled
+	}
 	if grace := m.graceOfStoppingChildren(&t, old.Fence); grace > 0 {
 		s.WakeAt, s.Handler.ReplayAt = 0, 0
 		m.requeueAfter(q, old, &t, grace, CauseParked)
+	} else if hasSparedChild {
+		s.WakeAt = 0
+		m.suspendTask(q, old, &t)
 	} else if (arrived || resumeRequested) && !m.reserveForHandlerSession(&t) {
 		s.WakeAt = 0
 		m.requeue(q, old, &t, CauseParked)

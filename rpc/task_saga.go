@@ -1,22 +1,46 @@
 package rpc
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// failedRepeatAdvice follows the error of a task for which hasDiedBeforeCompensating is true.
-const failedRepeatAdvice = "\n\nThe task was cancelled, and has not compensated. A step that was cut off may have had its effect, " +
-	"and has to succeed before it can be undone. Retry the task, or cancel it again to compensate without that step."
+// describeCutOff returns what follows the error of a Dead task, if work that was cut off may have had an
+// effect that no compensation has undone. Otherwise it returns "".
+func describeCutOff(t *fsm.Task) string {
+	if t.State != fsm.Dead {
+		return ""
+	}
+	steps := t.Steps().Done
+	cutOffCall := slices.IndexFunc(steps, func(s fsm.Step) bool { return s.Error == fsm.ErrorCutOff })
+	switch {
+	case cutOffCall >= 0:
+		return fmt.Sprintf("\n\nThe child task %d was cut off, and may have had its effect. The saga does not "+
+			"compensate a child without a result. Check whether there is anything to undo.", steps[cutOffCall].Task)
+	case !t.CutOff:
+	case hasDiedBeforeCompensating(t):
+		return "\n\nThe task was cancelled, and has not compensated. A step that was cut off may have had its effect, " +
+			"and has to succeed before it can be undone. Retry the task, or cancel it again to compensate without that step."
+	case t.Saga == fsm.NoSaga && t.IsChild():
+		return "\n\nAn earlier attempt was cut off, and may have had its effect. The saga that has called this task does not " +
+			"compensate a child that has failed. Check whether there is anything to undo."
+	case t.Saga == fsm.SagaOpen && countFailedSagas(steps) > 0:
+		return "\n\nAn earlier attempt was cut off, so a step that has failed since may have had its effect. The saga does not " +
+			"compensate such a step. Check whether there is anything to undo."
+	}
+	return ""
+}
 
 // isInSaga reports whether cancelling t would run compensations. A saga that has failed is still open
 // in the state of its Dead task, although it has compensated.
 func isInSaga(t *fsm.Task) bool {
 	hasStopped := t.State == fsm.Dead || (t.State == fsm.Cancelled && t.AfterKill != 0)
 	isOpen := t.Saga == fsm.SagaOpen && (t.Unfinished() || (hasStopped && countFailedSagas(t.Steps().Done) == 0))
-	return isOpen || hasDiedBeforeCompensating(t)
+	hasFailedToCompensate := t.State == fsm.Dead && t.MustCompensate() && t.Reason != fsm.ReasonDeadline
+	return isOpen || hasFailedToCompensate
 }
 
 // hasDiedBeforeCompensating reports whether a cancelled workflow has used up its attempts on the repeat of

@@ -131,13 +131,15 @@ func (h *history) cancelSagaWaitIfClosed() {
 	}
 }
 
-// windDownWorkKey marks the context of work that a run does although it winds down: a compensation, or
-// the repeat of a step that was cut off.
-type windDownWorkKey struct{}
+// repeatedStepKey is the context key for the name of a step that runs again because it may have been cut off.
+type repeatedStepKey struct{}
 
 // mayStartWork reports whether the caller may start a step, a wait or a reply. The caller must hold h.mu.
 func (h *history) mayStartWork(ctx context.Context) bool {
-	return !h.isScheduled() || !h.scheduler.isWindingDown || ctx.Value(windDownWorkKey{}) != nil || ctx.Value(stepNameKey{}) != nil
+	if !h.isScheduled() || !h.scheduler.isWindingDown {
+		return true
+	}
+	return ctx.Value(compensationKey{}) != nil || ctx.Value(repeatedStepKey{}) != nil || ctx.Value(stepNameKey{}) != nil
 }
 
 func (b *branch) mayStartWork(ctx context.Context) bool {

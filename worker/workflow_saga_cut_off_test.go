@@ -50,10 +50,11 @@ func TestTheRepeatOfACutOffStepIsRetried(t *testing.T) {
 		failures       int32
 		state, effects string
 	}{
-		"with the task":       {nil, 1, "CANCELLED", "charge, book, release, refund"},
-		"with its policy":     {&worker.StepPolicy{BackoffBase: time.Millisecond}, 2, "CANCELLED", "charge, book, release, refund"},
-		"to its policy's end": {&worker.StepPolicy{BackoffBase: time.Millisecond}, 3, "CANCELLED", "charge, book, refund"},
-		"until the task dies": {nil, 100, "DEAD", "charge, book"},
+		"with the task":                     {nil, 1, "CANCELLED", "charge, book, release, refund"},
+		"with its policy":                   {&worker.StepPolicy{BackoffBase: time.Millisecond}, 2, "CANCELLED", "charge, book, release, refund"},
+		"beyond its policy":                 {&worker.StepPolicy{BackoffBase: time.Millisecond}, 3, "CANCELLED", "charge, book, release, refund"},
+		"with a policy that never succeeds": {&worker.StepPolicy{BackoffBase: time.Millisecond}, 100, "DEAD", "charge, book"},
+		"until the task dies":               {nil, 100, "DEAD", "charge, book"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)

@@ -34,7 +34,7 @@ func (b *branch) step(ctx context.Context, name string, call func(context.Contex
 		return errSagaClosed(name)
 	}
 	if isRepeat {
-		ctx = context.WithValue(ctx, windDownWorkKey{}, true) // for the backoffs of its policy
+		ctx = context.WithValue(ctx, repeatedStepKey{}, name)
 	}
 	b.blockIfWindingDown(ctx)
 	return b.runNewStep(ctx, name, call)

@@ -65,10 +65,16 @@ func (m *Machine) staleOutcome(t *Task) string {
 func (m *Machine) confirmStop(t *Task) string {
 	cause := t.Stop
 	t.Unconfirmed = false
-	if cause == "timed_out" || t.Saga == SagaExpired || m.now-t.Started >= t.Timeout {
+	if t.Saga != "" && (cause == "timed_out" || t.Saga == SagaExpired || m.now-t.Started >= t.Timeout) {
 		m.noteCutOff(t)
 	}
-	m.leaveStopping(t)
+	// A worker that shuts down interrupts its handlers. One that has waited for long may have left its handler behind.
+	isSlow := cause == "cancelled" && t.Saga == "" && m.now+m.stopGrace(t)-t.Deadline >= slowStop
+	if s := m.sessions[t.Session]; isSlow || (s != nil && s.draining) {
+		m.finishStopping(t)
+	} else {
+		m.leaveStopping(t)
+	}
 	if cause == "cancelled" {
 		return "TASK_CANCELLED"
 	}
@@ -78,6 +84,10 @@ func (m *Machine) confirmStop(t *Task) string {
 // finishStopping moves a task out of STOPPING, because the grace period has passed or the session is gone.
 func (m *Machine) finishStopping(t *Task) {
 	m.noteCutOff(t)
+	if t.isCutOffChild() && m.stopsForSaga(t) && m.hasCompensatingParent(t) {
+		m.runAgainForSaga(t, t.Stop)
+		return
+	}
 	m.leaveStopping(t)
 }
 
@@ -251,7 +261,6 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 		switch {
 		case !current:
 		case t.State == Stopping:
-			m.noteCutOff(t)
 			outcome = m.confirmStop(t)
 		case t.Redeemable:
 			outcome = "ACCEPTED" // the task is already back in its queue

@@ -86,7 +86,7 @@ func (m *Machine) reconcileChild(id uint64) bool {
 	case !due:
 	case m.inheritsKill(t):
 		m.stopWithoutCompensating(t, Cancelled, "caller")
-	case active && !m.isAwaited(t) && !m.runsAgainForSaga(t):
+	case active && !m.isAwaited(t) && !(t.isCutOffChild() && m.hasCompensatingParent(t)):
 		if !m.sendCancelSignal(t) {
 			m.cancelOne(id, "caller")
 		}
@@ -94,6 +94,8 @@ func (m *Machine) reconcileChild(id uint64) bool {
 		m.updateNestingRecursively(t)
 	case w == nil:
 	case m.tasks[resumedBy].precedesCancellation(w) && t != nil && !t.Terminal():
+		m.cancelKilledAttempt(t, "caller")
+	case m.tasks[resumedBy].precedesCancellation(w) && m.reviveCutOffChild(t):
 	case m.tasks[resumedBy].precedesCancellation(w) && m.reviveForCompensation(t):
 		m.cancelOne(id, "caller")
 	case !m.tasks[resumedBy].precedesCancellation(w) && m.tasks[resumedBy].Attempts == 0:

@@ -21,6 +21,13 @@ func (m *Machine) noteUndelivered(t *Task) {
 
 // takeBack ends an attempt that its worker will never start.
 func (m *Machine) takeBack(t *Task) {
+	if t.State == Stopping && t.Stop == "cancelled" {
+		if t.Saga == SagaExpired || (t.Saga != "" && m.now-t.Started >= t.Timeout) {
+			m.noteCutOff(t)
+		}
+		m.leaveStopping(t)
+		return
+	}
 	if t.State == Stopping {
 		m.noteUndelivered(t)
 		m.finishStopping(t)

@@ -1,7 +1,9 @@
 package model
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -62,6 +64,7 @@ func (m *Machine) interruptSaga(t *Task, saga, reason string) bool {
 		return false
 	}
 	m.touch(t)
+	m.awaitStoppingChildrenAgain(t)
 	t.Saga = saga
 	t.waits = t.calls()
 	t.suspended, t.wakeAt = false, 0
@@ -105,27 +108,74 @@ func (m *Machine) hasCompensatingParent(t *Task) bool {
 	return w != nil && m.tasks[t.Follows].precedesCancellation(w)
 }
 
-// stopsForSaga reports whether t is a child without a saga of its own, which is being stopped while its
-// parent's saga waits for it.
-func (m *Machine) stopsForSaga(t *Task) bool {
-	if t.State != Stopping || t.Stop != "cancelled" || t.Reason != "caller" || t.onlyCompensates() || t.AfterKill != "" {
+// isCalledBySaga reports whether t's parent is inside a saga, and may yet learn how t has ended.
+func (m *Machine) isCalledBySaga(t *Task) bool {
+	parent := m.tasks[t.Follows]
+	if !t.isChild || parent == nil || parent.Saga == "" {
 		return false
 	}
-	return m.hasCompensatingParent(t) || m.delayedParent(t) != nil
+	return m.delayedParent(t) != nil || slices.ContainsFunc(parent.waits, func(w *wait) bool { return w.task == t.ID })
+}
+
+// stopsForSaga reports whether t is a child without a saga of its own, which is being stopped by its
+// parent's saga.
+func (m *Machine) stopsForSaga(t *Task) bool {
+	return t.State == Stopping && t.Stop == "cancelled" && t.Reason == "caller" && t.Saga == "" && m.isCalledBySaga(t)
 }
 
 // noteCutOff is called before an attempt ends without its handler's own outcome.
 func (m *Machine) noteCutOff(t *Task) {
 	isCompensatingRun := t.onlyCompensates() && t.findStep(sagaSignal).fenceAtArrival < t.Fence
-	if m.level >= 8 && (t.Saga != "" || t.isChild) && !isCompensatingRun {
+	if (t.Saga != "" || m.isCalledBySaga(t)) && !isCompensatingRun {
 		m.touch(t)
 		t.CutOff = true
 	}
 }
 
-// runsAgainForSaga reports whether t is a plain child whose work its cancelled parent has to learn of.
-func (m *Machine) runsAgainForSaga(t *Task) bool {
-	return t.CutOff && t.isChild && t.cancelSignal == "" && !t.isWorkflow() && m.hasCompensatingParent(t)
+// isCutOffChild reports whether t is a plain child whose work its parent's saga has to learn of.
+func (t *Task) isCutOffChild() bool {
+	return t.CutOff && t.isChild && t.cancelSignal == "" && !t.isWorkflow()
+}
+
+// slowStop is the time after which a worker may give up a handler that it has told to stop.
+const slowStop = int64(10 * time.Second)
+
+// runAgainForSaga ends the attempt of a STOPPING child, and lets the child run once more.
+func (m *Machine) runAgainForSaga(t *Task, cause string) {
+	m.touch(t)
+	t.endAttempt(m.now, cause, "", 0)
+	t.clearAttempt()
+	t.State, t.Reason = Ready, ""
+	t.AfterKill = ""
+	m.endDelayForCancelledChild(t)
+}
+
+// keepsChild reports whether the saga t goes on waiting for a child although its handler cancels w.
+func (m *Machine) keepsChild(t *Task, w *wait) bool {
+	child := m.tasks[w.task]
+	return t.Saga != "" && child != nil && !child.Terminal() && !child.isCancelling() && child.isCutOffChild()
+}
+
+// cancelKilledAttempt turns the kill of a saga that is still STOPPING into a cancellation, and reports
+// whether t is such a saga.
+func (m *Machine) cancelKilledAttempt(t *Task, reason string) bool {
+	if t == nil || t.State != Stopping || t.AfterKill == "" || t.Saga == "" {
+		return false
+	}
+	m.touch(t)
+	t.AfterKill, t.Reason = "", reason
+	m.interruptSaga(t, SagaCancelled, reason)
+	return true
+}
+
+// reviveCutOffChild retries a child that was cut off while its parent was killed or died, and reports
+// whether it has done so.
+func (m *Machine) reviveCutOffChild(t *Task) bool {
+	if t == nil || t.State != Cancelled || t.Reason != "caller" || !t.isCutOffChild() {
+		return false
+	}
+	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
+	return outcome == "ACCEPTED"
 }
 
 // awaitCompensation queues a task without an attempt for its compensating run. That run waits for the
@@ -178,24 +228,41 @@ func (m *Machine) delayedParent(child *Task) *Task {
 }
 
 // endDelayForCancelledChild lets a saga go on whose last cancelled child has left its worker. If a child
-// has succeeded, its result takes the place of its cancellation.
+// has succeeded, its result takes the place of its cancellation. If it runs again, the saga waits for it again.
 func (m *Machine) endDelayForCancelledChild(child *Task) {
 	t := m.delayedParent(child)
 	if t == nil {
 		return
 	}
 	m.touch(t)
-	if child.State == Succeeded {
-		i := slices.IndexFunc(t.steps, func(s step) bool { return s.task == child.ID })
-		w := t.steps[i].wait
-		t.steps = slices.Delete(slices.Clone(t.steps), i, i+1)
-		t.waits = append(slices.Clip(t.waits), w)
-		t.handler = suspendedHandler{}
+	if child.State == Succeeded || child.isCutOffChild() {
+		t.awaitAgain(child)
+	}
+	if child.State == Succeeded || (child.Terminal() && child.isCutOffChild()) {
 		m.fireTimers(t)
-		m.deliverChildResult(t, w)
+		m.deliverChildResult(t, m.findCallWait(t.ID, child.ID))
 	}
 	if m.delayForCancelledChildren(t, t.pastAttempts[len(t.pastAttempts)-1].fence) == 0 {
 		t.State, t.Eligible = Ready, min(t.Eligible, m.now)
+	}
+}
+
+// awaitAgain turns the step that has recorded the cancellation of a child back into a wait.
+func (t *Task) awaitAgain(child *Task) {
+	i := slices.IndexFunc(t.steps, func(s step) bool { return s.task == child.ID })
+	w := t.steps[i].wait
+	t.steps = slices.Delete(slices.Clone(t.steps), i, i+1)
+	t.waits = append(slices.Clone(t.waits), w)
+	slices.SortStableFunc(t.waits, func(a, b *wait) int { return cmp.Compare(a.task, b.task) })
+	t.handler = suspendedHandler{}
+}
+
+// awaitStoppingChildrenAgain is called before a saga is cancelled or killed while it is delayed for its children.
+func (m *Machine) awaitStoppingChildrenAgain(t *Task) {
+	for _, s := range t.steps {
+		if child := m.tasks[s.task]; child != nil && child.isHeld() && child.cancelSignal == "" && m.delayedParent(child) == t {
+			t.awaitAgain(child)
+		}
 	}
 }
 
@@ -238,6 +305,7 @@ func (m *Machine) stop(t *Task, reason string) {
 // stopWithoutCompensating ends a task in the given state, because it or its parent workflow was killed.
 func (m *Machine) stopWithoutCompensating(t *Task, state, reason string) {
 	if m.level >= 8 && (t.isHeld() || t.Saga != "" || len(t.calls()) > 0) {
+		m.awaitStoppingChildrenAgain(t)
 		t.AfterKill = state
 		t.CutOff = t.CutOff && !t.onlyCompensates()
 		t.reopenSagaIfUntouched()

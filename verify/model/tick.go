@@ -13,7 +13,7 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	for _, id := range c.GetTasks() {
 		t := m.ensureTaskRecord(id)
 		wasCompensating := t != nil && t.onlyCompensates()
-		isRevived := m.reviveForCompensation(t)
+		isRevived := m.cancelKilledAttempt(t, cancelReason(c.GetReason())) || m.reviveForCompensation(t)
 		if isRevived && wasCompensating {
 			t.CutOff = false
 		}

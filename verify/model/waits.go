@@ -338,8 +338,13 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	t.Reason = ""
 	m.noteSaga(t, c.GetStart(), c.GetCancel())
 	calls := len(t.calls())
+	keepsChild := false
 	for _, p := range c.GetCancel() {
 		w := t.findWait(stepKey{p.GetKind(), p.GetIndex(), p.GetName()})
+		if w != nil && m.keepsChild(t, w) {
+			keepsChild = true
+			continue
+		}
 		if w != nil && w.kind == stepKindCall {
 			t.steps = append(slices.Clip(t.steps), step{stepKey: w.stepKey, error: "CANCELLED: caller", fence: fence, task: w.task, at: m.now, wait: w})
 			m.abandonChild(w.task)
@@ -366,6 +371,10 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 		wakeNow = m.needsWakeup(t, slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool { return s.fenceAtArrival < fence })) || wakeNow
 	}
 	t.State, t.suspended = Scheduled, true
+	if keepsChild {
+		t.handler, t.wakeAt = suspendedHandler{}, 0
+		wakeNow = false
+	}
 	if delay := m.delayForCancelledChildren(t, fence); delay > 0 {
 		t.suspended, t.wakeAt, t.handler.replayAt = false, 0, 0
 		t.Eligible = m.now + delay
@@ -405,6 +414,8 @@ func (m *Machine) deliverChildResult(caller *Task, w *wait) {
 	switch t := m.tasks[w.task]; {
 	case t == nil:
 		s.error = "CANCELLED: its record was removed"
+	case t.State == Cancelled && t.isCutOffChild():
+		s.error = "CANCELLED: its work was cut off"
 	case t.State != Succeeded:
 		s.error = t.State + ": " + cmp.Or(t.Error, t.Reason)
 	case m.level >= 4 && m.hasStepCapacity(caller, len(t.Result)), caller.stepBytes()+len(t.Result) <= 1<<20:

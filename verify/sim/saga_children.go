@@ -53,7 +53,7 @@ func (run *cascadeRun) disturbSaga() {
 		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_ExpireSession{ExpireSession: &fsmpb.ExpireSession{Session: session}}})
 		run.openSagaSession()
 	case n == 1:
-		run.now += []int64{2 * second, hour}[env.rng.IntN(2)]
+		run.now += []int64{2 * second, 11 * second, hour}[env.rng.IntN(3)]
 		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
 	case n < 4 && t.Attempts > 0:
 		run.apply(env.stopSaga(t))

@@ -41,6 +41,6 @@ func (l *List) checkRestorePauses(queues []*taskraftv1.Queue) {
 		}
 	}
 	if paused > 0 {
-		l.Add(Note, "restore", "", "cancel the work that has finished since the backup, and run taskraft cluster resume", "a restore has paused %s", plural(paused, "queue"))
+		l.Add(Note, "restore", "", "cancel the work that has finished since the backup (kill sagas, which would compensate), and run taskraft cluster resume", "a restore has paused %s", plural(paused, "queue"))
 	}
 }

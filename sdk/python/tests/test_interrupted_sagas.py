@@ -221,7 +221,7 @@ def test_a_repeat_is_retried_like_any_step(worker, ledger, handler, form, has_po
     ("form", "has_policy", "errors"),
     [
         *((form, False, "tp") for form in ("open_saga", "failed_open_saga", "losing_open_saga")),
-        *((form, True, "ttt") for form in ("open_saga", "failed_open_saga", "losing_open_saga")),
+        *((form, True, "ttp") for form in ("open_saga", "failed_open_saga", "losing_open_saga")),
         ("translated_error", False, "t"),
     ],
 )
@@ -232,11 +232,14 @@ def test_a_saga_compensates_without_a_repeat_that_has_failed_permanently(worker,
     assert outcome(task, ledger) == ("CANCELLED", [*["charge"] * (1 + len(errors)), "release", "release"])
 
 
-def test_another_cancellation_gives_up_a_repeat_that_has_used_up_the_attempts(worker, ledger):
+@pytest.mark.parametrize("has_policy", [False, True], ids=["plain", "policy"])
+def test_another_cancellation_gives_up_a_repeat_that_has_used_up_the_attempts(worker, ledger, has_policy):
+    ledger.has_policy = has_policy
+    charges = ["charge"] * (6 if has_policy else 4)
     task = cut_off_and_cancel(worker, ledger, interrupted_form, "open_saga", "t" * 10)
-    assert outcome(task, ledger) == ("DEAD", ["charge"] * 4)
+    assert outcome(task, ledger) == ("DEAD", charges)
     task.cancel_sync()
-    assert outcome(taskraft.client().task(task.id), ledger) == ("CANCELLED", [*["charge"] * 4, "release"])
+    assert outcome(taskraft.client().task(task.id), ledger) == ("CANCELLED", [*charges, "release"])
 
 
 def test_a_step_that_a_timeout_has_interrupted_runs_again(worker, ledger):

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 
 import pytest
 from workers import until
@@ -45,15 +46,45 @@ async def book_side_by_side(uses_task_group: bool, charges: bool) -> None:
             group.create_task(book_no_flight.step("flight"))
 
 
+def run_to_its_end(workflow, *args):
+    effects.clear()
+    is_booking.clear()
+    worker = taskraft.Worker(workflow, book_hotel_late, book_no_flight, slots=3)
+    worker.start()
+    try:
+        return workflow.submit_sync(*args).wait_sync(30).state
+    finally:
+        worker.stop()
+
+
 @pytest.mark.parametrize("charges", [False, True])
 @pytest.mark.parametrize("uses_task_group", [False, True])
 def test_a_child_that_succeeds_after_its_cancellation_is_compensated(taskraft_master, uses_task_group, charges):
-    effects.clear()
-    is_booking.clear()
-    worker = taskraft.Worker(book_side_by_side, book_hotel_late, book_no_flight, slots=3)
-    worker.start()
-    try:
-        assert book_side_by_side.submit_sync(uses_task_group, charges).wait_sync(30).state == "DEAD"
-    finally:
-        worker.stop()
+    assert run_to_its_end(book_side_by_side, uses_task_group, charges) == "DEAD"
     assert effects == ["hotel", "undo hotel", *["refund"] * charges]
+
+
+def book_slowly() -> None:
+    is_booking.set()
+    own = taskraft.client().task(taskraft.attempt().task)
+    until(lambda: "flight" in [step.name for step in own.record_sync().steps], "the flight's failure")
+    time.sleep(0.1)  # in which that error reaches the handler
+    effects.append("hotel")
+
+
+@taskraft.task(queue="saga-children")
+def book_in_a_def(uses_children: bool) -> None:
+    with taskraft.Saga() as saga:
+
+        async def hotel():
+            await (book_hotel_late.step("hotel") if uses_children else taskraft.step("hotel", book_slowly))
+            saga.on_failure("undo hotel", effects.append, "undo hotel")
+            await taskraft.step("mail", effects.append, "mail")
+
+        taskraft.wait_all_sync(hotel(), book_no_flight.step("flight") if uses_children else taskraft.step("flight", book_no_flight.function))
+
+
+@pytest.mark.parametrize("uses_children", [False, True])
+def test_the_other_branch_of_a_def_handler_adds_its_compensation(taskraft_master, uses_children):
+    assert run_to_its_end(book_in_a_def, uses_children) == "DEAD"
+    assert effects == ["hotel", "undo hotel"]

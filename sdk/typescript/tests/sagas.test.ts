@@ -537,7 +537,8 @@ test("a step that was cut off after a publish runs again, and is compensated", a
 const repeats: Record<string, [{ maxAttempts: number; backoff: { base: number } } | undefined, number, string[]]> = {
   "with the task": [undefined, 1, ["undo book", "undo mail", "undo charge"]],
   "with its policy": [{ maxAttempts: 3, backoff: { base: 0.01 } }, 2, ["undo book", "undo mail", "undo charge"]],
-  "to its policy's end": [{ maxAttempts: 2, backoff: { base: 0.01 } }, 2, ["undo mail", "undo charge"]],
+  "beyond its policy": [{ maxAttempts: 2, backoff: { base: 0.01 } }, 2, ["undo book", "undo mail", "undo charge"]],
+  "with a policy that never succeeds": [{ maxAttempts: 2, backoff: { base: 0.01 } }, Infinity, []],
   "until the task dies": [undefined, Infinity, []],
 };
 
@@ -581,6 +582,28 @@ for (const [how, [policy, errors, effects]] of Object.entries(repeats)) {
     }
   });
 }
+
+test("a task is suspended for the backoff of a repeat that is its only branch", async (t) => {
+  const shop = new Shop();
+  const order = flow((a) =>
+    a.saga(async (onFailure) => {
+      const charge = (): unknown => {
+        const call = shop.effects.push("charge");
+        return call === 2 ? Promise.reject(new Error("busy")) : setTimeout(call === 1 ? 600_000 : 0, undefined, { signal: a.signal });
+      };
+      await a.step("charge", charge, { backoff: { base: 0.01 } });
+      onFailure("refund", () => shop.effects.push("refund"));
+    }),
+  );
+  const first = serve(t, [order], { drainTimeout: 0.01 });
+  const sent = await order.submit();
+  await until(() => shop.effects.length > 0, "the step");
+  await first.stop();
+  await sent.cancel();
+  serve(t, [order]);
+  await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+  assert.deepEqual(shop.effects, ["charge", "charge", "charge", "refund"]);
+});
 
 test("a cancelled saga passes a validator, to add the compensation after it", async (t) => {
   const shop = new Shop();

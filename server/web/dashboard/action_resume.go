@@ -39,7 +39,7 @@ func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues [
 	}
 	hint := "A restore has paused timers and retention."
 	if overdue > 0 {
-		hint += " Resuming expires " + plural(int(overdue), "overdue task") + ". First cancel those that had finished."
+		hint += " Resuming expires " + plural(int(overdue), "overdue task") + ". First cancel those that had finished. Stop finished sagas without compensating."
 	}
 	if lost > 0 {
 		hint += " Resuming deletes " + plural(int(lost), "dead letter") + ". To keep them, retry them or raise the retention first."

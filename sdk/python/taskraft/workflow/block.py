@@ -37,6 +37,7 @@ class Block:
         self.compensate = compensate  # for a block that was cancelled or left behind. Its argument is blocking.
         self.stopped = False
         self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
+        self.is_draining = False  # a final error is about to leave an event loop that a `def` handler has started inside it
         self.has_skipped_work = False  # it has skipped a value or a reply that no run had got to when the task was cancelled
         self.waits: set[Key] = set()
         self.undos: Undos = {}
@@ -64,6 +65,11 @@ class Block:
     def closed(self) -> bool:
         """Whether no step or wait may start here."""
         return any(block.stopped for block in self.outwards())
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether it only waits for the results of its steps."""
+        return any(block.stopped or block.is_draining for block in self.outwards())
 
     @property
     def is_leaving(self) -> bool:

@@ -14,8 +14,9 @@ from ..errors import Parked, Stopped, TaskFailed, WaitTimeout
 from ..feature import WORKFLOWS
 from ..options import to_calls
 from ..steps import durable_timer
+from ..tracebacks import final_in
 from ..twins import finish
-from .block import Racer, racers_of
+from .block import Racer, block_of, racers_of
 from .children import call_all, call_options, called
 from .context import inside
 from .history import Json
@@ -205,8 +206,9 @@ def _on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
             steps.unstarted.hand_over()
         try:
             result = await coroutine
-        except Exception:
+        except Exception as e:
             await steps.replay().finish_sagas()
+            await _await_compensable_results(steps, e)
             await steps.replay().drain()  # asyncio.run would cancel the steps that still run
             raise
         except (asyncio.CancelledError, Stopped):
@@ -216,6 +218,19 @@ def _on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
         return result
 
     return asyncio.run(main())
+
+
+async def _await_compensable_results(steps: Steps, error: Exception) -> None:
+    """Lets the other branches get their results and add their compensations, before error fails the saga around the loop."""
+    block = block_of.get()
+    if block is None or inside.get() or steps.park or final_in(error) is None:
+        return
+    steps.replay().orphan_branches()
+    block.is_draining = True
+    try:
+        await steps.replay().until(lambda: not block.pending_results)
+    finally:
+        block.is_draining = False
 
 
 async def _end_branches(steps: Steps) -> None:

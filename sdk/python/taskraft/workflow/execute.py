@@ -450,7 +450,9 @@ class _Step:
             if self._nested:
                 failure["content_type"] = values.CONTENT_TYPE + NESTED
             interrupted = steps.attempt.stopping or isinstance(intention_in(e), (Snooze, CannotRun, Unwell))
-            if policy is None or interrupted or self._returned:
+            # Without the result of a repeat, its saga cannot undo the step. So its last try only fails the attempt.
+            is_retried_with_task = policy is None or (last and self._precedes_cancellation and not is_permanent(e))
+            if is_retried_with_task or interrupted or self._returned:
                 with steps.lock:
                     steps.note_error(Try(self._name, self._began), self._outer, e)
                 if not interrupted and await self._is_replayable(e):

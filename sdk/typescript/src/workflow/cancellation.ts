@@ -38,7 +38,7 @@ export class Cancellation {
   ) {
     // A wait is left open if the history has only signals for it that it skips.
     replay.reachCancellation = () => {
-      const isFirst = !this.#hasBegun;
+      const isFirst = !this.#hasBegun && !this.#awaitsBackoff;
       this.reach();
       return isFirst;
     };

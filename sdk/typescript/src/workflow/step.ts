@@ -355,7 +355,9 @@ export class Step {
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
       error = e;
-      if (!policy || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
+      // Without the result of a repeat, its saga cannot undo the step. So its last try only fails the attempt.
+      const isRetriedWithTask = !policy || (last && !(intention instanceof Permanent) && flow.cancellation.isRepeat(this.promise));
+      if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
         const frontier = this.#nested || this.compensation ? undefined : new Frontier(session, flow.replay.signals);
         if (returned || !frontier || !(await this.#recordsError(e, frontier))) {

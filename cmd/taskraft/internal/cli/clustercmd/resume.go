@@ -72,7 +72,7 @@ func confirmResume(ctx context.Context, a *app.App, c *client.Client) error {
 	if err != nil || expiries == "" || a.Confirm("resuming "+expiries+": continue?") {
 		return err
 	}
-	return exit.With(exit.Error, "first cancel the tasks that had finished, and retry the dead letters that you need", "the cluster is still paused")
+	return exit.With(exit.Error, "first cancel the tasks that had finished (kill sagas, which would compensate), and retry the dead letters that you need", "the cluster is still paused")
 }
 
 func resumeCluster(ctx context.Context, a *app.App, c *client.Client) error {

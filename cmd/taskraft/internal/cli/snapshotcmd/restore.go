@@ -33,7 +33,8 @@ The cluster keeps its own id. Tasks that were running when the backup was taken 
 requeued, and task ids and fencing tokens continue far above the old cluster's.
 
 A restore from a file or with --until repeats the work that has finished since. The cluster
-therefore starts paused: cancel that work, and run taskraft cluster resume.
+therefore starts paused: cancel that work, and run taskraft cluster resume. Kill a finished
+saga instead of cancelling it, so that it does not compensate.
 
 With - the backup is read from standard input, and restored only if it is complete.
 
@@ -95,7 +96,7 @@ func describeRestore(w io.Writer, resp *taskraftv1.RestoreSnapshotResponse, at t
 		text += "the state is that of " + at.Local().Format(time.RFC3339) + "\n"
 	}
 	if paused {
-		text += "the cluster is paused, because work that has finished since would run again: cancel that work, and run taskraft cluster resume\n"
+		text += "the cluster is paused, because work that has finished since would run again: cancel that work (kill sagas, which would compensate), and run taskraft cluster resume\n"
 	}
 	if names := resp.GetPausedQueues(); len(names) > 0 {
 		text += "queues that were paused in the backup: " + strings.Join(names, ", ") + "\n"

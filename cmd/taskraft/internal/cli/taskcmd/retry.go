@@ -129,7 +129,7 @@ needs --at-once if it keeps earlier or parallel steps, because they may have bee
 Recorded steps hold results of the old payload, so a new payload for such a workflow needs
 --from, --from-start or --keep-steps.
 
-An archived task is retried by its id only, without its archived dependents.`,
+A retry also brings back archived tasks, and their dependents.`,
 		Example: `  taskraft task retry 1042
   taskraft task retry 1042 --timeout 1h --payload '{"to": "ada@example.org"}'
   taskraft task retry 1043 -- convert in.png out.jpg
@@ -202,7 +202,7 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 			a.Info("task %d is archived: task %d is a copy of it", id, t.GetId())
 		}
 		if t.GetCompensating() {
-			a.Info("task %d was cancelled and has begun to compensate, so it only finishes that: to run it again, add --from-start", id)
+			a.Info("task %d was cancelled, so it only finishes its compensations: to run it again after those, retry it with --from-start", id)
 		}
 		retried = retried || err == nil
 		return t, err
