@@ -50,6 +50,11 @@ type Archive struct {
 	Erased   uint64           // the total number of erasures so far
 	Erasures []*fsmpb.Erasure // the latest erasures, oldest first; must not be modified
 
+	// RetriedParents lists the tasks that were retried with their dependents, oldest first, until
+	// the leader has retried their dependents in the archive. It must not be modified.
+	RetriedParents []uint64
+	SettledParents uint64 // how many tasks have left RetriedParents
+
 	// These fields are set by a restore. They hold the id of the cluster that was backed up, the
 	// index of its last entry, and its Counts at that entry.
 	Origin      string
@@ -104,6 +109,26 @@ func (m *Machine) markForArchive(q *queueState, e *Event) {
 	}
 	if e.Archived && !e.WithoutPayload {
 		m.addArchivedBlobRefs(e.Task, e.ArchiveLimit)
+	}
+}
+
+// noteRetriedParent adds a task that has just been retried with its dependents to RetriedParents,
+// unless none of those can be in the archive by the time the state machine has reached them all.
+func (m *Machine) noteRetriedParent(id uint64) {
+	a := &m.archive
+	mayHaveDependents := a.Counts[SeriesFailed] > 0 || m.dependencies.cancelledDependentsByParent[id].Len() > 0
+	if a.Retain > 0 && mayHaveDependents && m.atLevel(feature.ArchivedDependents) {
+		a.RetriedParents = append(a.RetriedParents, id)
+	}
+}
+
+// settleParents removes tasks from RetriedParents until SettledParents has reached total.
+func (a *Archive) settleParents(total uint64) {
+	n := min(total-min(total, a.SettledParents), uint64(len(a.RetriedParents)))
+	a.SettledParents += n
+	a.RetriedParents = a.RetriedParents[n:]
+	if len(a.RetriedParents) == 0 {
+		a.RetriedParents = nil
 	}
 }
 
@@ -170,7 +195,7 @@ func (m *Machine) recordErasure(e *fsmpb.Erasure) {
 }
 
 func (a *Archive) isUnused() bool {
-	return a.Retain == 0 && a.Erased == 0 && a.Origin == "" && a.Counts == [SeriesCount]uint64{}
+	return a.Retain == 0 && a.Erased == 0 && a.Origin == "" && a.Counts == [SeriesCount]uint64{} && a.SettledParents == 0 && len(a.RetriedParents) == 0
 }
 
 // encodeSeriesCounts returns the record counts of the archive's series in their stored form. It
@@ -189,6 +214,7 @@ func (a *Archive) toRecord() *fsmpb.ArchiveRecord {
 		return nil
 	}
 	r := &fsmpb.ArchiveRecord{Retain: a.Retain, Counts: encodeSeriesCounts(a.Counts), Erased: a.Erased, Erasures: a.Erasures}
+	r.RetriedParents, r.SettledParents = a.RetriedParents, a.SettledParents
 	if a.Origin != "" {
 		r.Origin = a.Origin
 		r.OriginIndex = a.OriginIndex
@@ -205,6 +231,7 @@ func (l *snapshotLoader) loadArchive(r *fsmpb.ArchiveRecord) bool {
 	}
 	a := &l.m.archive
 	*a = Archive{Retain: r.Retain, Erased: r.Erased, Erasures: r.Erasures, Origin: r.Origin, OriginIndex: r.OriginIndex}
+	a.RetriedParents, a.SettledParents = r.RetriedParents, r.SettledParents
 	copy(a.Inherited[:], r.Inherited)
 	copy(a.Counts[:], r.Counts)
 	if (a.Origin == "" && (r.OriginIndex != 0 || len(r.Inherited) > 0)) || (a.Origin != "" && len(r.Inherited) != len(encodeSeriesCounts(a.Inherited))) {

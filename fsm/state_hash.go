@@ -84,6 +84,9 @@ func (m *Machine) Hash() uint64 {
 	if a := &m.archive; !a.isUnused() {
 		h = h.Word(uint64(a.Retain)).Word(a.Counts[SeriesSucceeded]).Word(a.Counts[SeriesFailed]).Word(a.Erased)
 	}
+	if a := &m.archive; a.SettledParents > 0 || len(a.RetriedParents) > 0 {
+		h = h.Word(a.SettledParents).Word(uint64(len(a.RetriedParents)))
+	}
 	if parts, owners := m.archive.Counts[SeriesValues], m.blobs.refsFromArchivedTasks.byBlob.Len(); parts > 0 || owners > 0 {
 		h = h.Word(parts).Word(uint64(owners))
 	}

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
@@ -14,7 +12,8 @@ import (
 //   - Large results from before feature level 6.
 //
 // From feature level 6 on, such a child cannot be deleted while its caller is unfinished. Once such
-// a child's record is gone, its caller cannot be retried.
+// a child's record has left the state, its caller can be retried only together with the archived
+// record (see task_reload.go).
 
 // isChildResultNeeded reports whether the finished task t is a child task whose result an
 // unfinished task still reads. class specifies which retention rules currently apply to t.
@@ -34,12 +33,21 @@ func (q *queueState) updateNeededChildResultCount(class recordClass, t *Task, si
 // isMissingChildResult reports whether a retry of t would replay a child's result that no longer
 // exists.
 func (m *Machine) isMissingChildResult(t *Task, redo Redo) bool {
+	return m.ChildWithMissingResult(t, redo) != 0
+}
+
+// ChildWithMissingResult returns the ID of a child task whose result a retry of t would replay, and
+// whose record is not in the state. It returns 0 if there is none.
+func (m *Machine) ChildWithMissingResult(t *Task, redo Redo) uint64 {
 	s := t.Steps()
 	if len(s.NeededChildren()) == 0 || !m.atLevel(feature.OwnedResults) {
-		return false
+		return 0
 	}
 	kept, _ := redo.Kept(s)
-	return slices.ContainsFunc(kept, func(d Step) bool {
-		return d.Omitted && d.Error == "" && m.tasks.Head(d.Task) == nil
-	})
+	for _, d := range kept {
+		if d.Omitted && d.Error == "" && m.tasks.Head(d.Task) == nil {
+			return d.Task
+		}
+	}
+	return 0
 }

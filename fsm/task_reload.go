@@ -5,14 +5,15 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// This file retries tasks that exist only in the archive. The Retry command contains their archived
-// records, which are loaded back into the state and then retried as usual. fsmpb.ArchivedTasks
-// documents the rules.
+// This file retries tasks that exist only in the archive, or whose child tasks do. The Retry command
+// contains the archived records, which are loaded back into the state before the usual retry.
+// fsmpb.ArchivedTasks documents the rules.
 //
 // Loading a record deletes it from the archive, and the state keeps a list of such deletions
 // (erasures). The state machine uses that list to reject a record that is outdated or deleted
@@ -48,22 +49,27 @@ func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions
 	for _, t := range callers {
 		opts.archivedAncestorsByID[t.ID] = t
 	}
-	if len(records) == 0 || records[0].ID != id {
+	var all []*Task
+	loaded := make(map[uint64]*Task)
+	switch {
+	case len(records) > 0 && records[0].ID == id:
+		t, o := m.reloadTask(WithoutDiscarded(records[0], opts.redo, opts.change))
+		if t == nil {
+			return o, 0
+		}
+		loaded[id], all, records = t, []*Task{t}, records[1:]
+	case m.tasks.Head(id) == nil || !m.atLevel(feature.ReloadedChildren):
 		return m.retryByID(id, opts)
 	}
-	t, o := m.reloadTask(WithoutDiscarded(records[0], opts.redo, opts.change))
-	if t == nil {
-		return o, 0
-	}
-	loaded := map[uint64]*Task{id: t}
-	all := []*Task{t}
-	for _, r := range records[1:] {
+	for _, r := range records {
 		if other, _ := m.reloadTask(r); other != nil {
 			loaded[other.ID] = other
 			all = append(all, other)
 		}
 	}
-	o, cause = NotChangeable, m.findMissingRecord(t, opts, loaded)
+	if t := loaded[id]; t != nil {
+		o, cause = NotChangeable, m.findMissingRecord(t, opts, loaded)
+	}
 	if cause == 0 {
 		o, cause = m.retryByID(id, opts)
 	}

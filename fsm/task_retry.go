@@ -45,6 +45,7 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 		opts.redo = RedoOf(c)
 		opts.keepsSteps = c.GetKeepSteps()
 	}
+	m.archive.settleParents(c.GetSettledParents())
 	for i, id := range c.GetTasks() {
 		var cause uint64
 		if i == 0 && len(c.Archived)+len(c.ArchivedBlobs) > 0 {
@@ -62,6 +63,7 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 }
 
 // retryByID retries a task, and returns the outcome. For ParentFailed, cause is the failed parent.
+// For ResultGone, it is the missing child task.
 func (m *Machine) retryByID(id uint64, opts retryOptions) (_ Outcome, cause uint64) {
 	t, o := m.findTask(id)
 	if t != nil {
@@ -69,6 +71,9 @@ func (m *Machine) retryByID(id uint64, opts retryOptions) (_ Outcome, cause uint
 	}
 	if o == ParentFailed {
 		return o, m.parentBlockingRetry(t)
+	}
+	if o == ResultGone && m.atLevel(feature.ReloadedChildren) {
+		return o, m.ChildWithMissingResult(t, opts.redo)
 	}
 	return o, 0
 }
@@ -105,6 +110,7 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	}
 	if opts.retryDependents {
 		m.dependencies.planRetry(t.ID)
+		m.noteRetriedParent(t.ID)
 	}
 	return Accepted
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // retryInBulk retries one task of a bulk retry, and reports whether the task will run again.
@@ -107,25 +106,6 @@ func (m *Machine) RetentionEnd(t *Task, change *fsmpb.SetQueue) int64 {
 func (m *Machine) MatchingIDs(f *fsmpb.TaskFilter) []uint64 {
 	s := m.buildQuery(f)
 	return slices.Collect(s.IDs().From(0))
-}
-
-// WithCancelledDependents returns ids and the IDs of the tasks in the state that a retry of those tasks
-// may bring back as dependents, at any depth, in ascending order. It reads no task.
-func (m *Machine) WithCancelledDependents(ids []uint64) []uint64 {
-	var all index.IDSet
-	pending := slices.Clone(ids)
-	for len(pending) > 0 {
-		id := pending[len(pending)-1]
-		pending = pending[:len(pending)-1]
-		if all.Has(id) {
-			continue
-		}
-		all.Add(id)
-		if dependents := m.dependencies.cancelledDependentsByParent[id]; dependents != nil {
-			pending = slices.AppendSeq(pending, dependents.From(0))
-		}
-	}
-	return slices.Collect(all.From(0))
 }
 
 // HasPendingRetries reports whether ticks have to continue a bulk retry, or a retry of dependents.

@@ -65,18 +65,18 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	}
 	var t *fsm.Task
 	var known bool
-	var in *taskraftv1.Input
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		t, known = m.Task(req.GetId())
-		if t != nil && req.GetInput() != 0 {
-			in = findInputOrChild(m, t, req.GetInput())
-		}
-	}); err != nil {
+	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { t, known = m.Task(req.GetId()) })
+	if err != nil {
 		return value, s.toStatus(err)
+	}
+	var in *taskraftv1.Input
+	if t != nil && req.GetInput() != 0 {
+		if in, err = s.readInput(ctx, t, req.GetInput(), toAPIInputOrChild); err != nil {
+			return value, err
+		}
 	}
 	hasValues := true
 	if t == nil {
-		var err error
 		t, hasValues, err = s.findRemovedTask(ctx, req.GetId(), known)
 		if err != nil {
 			return value, err

@@ -105,6 +105,7 @@ type Server struct {
 	uploads        requestLimiter // bounds the memory of the uploads in progress
 	blockedUploads blockedUploads
 	tunnels        tunnelState
+	dependentsTurn chan struct{}   // holds a value while a call retries archived dependents
 	stopping       context.Context // cancelled when Stop or Close is called
 	beginStop      context.CancelFunc
 	authenticator  *auth.Authenticator
@@ -120,6 +121,7 @@ type Server struct {
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
 	s := &Server{node: node, cfg: cfg, connLimiter: newConnLimiter(cfg.Negotiator, cfg.Owner), health: health.NewServer(), roster: notify.NewValue(rosterAddresses{})}
+	s.dependentsTurn = make(chan struct{}, 1)
 	s.stopping, s.beginStop = context.WithCancel(context.Background())
 	if cfg.SSO != nil && cfg.Negotiator != nil {
 		s.sso = cfg.SSO(node)

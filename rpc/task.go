@@ -299,7 +299,13 @@ func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint
 			return 0, nil, nil, statusError(codes.FailedPrecondition, reason.NotTerminal, s.wrongStateMessage(ctx, cmd, id), meta)
 		}
 		if o == fsm.NotChangeable && len(res.IDs) > 0 {
-			return 0, nil, nil, missingRecordError(id, res.IDs[0])
+			return 0, nil, nil, &absentRecordError{missingRecordError(id, res.IDs[0]), res.IDs[0]}
+		}
+		if o == fsm.ResultGone && len(res.IDs) > 0 {
+			return 0, nil, nil, &absentRecordError{outcomeError(o, meta), res.IDs[0]}
+		}
+		if o == fsm.Forgotten && cmd.GetRetry() != nil {
+			return 0, nil, nil, &absentRecordError{s.explainRemovedTask(ctx, id, outcomeError(o, meta)), id}
 		}
 		if o == fsm.NotChangeable {
 			return 0, nil, nil, statusError(codes.FailedPrecondition, reason.NotChangeable, s.unchangeableMessage(ctx, cmd, id), meta)

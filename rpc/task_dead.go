@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -109,16 +110,13 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 		return nil, s.toStatus(err)
 	}
 	matches := deadTaskFilter(filter)
-	archived, err := s.planEvictedRetry(ctx, matches, matches.TaskFilter, &taskraftv1.RetryTaskRequest{Dependents: req.Dependents})
-	if err != nil {
-		return nil, err
-	}
+	archived := evictedRetry{filter: matches, inState: matches.TaskFilter, each: &taskraftv1.RetryTaskRequest{Dependents: req.Dependents}, start: time.Now()}
 	if req.GetValidateOnly() {
-		evicted, warnings, err := s.retryEvicted(ctx, archived, true)
+		more, err := s.retryEvicted(ctx, archived, true)
 		if err != nil {
 			return nil, err
 		}
-		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried + evicted, Position: at, Warnings: warnings}, nil
+		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried + more.evicted + more.workflows, Position: at, Warnings: more.warnings}, nil
 	}
 	filter.Dependents = s.retriesDependents(ctx, req.Dependents) && s.hasFeatureLevel(ctx, feature.RetryDependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
@@ -129,14 +127,15 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	case res.Outcome != fsm.Accepted:
 		return nil, outcomeError(res.Outcome, nil)
 	}
-	evicted, warnings, err := s.retryEvicted(ctx, archived, false)
+	more, err := s.retryEvicted(ctx, archived, false)
 	if err != nil {
 		return nil, err
 	}
 	// res.Count includes the matching tasks that the state machine skips, so subtract the number of
 	// those that was counted beforehand. Returning forecast.Retried instead would be wrong for a
 	// repeated call, whose tasks have already been retried.
-	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count) + evicted, Position: s.position(pos), Warnings: warnings}, nil
+	count := res.Count - min(forecast.Skipped, res.Count) + more.evicted + more.workflows
+	return &taskraftv1.RetryDeadResponse{Count: count, Position: s.position(pos), Warnings: more.warnings}, nil
 }
 
 // forecastPageSize is how many tasks a forecast examines in one read of the state, so that

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -25,8 +26,7 @@ func forgottenError(id uint64, record, format string, args ...any) error {
 // deletedError returns a status if a task is known to have been deleted, and otherwise nil. The
 // state lists only the latest deletions.
 func (s *Server) deletedError(ctx context.Context, id uint64) error {
-	var state fsm.Archive
-	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { state = m.Archive() })
+	state, err := s.readArchiveState(ctx)
 	if err != nil || !slices.ContainsFunc(state.Erasures, func(e *fsmpb.Erasure) bool { return e.GetTask() == id && !fsm.IsReload(e) }) {
 		return nil
 	}
@@ -52,6 +52,12 @@ func (s *Server) explainRemovedTask(ctx context.Context, id uint64, rejection er
 // isTaskMissing reports whether err is a status that says that a task has no record.
 func isTaskMissing(err error) bool {
 	return errorReason(err) == reason.Forgotten || errorReason(err) == reason.TaskNotFound
+}
+
+// mayStillBeArchived reports whether err is the status for a missing task that an unreachable
+// master may have in its archive.
+func mayStillBeArchived(err error) bool {
+	return strings.HasSuffix(status.Convert(err).Message(), incompleteArchiveWarning)
 }
 
 // resultNotArchivedError returns the status for a wait on a task that was archived without its

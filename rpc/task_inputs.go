@@ -28,40 +28,69 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out := new(taskraftv1.ListInputsResponse)
 	var t *fsm.Task
 	var known bool
-	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		t, known = m.Task(req.GetId())
-		if t == nil {
-			return
-		}
-		ids, convert := t.Inputs(after), toAPIInput
-		if len(children) > 0 {
-			ids, convert = slices.Values(children[after:]), toAPIChildInput
-		}
-		var page pageBudget
-		for id := range ids {
-			row := convert(m, t, id)
-			if len(out.Inputs) == size || !page.add(row) {
-				out.NextPageToken = encodePageToken(after, scope)
-				return
-			}
-			out.Inputs = append(out.Inputs, row)
-			after++
-			if len(children) == 0 {
-				after = id
-			}
-		}
-	})
+	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { t, known = m.Task(req.GetId()) })
 	switch {
 	case err != nil:
 		return nil, s.toStatus(err)
 	case t == nil:
 		return nil, s.explainRemovedTask(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
 	}
-	out.Position = s.position(pos)
+	ids, convert := t.Inputs(after), toAPIInput
+	if len(children) > 0 {
+		ids, convert = slices.Values(children[after:]), toAPIChildInput
+	}
+	out := &taskraftv1.ListInputsResponse{Position: s.position(pos)}
+	var page pageBudget
+	for id := range ids {
+		row, err := s.readInput(ctx, t, id, convert)
+		if err != nil {
+			return nil, err
+		}
+		if len(out.Inputs) == size || !page.add(row) {
+			out.NextPageToken = encodePageToken(after, scope)
+			break
+		}
+		out.Inputs = append(out.Inputs, row)
+		after++
+		if len(children) == 0 {
+			after = id
+		}
+	}
 	return out, nil
+}
+
+// inputConverter returns the API form of the task id as t may see it. in is that task's record, or
+// nil if the record is gone.
+type inputConverter func(m *fsm.Machine, t *fsm.Task, id uint64, in *fsm.Task) *taskraftv1.Input
+
+// readInput reads an input or a child task of t from the state or from the archive. The inputs of a
+// failed task can be evicted, and stay in the archive when the task is retried.
+func (s *Server) readInput(ctx context.Context, t *fsm.Task, id uint64, convert inputConverter) (row *taskraftv1.Input, _ error) {
+	stale := leader.ReadOptions{Level: leader.Stale}
+	_, err := s.node.Read(ctx, stale, func(m *fsm.Machine) {
+		if in, _ := m.Task(id); in != nil {
+			row = convert(m, t, id, in)
+		}
+	})
+	if err != nil {
+		return nil, s.toStatus(err)
+	}
+	if row != nil {
+		return row, nil
+	}
+	r, _, err := s.findTask(ctx, stale, id)
+	if err != nil && (!isTaskMissing(err) || mayStillBeArchived(err)) {
+		return nil, err
+	}
+	if r.WithoutPayload { // the record would look like an empty result
+		r.Task = nil
+	}
+	if _, err := s.node.Read(ctx, stale, func(m *fsm.Machine) { row = convert(m, t, id, r.Task) }); err != nil {
+		return nil, s.toStatus(err)
+	}
+	return row, nil
 }
 
 // The reasons why an input is unavailable.
@@ -71,11 +100,9 @@ const (
 	inputTooLarge  = "too large"
 )
 
-// toAPIInput returns the API form of an input of t (a task that preceded t, such as a dependency),
-// given the input's task id. It marks the input as unavailable if its record is gone, or if t may
-// not read it.
-func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
-	in, _ := m.Task(id)
+// toAPIInput is the inputConverter for a task that preceded t, such as a dependency. It marks the
+// input as unavailable if its record is gone, or if t may not read it.
+func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64, in *fsm.Task) *taskraftv1.Input {
 	switch {
 	case in == nil:
 		return &taskraftv1.Input{Id: id, Unavailable: inputDeleted}
@@ -89,14 +116,13 @@ func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return out
 }
 
-// toAPIChildInput returns the outcome of a child task of the workflow t, given the child's task id.
+// toAPIChildInput is the inputConverter for a child task of the workflow t, and returns its outcome.
 // It omits the child's payload, which the worker supplied and readers of t may not see. If the
 // history of t holds the child's result as a blob, the result is returned even after the child's
 // record is gone.
-func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
+func toAPIChildInput(_ *fsm.Machine, t *fsm.Task, id uint64, child *fsm.Task) *taskraftv1.Input {
 	done := t.Steps().Done
 	i := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Task == id })
-	child, _ := m.Task(id)
 	switch {
 	case child == nil && i >= 0 && done[i].Blob != "" && !done[i].Omitted:
 		return &taskraftv1.Input{Id: id, State: taskraftv1.TaskState_SUCCEEDED, ResultBlob: done[i].Blob, ResultContentType: done[i].ContentType}
@@ -108,17 +134,17 @@ func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return toAPIInputOutcome(child)
 }
 
-// findInputOrChild returns the ListInputs entry for the task with the given id, which is either an
-// input of t (such as a dependency) or a child task of t.
-func findInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
+// toAPIInputOrChild is the inputConverter for a task that is either an input of t (such as a
+// dependency) or a child task of t.
+func toAPIInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64, in *fsm.Task) *taskraftv1.Input {
 	for next := range t.Inputs(id - 1) {
 		if next == id {
-			return toAPIInput(m, t, id)
+			return toAPIInput(m, t, id, in)
 		} else if next > id {
 			break
 		}
 	}
-	return toAPIChildInput(m, t, id)
+	return toAPIChildInput(m, t, id, in)
 }
 
 // toAPIInputOutcome converts a task's state, result and error. If the task has been retried and is

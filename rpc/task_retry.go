@@ -1,10 +1,15 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 
@@ -16,13 +21,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
+// beforeRetryProposal lets a test change the state after a retry has read its records.
+var beforeRetryProposal atomic.Pointer[func(id uint64)]
+
 // RetryTask runs a DEAD or CANCELLED task again, with a fresh set of attempts. Below feature level
 // 2, the state machine does not retry dependents, and a retried task does not wait for its
 // dependencies again.
 func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
-	resp, parents, err := s.retryTask(ctx, req)
-	if err == nil {
-		err = s.retryArchivedDependents(ctx, parents)
+	resp, err := s.retryTask(ctx, req)
+	// A task that is not finished may have been retried by a call that was interrupted.
+	if err == nil || errorReason(err) == reason.NotTerminal {
+		err = cmp.Or(s.retryArchivedDependents(ctx, req.Dependents), err)
 	}
 	if err != nil {
 		return nil, err
@@ -30,18 +39,55 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	return resp, nil
 }
 
-// retryTask is RetryTask without the archived dependents. It also returns the result of parentsOfRetry.
-func (s *Server) retryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (_ *taskraftv1.RetryTaskResponse, parents []uint64, _ error) {
-	parents, err := s.parentsOfRetry(ctx, req.Dependents, func(*fsm.Machine) []uint64 { return []uint64{req.GetId()} })
-	if err != nil {
-		return nil, nil, err
-	}
-	resp, err := s.proposeRetry(ctx, req)
-	return resp, parents, err
+// absentRecordError is the rejection of a retry for a record that was not in the state, and did not
+// come with the command.
+type absentRecordError struct {
+	status error // for the caller
+	task   uint64
 }
 
-// proposeRetry validates the retry of one task, and proposes it with the archived records that it needs.
-func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
+func (e *absentRecordError) Error() string { return e.status.Error() }
+
+// retryTask is RetryTask without the archived dependents. Retention can move a record to the archive
+// between the read of the records and the proposal. retryTask therefore proposes the retry again for
+// as long as the record that it has lacked is in a new place.
+func (s *Server) retryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
+	type archivedRecord struct{ task, number uint64 }
+	tried := make(map[archivedRecord]bool)
+	for round := uint64(0); ; round++ {
+		resp, err := s.proposeRetry(ctx, req, round)
+		absent, ok := errors.AsType[*absentRecordError](err)
+		if !ok {
+			return resp, err
+		}
+		r, archived, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, absent.task)
+		if err != nil && !isTaskMissing(err) {
+			return nil, err
+		}
+		place := archivedRecord{absent.task, r.Number}
+		if err != nil || tried[place] {
+			return nil, absent.status
+		}
+		// Other retries can load a related task into the state any number of times.
+		tried[place] = archived || absent.task == req.GetId()
+	}
+}
+
+// numberRound gives a later proposal of a call a client ID of its own, because the state machine
+// answers the call's ID with the first rejection. A repeat of the call derives the same IDs, so the
+// call still takes effect only once (S3).
+func numberRound(call *fsmpb.Call, round uint64) {
+	if call == nil || round == 0 {
+		return
+	}
+	id := sha256.Sum256(binary.AppendUvarint(slices.Clone(call.Client), round))
+	call.Client = id[:clientIDBytes]
+	call.Repeat = false // round 0 has shown that the state machine remembers the client
+}
+
+// proposeRetry validates the retry of one task, and proposes it with the archived records that it
+// needs. round counts the call's earlier proposals.
+func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequest, round uint64) (*taskraftv1.RetryTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
 	v.text("from_step", req.GetFromStep(), maxStepNameBytes)
@@ -53,6 +99,7 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 	if err := v.err(); err != nil {
 		return nil, err
 	}
+	numberRound(cmd.Call, round)
 	if req.GetFromStep() != "" && !s.hasFeatureLevel(ctx, feature.Workflows) {
 		return nil, featureLevelError(feature.Workflows, "a retry from a step")
 	}
@@ -93,10 +140,13 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 	if req.KeepSteps != nil && s.hasFeatureLevel(ctx, feature.ChosenSteps) {
 		retry.KeepSteps = req.KeepSteps
 	}
-	if (archived || (err == nil && r.IsChild())) && s.hasFeatureLevel(ctx, feature.Reloads) {
+	if err == nil && s.hasFeatureLevel(ctx, feature.Reloads) {
 		if err := s.attachArchived(ctx, retry, r, archived, erased); err != nil {
 			return nil, err
 		}
+	}
+	if hook := beforeRetryProposal.Load(); hook != nil {
+		(*hook)(req.GetId())
 	}
 	cmd.Kind = &fsmpb.Command_Retry{Retry: retry}
 	_, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())

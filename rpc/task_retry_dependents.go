@@ -9,54 +9,77 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // The state machine brings back the cancelled dependents that are in the state, and the call those in the
 // archive. Both reach every queue, as the cancellation did, whatever roles the caller has there. A chain of
 // dependents can alternate between the state and the archive.
+//
+// The state lists the retried tasks until their archived dependents have been retried. If a call is
+// interrupted, the next retry therefore finishes its work, also on another leader.
 
 // retryPollInterval is how often a call checks whether the state machine has finished its retries.
 const retryPollInterval = 10 * time.Millisecond
 
-// parentsOfRetry returns the IDs of the tasks whose archived dependents a retry has to bring back: those that
-// retried returns, and their cancelled dependents in the state. The caller must not have proposed the retry yet.
-// dependents is the request's field.
-func (s *Server) parentsOfRetry(ctx context.Context, dependents *bool, retried func(*fsm.Machine) []uint64) (ids []uint64, _ error) {
-	if !s.retriesDependents(ctx, dependents) || !s.hasFeatureLevel(ctx, feature.Reloads) {
-		return nil, nil
+// retryArchivedDependents retries the archived tasks that were cancelled with a task that has since been
+// retried, and theirs. The state machine rejects a dependent that still has a failed parent. dependents is
+// the request's field.
+func (s *Server) retryArchivedDependents(ctx context.Context, dependents *bool) error {
+	if !s.retriesDependents(ctx, dependents) {
+		return nil
 	}
-	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		if m.ArchiveFor() > 0 {
-			ids = m.WithCancelledDependents(retried(m))
-		}
-	})
-	if err != nil {
-		return nil, s.toStatus(err)
+	// Two calls that found the same dependent could retry it again after it has run and failed.
+	select {
+	case s.dependentsTurn <- struct{}{}:
+		defer func() { <-s.dependentsTurn }()
+	case <-ctx.Done():
+		return s.toStatus(ctx.Err())
 	}
-	return ids, nil
-}
-
-// retryArchivedDependents retries the archived tasks that were cancelled with one of the parents, and theirs.
-// The state machine rejects a dependent that still has a failed parent, so parents may include tasks that
-// the retry has skipped.
-func (s *Server) retryArchivedDependents(ctx context.Context, parents []uint64) error {
-	for len(parents) > 0 {
-		tasks, err := s.findArchivedDependents(ctx, parents)
-		if err == nil && len(tasks) > 0 {
-			err = s.awaitPendingRetries(ctx)
-		}
-		if err != nil {
-			return s.toStatus(err)
-		}
-		_, parents, err = s.retryArchived(ctx, tasks, &taskraftv1.RetryTaskRequest{Dependents: new(true)})
-		if err != nil {
+	for {
+		count, err := s.settleRetriedParents(ctx)
+		if err != nil || count == 0 {
 			return err
 		}
 	}
-	return nil
+}
+
+// settleRetriedParents retries the direct archived dependents of the tasks in fsm.Archive.RetriedParents,
+// and removes those tasks from that list. It returns the number of retried dependents.
+func (s *Server) settleRetriedParents(ctx context.Context) (count uint64, _ error) {
+	state, err := s.readArchiveState(ctx)
+	if err == nil && len(state.RetriedParents) > 0 {
+		// Until then, a dependent may still have a failed parent, or be evicted before its retry.
+		state, err = s.awaitPendingRetries(ctx)
+	}
+	if err != nil {
+		return 0, s.toStatus(err)
+	}
+	if len(state.RetriedParents) == 0 {
+		return 0, nil
+	}
+	tasks, err := s.findArchivedDependents(ctx, slices.Clone(state.RetriedParents))
+	if err != nil {
+		return 0, s.toStatus(err)
+	}
+	// A dependent whose large values do not fit must not fail all later retries.
+	isSkipped := func(err error) bool { return isSkippedInBulk(err) || errorReason(err) == reason.BlobsFull }
+	count, err = s.retryEach(ctx, tasks, &taskraftv1.RetryTaskRequest{Dependents: new(true)}, isSkipped)
+	if err != nil {
+		return 0, err
+	}
+	settle := &fsmpb.Retry{SettledParents: state.SettledParents + uint64(len(state.RetriedParents))}
+	if _, _, err := s.node.Propose(leader.WithToken(ctx, leader.Token{}), &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: settle}}); err != nil {
+		return 0, s.toStatus(err)
+	}
+	return count, nil
+}
+
+func (s *Server) readArchiveState(ctx context.Context) (state fsm.Archive, err error) {
+	_, err = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { state = m.Archive() })
+	return state, err
 }
 
 // findArchivedDependents returns the archived tasks that were cancelled with one of the parents, oldest
@@ -77,18 +100,19 @@ func (s *Server) findArchivedDependents(ctx context.Context, parents []uint64) (
 	return tasks, err
 }
 
-// awaitPendingRetries waits until the state machine has finished the retries that need several log entries.
-func (s *Server) awaitPendingRetries(ctx context.Context) error {
+// awaitPendingRetries waits until the state machine has finished the retries that need several log entries,
+// and returns the state of the archive at that moment. It does not wait if the archive is off.
+func (s *Server) awaitPendingRetries(ctx context.Context) (state fsm.Archive, _ error) {
 	for {
 		var isPending bool
-		_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { isPending = m.HasPendingRetries() })
-		if err != nil || !isPending {
-			return err
+		_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { state, isPending = m.Archive(), m.HasPendingRetries() })
+		if err != nil || !isPending || state.Retain == 0 {
+			return state, err
 		}
 		select {
 		case <-time.After(retryPollInterval):
 		case <-ctx.Done():
-			return ctx.Err()
+			return state, ctx.Err()
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,12 +23,13 @@ import (
 
 // A bulk retry also covers *evicted* tasks: those that a limit on counts or bytes has moved to the archive
 // within their retention period. The state machine cannot search the archive, so the call retries them
-// one by one. A retried task leaves the archive, so a repeated call continues with the rest.
+// one by one. A retried task leaves the archive, so a repeated call continues with the rest. The call also
+// retries the workflows that the state machine skips because they need the results of evicted children.
 
 // commandsInFlight is how many commands a call proposes concurrently, so that they share log entries.
 const commandsInFlight = 32
 
-// archivedMatch is a task in the archive that is to be retried.
+// archivedMatch is a task that is to be retried with records from the archive.
 type archivedMatch struct {
 	id uint64
 	// followsOthers means that the retry depends on those of earlier tasks, which must come first.
@@ -38,62 +39,104 @@ type archivedMatch struct {
 // evictedRetry is the part of a bulk retry that concerns the archive.
 type evictedRetry struct {
 	filter  *taskFilter
+	inState *fsmpb.TaskFilter            // selects the matches in the state
 	each    *taskraftv1.RetryTaskRequest // the options of the retries
 	start   time.Time                    // when the call began
-	parents []uint64                     // the result of parentsOfRetry for the matches in the state
 }
 
-// planEvictedRetry must be called before the state machine retries the matches in the state, which
-// inState selects.
-func (s *Server) planEvictedRetry(ctx context.Context, f *taskFilter, inState *fsmpb.TaskFilter, each *taskraftv1.RetryTaskRequest) (r evictedRetry, err error) {
-	r = evictedRetry{filter: f, each: each, start: time.Now()}
-	r.parents, err = s.parentsOfRetry(ctx, each.Dependents, func(m *fsm.Machine) []uint64 { return m.MatchingIDs(inState) })
-	return r, err
+// evictedCounts is the result of an evictedRetry.
+type evictedCounts struct {
+	evicted   uint64 // matches in the archive
+	workflows uint64 // matches in the state that need evicted children
+	warnings  []string
 }
 
-// retryEvicted retries the evicted tasks that match a filter, oldest first, and then the archived dependents of
-// all matches. It returns the number of evicted matches. With countOnly, it only counts them.
-func (s *Server) retryEvicted(ctx context.Context, r evictedRetry, countOnly bool) (count uint64, warnings []string, err error) {
-	tasks, warnings, err := s.findEvicted(ctx, r.filter, s.node.ToStateTime(r.start.UnixNano()))
+// retryEvicted retries the matches that are evicted or need evicted children, oldest first, and then the
+// archived dependents of all matches. With countOnly, it only counts the matches. Otherwise the caller must
+// have started the retry of the matches in the state.
+func (s *Server) retryEvicted(ctx context.Context, r evictedRetry, countOnly bool) (counts evictedCounts, _ error) {
+	if !countOnly { // a match can be evicted until the state machine has reached it
+		if _, err := s.awaitPendingRetries(ctx); err != nil {
+			return counts, s.toStatus(err)
+		}
+	}
+	start := s.node.ToStateTime(r.start.UnixNano())
+	workflows, err := s.findWorkflowsWithEvictedResults(ctx, r, start)
+	if err != nil {
+		return counts, s.toStatus(err)
+	}
+	tasks, warnings, err := s.findEvicted(ctx, r.filter, start)
+	counts = evictedCounts{evicted: uint64(len(tasks)), workflows: uint64(len(workflows)), warnings: warnings}
 	if err != nil || countOnly {
-		return uint64(len(tasks)), warnings, err
+		return counts, err
 	}
-	count, parents, err := s.retryArchived(ctx, tasks, r.each)
-	if err == nil {
-		err = s.retryArchivedDependents(ctx, slices.Concat(r.parents, parents))
+	if counts.workflows, err = s.retryEach(ctx, workflows, r.each, isSkippedInBulk); err != nil {
+		return counts, err
 	}
-	return count, warnings, err
+	if counts.evicted, err = s.retryEach(ctx, tasks, r.each, isSkippedInBulk); err != nil {
+		return counts, err
+	}
+	return counts, s.retryArchivedDependents(ctx, r.each.Dependents)
 }
 
-// retryArchived retries tasks in their order, with the options of each. It returns how many it has not
-// skipped, and the result of parentsOfRetry for those.
-func (s *Server) retryArchived(ctx context.Context, tasks []archivedMatch, each *taskraftv1.RetryTaskRequest) (count uint64, parents []uint64, _ error) {
+// findWorkflowsWithEvictedResults returns the matches in the state whose replay needs the result of a child
+// task that has left the state, oldest first.
+func (s *Server) findWorkflowsWithEvictedResults(ctx context.Context, r evictedRetry, start int64) (tasks []archivedMatch, _ error) {
+	if !s.hasFeatureLevel(ctx, feature.ReloadedChildren) {
+		return nil, nil
+	}
+	var ids []uint64
+	stale := leader.ReadOptions{Level: leader.Stale}
+	_, err := s.node.Read(ctx, stale, func(m *fsm.Machine) {
+		if a := m.Archive(); a.Retain > 0 && a.Counts[fsm.SeriesSucceeded] > 0 {
+			ids = m.MatchingIDs(r.inState)
+		}
+	})
+	for page := range slices.Chunk(ids, forecastPageSize) {
+		_, err = s.node.Read(ctx, stale, func(m *fsm.Machine) {
+			for _, id := range page {
+				t, _ := m.Task(id)
+				if t == nil || !t.State.Terminal() || (r.filter.withoutKind && t.Kind != "") {
+					continue
+				}
+				if m.ChildWithMissingResult(t, fsm.Redo{}) != 0 && m.BulkRetryCovers(t, start) {
+					tasks = append(tasks, newArchivedMatch(t))
+				}
+			}
+		})
+		if err != nil {
+			break
+		}
+	}
+	return tasks, err
+}
+
+// retryEach retries tasks in their order, with the options of each. It skips a task if isSkipped accepts
+// the error of its retry, and returns how many it has not skipped.
+func (s *Server) retryEach(ctx context.Context, tasks []archivedMatch, each *taskraftv1.RetryTaskRequest, isSkipped func(error) bool) (uint64, error) {
+	var count atomic.Uint64
 	for len(tasks) > 0 {
 		n := 1
 		for n < min(len(tasks), commandsInFlight) && !tasks[n].followsOthers {
 			n++
 		}
 		var group errgroup.Group
-		var mu sync.Mutex
 		for _, t := range tasks[:n] {
 			group.Go(func() error {
-				_, ids, err := s.retryTask(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
-				if isSkippedInBulk(err) {
+				_, err := s.retryTask(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
+				if isSkipped(err) {
 					return nil
 				}
-				mu.Lock()
-				defer mu.Unlock()
-				count++
-				parents = append(parents, ids...)
+				count.Add(1)
 				return err
 			})
 		}
 		if err := group.Wait(); err != nil {
-			return 0, nil, err
+			return 0, err
 		}
 		tasks = tasks[n:]
 	}
-	return count, parents, nil
+	return count.Load(), nil
 }
 
 // isSkippedInBulk reports whether the error of a retry concerns only its task.

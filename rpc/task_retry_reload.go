@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -65,8 +66,8 @@ func (s *Server) attachArchived(ctx context.Context, retry *fsmpb.Retry, r archi
 			return err
 		}
 	}
-	if archived {
-		if err := rl.addRelated(ctx, retry, r.Task); err != nil {
+	if archived || (r.State.Terminal() && s.hasFeatureLevel(ctx, feature.ReloadedChildren)) {
+		if err := rl.addRelated(ctx, retry, r.Task, archived); err != nil {
 			return err
 		}
 	}
@@ -135,14 +136,15 @@ func (rl *reloader) addAncestors(ctx context.Context, t *fsm.Task) error {
 
 // addRelated adds the archived records of a task's children and inputs, as far as they can be
 // loaded. If the retry needs a record that could not be loaded, the state machine rejects the
-// retry.
-func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task) error {
+// retry. A task that is not archived gets only the children that it resumes or reads, because the
+// state knows how its inputs have finished, and its handler can read them from the archive.
+func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task, isArchived bool) error {
 	added, absent := make(map[uint64]*fsm.Task), 0
-	for id, needed := range fsm.RecordsForRetry(t, fsm.RedoOf(retry), retry.AtOnce, added) {
+	for id, needed := range fsm.RecordsForRetry(t, fsm.RedoOf(retry), retry.AtOnce || !isArchived, added) {
 		if rl.isFull() || absent == maxMissingRecords {
 			break
 		}
-		if added[id] != nil {
+		if added[id] != nil || (!needed && !isArchived) {
 			continue
 		}
 		r, archived, err := rl.findTask(ctx, id)
@@ -150,12 +152,15 @@ func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.T
 			return err
 		}
 		if r.Task != nil && !archived {
+			if needed && id > t.ID && r.State.Terminal() && r.State != fsm.Succeeded {
+				added[id] = r.Task // a child that is resumed may need archived children of its own
+			}
 			continue
 		}
 		switch ok, err := rl.prepareRelatedTask(ctx, r); {
 		case err != nil:
 			return err
-		case !ok && needed:
+		case !ok && needed && isArchived:
 			return nil
 		case !ok:
 			absent++

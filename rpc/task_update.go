@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -80,19 +81,17 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if retry.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
 		return nil, err
 	}
-	archived, err := s.planEvictedRetry(ctx, &unresolved, retry.What, &taskraftv1.RetryTaskRequest{Changes: req.GetChanges(), Dependents: req.Dependents})
-	if err != nil {
-		return nil, err
-	}
+	each := &taskraftv1.RetryTaskRequest{Changes: req.GetChanges(), Dependents: req.Dependents}
+	archived := evictedRetry{filter: &unresolved, inState: retry.What, each: each, start: time.Now()}
 	r, err := s.startSweep(ctx, cmd, filter, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	evicted, warnings, err := s.retryEvicted(ctx, archived, req.GetValidateOnly())
+	more, err := s.retryEvicted(ctx, archived, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + evicted, Position: r.position, Warnings: append(v.warnings, warnings...)}, nil
+	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + more.evicted, Position: r.position, Warnings: append(v.warnings, more.warnings...)}, nil
 }
 
 // parseFilterForStates parses the filter of a bulk operation that applies only to the allowed

@@ -56,6 +56,9 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 	case *fsmpb.Command_Signal:
 		return commandDemand{class: newWork, tasks: 1}
 	case *fsmpb.Command_Retry:
+		if k.Retry.GetSettledParents() > 0 {
+			return commandDemand{class: upkeepWork}
+		}
 		return commandDemand{class: newWork, tasks: len(k.Retry.GetTasks())}
 	case *fsmpb.Command_Update:
 		return commandDemand{class: newWork, tasks: len(k.Update.GetTasks())}

@@ -147,4 +147,7 @@ const (
 	RestorePauses  = 8 // one command ends the pauses that a restore has added
 	PausedTimers   = 8 // no timer of a task fires while a restore pauses its queue
 	UnarchivedKeys = 8 // a unique key is noted if the archive will lack its task, but not that task's neighbours
+
+	ArchivedDependents = 8 // the state lists the retried tasks whose archived dependents have yet to be retried
+	ReloadedChildren   = 8 // the retry of a workflow that is in the state loads its archived child tasks
 )

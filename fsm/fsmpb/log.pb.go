@@ -3774,8 +3774,11 @@ type Retry struct {
 	// continues in the blobs of archived_blobs, in the order of that list.
 	Archived      []byte   `protobuf:"bytes,200,opt,name=archived,proto3" json:"archived,omitempty"`                                // feature.Reloads
 	ArchivedBlobs []string `protobuf:"bytes,201,rep,name=archived_blobs,json=archivedBlobs,proto3" json:"archived_blobs,omitempty"` // feature.Reloads
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The archived dependents of this many retried tasks, counted since the first, have been retried.
+	// Those tasks leave ArchiveRecord.retried_parents. The leader sets this field without tasks.
+	SettledParents uint64 `protobuf:"varint,202,opt,name=settled_parents,json=settledParents,proto3" json:"settled_parents,omitempty"` // feature.ArchivedDependents
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Retry) Reset() {
@@ -3862,6 +3865,13 @@ func (x *Retry) GetArchivedBlobs() []string {
 		return x.ArchivedBlobs
 	}
 	return nil
+}
+
+func (x *Retry) GetSettledParents() uint64 {
+	if x != nil {
+		return x.SettledParents
+	}
+	return 0
 }
 
 // Update changes waiting tasks.
@@ -8125,7 +8135,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"4\n" +
 	"\x04Kill\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x99\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc3\x02\n" +
 	"\x05Retry\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x1e\n" +
 	"\n" +
@@ -8137,7 +8147,8 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"keep_steps\x18T \x01(\bH\x00R\tkeepSteps\x88\x01\x01\x12\x1b\n" +
 	"\barchived\x18\xc8\x01 \x01(\fR\barchived\x12&\n" +
-	"\x0earchived_blobs\x18\xc9\x01 \x03(\tR\rarchivedBlobsB\r\n" +
+	"\x0earchived_blobs\x18\xc9\x01 \x03(\tR\rarchivedBlobs\x12(\n" +
+	"\x0fsettled_parents\x18\xca\x01 \x01(\x04R\x0esettledParentsB\r\n" +
 	"\v_keep_steps\"L\n" +
 	"\x06Update\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12,\n" +

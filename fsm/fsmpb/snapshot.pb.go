@@ -1020,15 +1020,19 @@ type ArchiveRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Retain int64                  `protobuf:"varint,1,opt,name=retain,proto3" json:"retain,omitempty"`
 	// The number of records in each fsm.Series. The count for large values is omitted while it is 0.
-	Counts        []uint64      `protobuf:"varint,2,rep,packed,name=counts,proto3" json:"counts,omitempty"`
-	Erased        uint64        `protobuf:"varint,3,opt,name=erased,proto3" json:"erased,omitempty"`
-	Erasures      []*Erasure    `protobuf:"bytes,4,rep,name=erasures,proto3" json:"erasures,omitempty"` // the latest erasures, oldest first
-	Origin        string        `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`     // level 5: see fsm.Archive
-	OriginIndex   uint64        `protobuf:"varint,6,opt,name=origin_index,json=originIndex,proto3" json:"origin_index,omitempty"`
-	Inherited     []uint64      `protobuf:"varint,7,rep,packed,name=inherited,proto3" json:"inherited,omitempty"`
-	ValueOwners   []*ValueOwner `protobuf:"bytes,200,rep,name=value_owners,json=valueOwners,proto3" json:"value_owners,omitempty"` // level 6: sorted by blob, then by task
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Counts      []uint64      `protobuf:"varint,2,rep,packed,name=counts,proto3" json:"counts,omitempty"`
+	Erased      uint64        `protobuf:"varint,3,opt,name=erased,proto3" json:"erased,omitempty"`
+	Erasures    []*Erasure    `protobuf:"bytes,4,rep,name=erasures,proto3" json:"erasures,omitempty"` // the latest erasures, oldest first
+	Origin      string        `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`     // level 5: see fsm.Archive
+	OriginIndex uint64        `protobuf:"varint,6,opt,name=origin_index,json=originIndex,proto3" json:"origin_index,omitempty"`
+	Inherited   []uint64      `protobuf:"varint,7,rep,packed,name=inherited,proto3" json:"inherited,omitempty"`
+	ValueOwners []*ValueOwner `protobuf:"bytes,200,rep,name=value_owners,json=valueOwners,proto3" json:"value_owners,omitempty"` // level 6: sorted by blob, then by task
+	// Level 8: the tasks that were retried with their dependents, and whose dependents in the archive
+	// the leader has yet to retry, oldest first.
+	RetriedParents []uint64 `protobuf:"varint,201,rep,packed,name=retried_parents,json=retriedParents,proto3" json:"retried_parents,omitempty"`
+	SettledParents uint64   `protobuf:"varint,202,opt,name=settled_parents,json=settledParents,proto3" json:"settled_parents,omitempty"` // level 8: how many tasks have left retried_parents
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ArchiveRecord) Reset() {
@@ -1115,6 +1119,20 @@ func (x *ArchiveRecord) GetValueOwners() []*ValueOwner {
 		return x.ValueOwners
 	}
 	return nil
+}
+
+func (x *ArchiveRecord) GetRetriedParents() []uint64 {
+	if x != nil {
+		return x.RetriedParents
+	}
+	return nil
+}
+
+func (x *ArchiveRecord) GetSettledParents() uint64 {
+	if x != nil {
+		return x.SettledParents
+	}
+	return 0
 }
 
 // ValueOwner links an archived task to one of its blobs that is not in the archive yet.
@@ -1280,7 +1298,8 @@ func (x *Erasure) GetAt() int64 {
 
 // ArchivedTasks holds the records that a Retry carries from the archive. A record is ignored if its
 // task is in the state, or if an Erasure covers it. If the first remaining record in tasks is not
-// the task to retry, only callers is used.
+// the task to retry, only callers is used. From level 8 on, if the task to retry is in the state,
+// the records in tasks are loaded for it as described below, but none of them is required.
 //
 // Otherwise the records in tasks are loaded back into the state. A record is skipped if it is a
 // broadcast or a target, or if its blobs do not exist. If the first record is skipped, the outcome
@@ -6874,7 +6893,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\tlast_task\x18\x02 \x01(\x04R\blastTask\x12\x1d\n" +
 	"\n" +
 	"skipped_to\x18\x03 \x01(\x04R\tskippedTo\x12\x12\n" +
-	"\x04mark\x18\x04 \x01(\rR\x04mark\"\xa1\x02\n" +
+	"\x04mark\x18\x04 \x01(\rR\x04mark\"\xf5\x02\n" +
 	"\rArchiveRecord\x12\x16\n" +
 	"\x06retain\x18\x01 \x01(\x03R\x06retain\x12\x16\n" +
 	"\x06counts\x18\x02 \x03(\x04R\x06counts\x12\x16\n" +
@@ -6883,7 +6902,9 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x06origin\x18\x05 \x01(\tR\x06origin\x12!\n" +
 	"\forigin_index\x18\x06 \x01(\x04R\voriginIndex\x12\x1c\n" +
 	"\tinherited\x18\a \x03(\x04R\tinherited\x12<\n" +
-	"\fvalue_owners\x18\xc8\x01 \x03(\v2\x18.taskraft.fsm.ValueOwnerR\vvalueOwners\"\x90\x01\n" +
+	"\fvalue_owners\x18\xc8\x01 \x03(\v2\x18.taskraft.fsm.ValueOwnerR\vvalueOwners\x12(\n" +
+	"\x0fretried_parents\x18\xc9\x01 \x03(\x04R\x0eretriedParents\x12(\n" +
+	"\x0fsettled_parents\x18\xca\x01 \x01(\x04R\x0esettledParents\"\x90\x01\n" +
 	"\n" +
 	"ValueOwner\x12\x12\n" +
 	"\x04blob\x18\x01 \x01(\tR\x04blob\x12\x12\n" +

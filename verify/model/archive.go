@@ -71,21 +71,27 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 		m.archive.callers[a.GetTask().GetId()] = m.archive.currentRecord(a)
 	}
 	list := slices.DeleteFunc(carried.Tasks, func(a *fsmpb.ArchivedTask) bool { return m.archive.currentRecord(a) == nil })
-	if len(list) == 0 || list[0].GetTask().GetId() != id {
+	loaded := make(map[uint64]archivedID)
+	var t *Task // set if the task itself comes from the archive
+	switch {
+	case len(list) > 0 && list[0].GetTask().GetId() == id:
+		t = m.archive.currentRecord(list[0])
+		t.dropDiscardedBlobs(c)
+		if outcome := m.loadArchived(t); outcome != "ACCEPTED" {
+			return outcome, 0
+		}
+		loaded[id], list = toArchivedID(list[0]), list[1:]
+	case m.tasks[id] == nil || m.level < 8:
 		return m.retryByID(id, c)
 	}
-	t := m.archive.currentRecord(list[0])
-	t.dropDiscardedBlobs(c)
-	if outcome := m.loadArchived(t); outcome != "ACCEPTED" {
-		return outcome, 0
-	}
-	loaded := map[uint64]archivedID{id: toArchivedID(list[0])}
-	for _, a := range list[1:] {
+	for _, a := range list {
 		if other := m.archive.currentRecord(a); m.tasks[other.ID] == nil && m.loadArchived(other) == "ACCEPTED" {
 			loaded[other.ID] = toArchivedID(a)
 		}
 	}
-	outcome, cause = "NOT_CHANGEABLE", m.findMissingTaskForRetry(t, c, loaded)
+	if t != nil {
+		outcome, cause = "NOT_CHANGEABLE", m.findMissingTaskForRetry(t, c, loaded)
+	}
 	if cause == 0 {
 		outcome, cause = m.retryByID(id, c)
 	}

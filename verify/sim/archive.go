@@ -146,6 +146,9 @@ func (c *client) retryArchived() *fsmpb.Command {
 	if done := r.Steps().Done; len(done) > 0 && env.chance(0.3) {
 		retry.FromStep = done[env.rng.IntN(len(done))].Name
 	}
+	if a := env.table.Archive(); env.hasFeature(feature.ArchivedDependents) && len(a.RetriedParents) > 1 {
+		retry.SettledParents = a.SettledParents + uint64(len(a.RetriedParents)/2)
+	}
 	upload := func(queue string, data []byte) { uploader{simEnv: env, queue: queue}.uploadValue(data) }
 	env.archive.attachRecords(env.table, retry, r.Task, &r, upload)
 	if env.hasBlobs() && env.chance(0.3) {

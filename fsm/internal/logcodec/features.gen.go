@@ -95,6 +95,7 @@ var addedFields = map[string]uint16{
 	"Retry.keep_steps":                  feature.ChosenSteps,
 	"Retry.archived":                    feature.Reloads,
 	"Retry.archived_blobs":              feature.Reloads,
+	"Retry.settled_parents":             feature.ArchivedDependents,
 	"Change.payload_blob":               feature.Blobs,
 	"Change.keep_start":                 feature.KeptStarts,
 	"Delete.archived":                   feature.Archive,

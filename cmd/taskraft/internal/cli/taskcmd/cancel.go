@@ -179,7 +179,8 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	}
 	var sweep *taskraftv1.Sweep
 	var handled uint64
-	if n > 0 {
+	// Even without matches, a retry brings back the dependents that an interrupted retry has left.
+	if n > 0 || s.verb == "retry" {
 		callCtx, cancel = a.CallContext(ctx)
 		id, matched, err := s.start(callCtx)
 		cancel()

@@ -217,6 +217,16 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 	if matched > n {
 		a.Info("skipped %s: a retry by id runs an outdated or expired task, and otherwise gives the reason", phrase.Plural(int(matched-n), "matching task"))
 	}
+	if n > 0 && !skipConfirm && !a.Confirm(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
+		return exit.With(exit.Error, "{same} --yes", "nothing was retried")
+	}
+	// Even without matches, the call brings back the dependents that an interrupted retry has left.
+	callCtx, cancel = a.CallContext(ctx)
+	defer cancel()
+	n, err = c.RetryDeadWith(callCtx, f, o)
+	if err != nil {
+		return err
+	}
 	if matched+n == 0 {
 		archived := findArchivedDead(callCtx, c, f)
 		if archived.filter == "" {
@@ -226,18 +236,6 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 			archived.report(a)
 		}
 		return nil
-	}
-	if n == 0 {
-		return printRetried(a, 0)
-	}
-	if !skipConfirm && !a.Confirm(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
-		return exit.With(exit.Error, "{same} --yes", "nothing was retried")
-	}
-	callCtx, cancel = a.CallContext(ctx)
-	defer cancel()
-	n, err = c.RetryDeadWith(callCtx, f, o)
-	if err != nil {
-		return err
 	}
 	return printRetried(a, n)
 }
