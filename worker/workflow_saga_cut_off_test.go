@@ -186,3 +186,27 @@ func TestAFailedGroupCompensatesTheChildThatSucceedsMeanwhile(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailedGroupStartsNoChild(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
+		ctx, saga := worker.NewSaga(ctx, "trip")
+		defer func() { err = saga.Finish(err) }()
+		g, groupCtx := worker.NewGroup(ctx)
+		g.Go(func() error { return worker.Permanent(errDeclined) })
+		g.Go(func() error {
+			if _, err := rigChild.Call(groupCtx, "hotel", "outlast"); !errors.Is(err, context.Canceled) {
+				r.Errorf("the call has returned %v, want context.Canceled", err)
+			}
+			return nil
+		})
+		g.Go(func() error { return r.step(groupCtx, "mail") }) // a step sends the calls that are queued
+		return 0, g.Wait()
+	})
+	r.wantEnd("DEAD", "declined", "mail")
+	for _, step := range r.history().Task.GetSteps() {
+		if step.GetName() == "hotel" {
+			t.Error("the child was started")
+		}
+	}
+}

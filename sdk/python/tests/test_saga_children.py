@@ -1,6 +1,7 @@
 """A failed saga compensates the branch that succeeds meanwhile, and lets it start nothing else."""
 
 import asyncio
+import contextlib
 import threading
 import time
 
@@ -87,4 +88,57 @@ def book_in_a_def(uses_children: bool) -> None:
 @pytest.mark.parametrize("uses_children", [False, True])
 def test_the_other_branch_of_a_def_handler_adds_its_compensation(taskraft_master, uses_children):
     assert run_to_its_end(book_in_a_def, uses_children) == "DEAD"
+    assert effects == ["hotel", "undo hotel"]
+
+
+async def in_a_group(*branches):
+    async with asyncio.TaskGroup() as group:
+        for branch in branches:
+            group.create_task(branch)
+
+
+async def in_the_body(branch, other):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(other)
+        await branch
+
+
+async def gathered(*branches):
+    await asyncio.gather(*branches)
+
+
+async def recovered(branch):
+    with contextlib.suppress(ExceptionGroup):
+        await branch
+    await taskraft.sleep("replay", 0.01)
+    await taskraft.step("fallback", lambda: None)
+    raise taskraft.Permanent("no fallback")
+
+
+nestings = {
+    "gather in a group": lambda hotel, flight: in_a_group(gathered(hotel, taskraft.wait_signal("never")), flight),
+    "a group in gather": lambda hotel, flight: gathered(in_a_group(hotel, flight), taskraft.wait_signal("never")),
+    "the body of a group": in_the_body,
+    "a group whose error is caught": lambda hotel, flight: recovered(in_a_group(hotel, flight)),
+}
+
+
+@taskraft.task(queue="saga-children")
+async def book_nested(nesting: str, uses_children: bool) -> None:
+    async def book() -> None:
+        await asyncio.to_thread(book_slowly)
+
+    async def hotel():
+        await (book_hotel_late.step("hotel") if uses_children else taskraft.step("hotel", book))
+        saga.on_failure("undo hotel", effects.append, "undo hotel")
+        await taskraft.step("mail", effects.append, "mail")
+
+    async with taskraft.Saga() as saga:
+        await nestings[nesting](hotel(), book_no_flight.step("flight") if uses_children else taskraft.step("flight", book_no_flight.function))
+
+
+@pytest.mark.parametrize("uses_children", [False, True])
+@pytest.mark.parametrize("nesting", nestings)
+def test_a_branch_that_a_task_group_cancels_adds_its_compensation(taskraft_master, nesting, uses_children):
+    assert run_to_its_end(book_nested, nesting, uses_children) == "DEAD"
     assert effects == ["hotel", "undo hotel"]

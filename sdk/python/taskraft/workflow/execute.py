@@ -167,6 +167,7 @@ class _Step:
     _rerun = ""  # RERUN, if it runs while a rejection is owed
     _repeat: cut_off.Repeat | None = None  # set if it runs only so that its saga can compensate it
     _precedes_cancellation = False  # it may have been cut off before its task was cancelled
+    _is_spared = False  # it has gone on although its branch was cancelled
     _running = False  # its function
     _defers_cancellation = False  # SagaSteps counts the running try
     _is_void = False  # its record has shown that the attempt has to stop, after the other steps of sagas
@@ -297,7 +298,10 @@ class _Step:
             if self._blocking or self._sent is None:
                 raise
             done, answer = self._sent
-            if not answer.done() or answer.result() != "STEP_RECORDED" or not await steps.sagas.lets_branch_take_result(is_replayed=False):
+            if not answer.done() or answer.result() != "STEP_RECORDED":
+                raise
+            is_still_spared = self._is_spared and not steps.park and not steps.attempt.stopping
+            if not is_still_spared and not await steps.sagas.lets_branch_take_result(is_replayed=False):
                 raise
         await steps.replay().turn_despite_cancellation(done["position"])
         steps.history.see(done)
@@ -524,7 +528,10 @@ class _Step:
 
     async def _may_finish(self) -> bool:
         """Reports whether a step whose branch is cancelled runs to its end, because its saga has to compensate it."""
-        return not await self._note_cancellation() and await self._steps.sagas.is_cancelled_with_branch(is_replayed=False)
+        # The group that has cancelled the branch may be gone after the first await, so ask for that first.
+        is_with_saga = await self._steps.sagas.is_cancelled_with_branch(is_replayed=False)
+        self._is_spared = not await self._note_cancellation() and is_with_saga
+        return self._is_spared
 
     async def _note_cancellation(self) -> bool:
         """Keeps the handler from going on if a timeout of asyncio or anyio has cancelled the step, and reports that."""

@@ -186,6 +186,27 @@ async def cancels_itself() -> bool:
     return any(scope.cancel_called for scope in _anyio_scopes(asyncio.current_task())) or await _inspect_current_task(is_own)
 
 
+async def is_in_failed_group() -> bool:
+    """Reports whether an error in a TaskGroup has cancelled the current task, directly or through a task that awaits it."""
+    current = asyncio.current_task()
+    pending, seen = [current], {current}
+    while pending:
+        task = pending.pop()
+        if task is not None and _has_failed_group(task):
+            return True
+        waiters = set(getattr(task, "_asyncio_awaited_by", None) or ()) - seen
+        seen |= waiters
+        pending += (waiter for waiter in waiters if isinstance(waiter, asyncio.Task) and waiter.cancelling())
+    return await _inspect_current_task(_has_failed_group)
+
+
+def _has_failed_group(task: Task) -> bool:
+    """Reports whether a task is a member of a TaskGroup that has an error, or is suspended in the body of one."""
+    joined = (getattr(callback, "__self__", None) for callback, _ in getattr(task, "_callbacks", None) or ())
+    entered = (manager for _, coroutine in _chain(task) for manager in _entered(coroutine))
+    return any(isinstance(group, asyncio.TaskGroup) and getattr(group, "_errors", None) for group in itertools.chain(joined, entered))
+
+
 async def _inspect_current_task(test: Callable[[Task], bool]) -> bool:
     """Applies a test from a callback, because only a suspended coroutine shows the blocks that it is in."""
     task, found = asyncio.current_task(), []

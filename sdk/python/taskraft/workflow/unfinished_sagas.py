@@ -275,11 +275,14 @@ class UnfinishedSagas:
         return not inside.get() and await self.is_cancelled_with_branch(is_replayed)
 
     async def is_cancelled_with_branch(self, is_replayed: bool) -> bool:
-        """Is called when a branch is cancelled. Reports whether that cancels its saga too, while the attempt goes on."""
+        """Is called when a branch is cancelled. Reports whether that cancels its saga too, or an error may, while the attempt goes on."""
         steps, block = self._steps, block_of.get()
         if block is None or steps.park or steps.attempt.stopping:
             return False
-        if not any(each.owner is asyncio.current_task() or each.is_leaving for each in block.outwards()):
+        is_leaving = any(each.owner is asyncio.current_task() or each.is_leaving for each in block.outwards())
+        if await idle.is_in_failed_group():
+            return True
+        if not is_leaving:
             return False
         if is_replayed and steps.went_on() is not None:
             return False
