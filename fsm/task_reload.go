@@ -119,6 +119,9 @@ func (m *Machine) requireBlobs(refs []string) bool {
 // decodeUpToDateArchivedTasks decodes archived task records. It skips a record that is invalid,
 // that has since been erased from the archive, or whose task is in the state.
 func (m *Machine) decodeUpToDateArchivedTasks(list []*fsmpb.ArchivedTask) (current []*Task) {
+	if len(list) == 0 {
+		return nil
+	}
 	erasures := make(map[uint64][]*fsmpb.Erasure) // keyed by task id; key 0 holds the erasures of queues
 	for _, a := range list {
 		erasures[a.GetTask().GetId()] = nil

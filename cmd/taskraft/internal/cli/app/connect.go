@@ -88,6 +88,13 @@ func (a *App) TransferContext(ctx context.Context, bytes int) (context.Context, 
 	return context.WithTimeout(ctx, a.Config.CallTimeout+time.Duration(bytes/bytesPerSecond)*time.Second)
 }
 
+// BulkContext is like CallContext, but adds the time for a call to handle the given number of tasks
+// one by one, as a bulk retry does with archived tasks.
+func (a *App) BulkContext(ctx context.Context, tasks uint64) (context.Context, context.CancelFunc) {
+	const timePerTask = 10 * time.Millisecond
+	return context.WithTimeout(ctx, a.Config.CallTimeout+time.Duration(tasks)*timePerTask)
+}
+
 // SubmitContext returns the TransferContext for a call that submits the given tasks.
 func (a *App) SubmitContext(ctx context.Context, tasks ...client.Task) (context.Context, context.CancelFunc) {
 	return a.TransferContext(ctx, LargePayloadBytes(tasks))

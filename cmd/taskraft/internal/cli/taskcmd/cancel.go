@@ -180,8 +180,12 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	var sweep *taskraftv1.Sweep
 	var handled uint64
 	// Even without matches, a retry brings back the dependents that an interrupted retry has left.
-	if n > 0 || s.verb == "retry" {
-		callCtx, cancel = a.CallContext(ctx)
+	if isRetry := s.verb == "retry"; n > 0 || isRetry {
+		if isRetry {
+			callCtx, cancel = a.BulkContext(ctx, n)
+		} else {
+			callCtx, cancel = a.CallContext(ctx)
+		}
 		id, matched, err := s.start(callCtx)
 		cancel()
 		if err != nil {

@@ -221,7 +221,7 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 		return exit.With(exit.Error, "{same} --yes", "nothing was retried")
 	}
 	// Even without matches, the call brings back the dependents that an interrupted retry has left.
-	callCtx, cancel = a.CallContext(ctx)
+	callCtx, cancel = a.BulkContext(ctx, n)
 	defer cancel()
 	n, err = c.RetryDeadWith(callCtx, f, o)
 	if err != nil {
