@@ -82,7 +82,8 @@ def book_in_a_def(uses_children: bool) -> None:
             saga.on_failure("undo hotel", effects.append, "undo hotel")
             await taskraft.step("mail", effects.append, "mail")
 
-        taskraft.wait_all_sync(hotel(), book_no_flight.step("flight") if uses_children else taskraft.step("flight", book_no_flight.function))
+        flight = book_no_flight.step("flight") if uses_children else taskraft.step("flight", book_no_flight.function)
+        taskraft.wait_all_sync(hotel(), flight)
 
 
 @pytest.mark.parametrize("uses_children", [False, True])
@@ -134,7 +135,8 @@ async def book_nested(nesting: str, uses_children: bool) -> None:
         await taskraft.step("mail", effects.append, "mail")
 
     async with taskraft.Saga() as saga:
-        await nestings[nesting](hotel(), book_no_flight.step("flight") if uses_children else taskraft.step("flight", book_no_flight.function))
+        flight = book_no_flight.step("flight") if uses_children else taskraft.step("flight", book_no_flight.function)
+        await nestings[nesting](hotel(), flight)
 
 
 @pytest.mark.parametrize("uses_children", [False, True])
