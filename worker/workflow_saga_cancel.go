@@ -276,7 +276,7 @@ func (s *scheduler) startClosingBranch() {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			if h.compensationErr != nil {
-				err = Permanent(errors.Join(cause, h.compensationErr))
+				err = Permanent(errors.Join(h.compensationErr, cause))
 			}
 			s.stop(cmp.Or(err, result))
 		})

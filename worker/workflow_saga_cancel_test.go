@@ -86,7 +86,7 @@ func TestCancelledSagas(t *testing.T) {
 				saga.OnFailure("release", func(context.Context) error { return worker.Permanent(errDeclined) })
 				return saga.Finish(awaitApproval(ctx))
 			})
-		}, "DEAD", "declined", "charge a, refund a"},
+		}, "DEAD", `compensation "release" failed: declined`, "charge a, refund a"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)

@@ -438,7 +438,7 @@ for (const [mode, start] of Object.entries(starts)) {
         await shop.step(attempt, "invoice");
       });
       start(t, [gaveUp, stuck]);
-      for (const [definition, error] of [[gaveUp, /too late/], [stuck, /has lost a race\ncompensation "refund" failed: no/]] as const) {
+      for (const [definition, error] of [[gaveUp, /too late/], [stuck, /DEAD: compensation "refund" failed: no\n.*has lost a race/]] as const) {
         const sent = await definition.submit();
         await waitsFor(sent, "approve");
         await sent.signal("late");

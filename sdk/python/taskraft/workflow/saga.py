@@ -218,7 +218,7 @@ class Saga:
         for name in failures:
             steps.history.permanent.pop(name, None)  # a manual retry runs it again
         if failures:
-            raise Permanent("\n".join([_CANCELLED, *failures.values()]))
+            raise Permanent("\n".join([*failures.values(), _CANCELLED]))
 
     @contextlib.contextmanager
     def _compensating(self, steps: Steps) -> Iterator[None]:

@@ -318,7 +318,8 @@ export class Saga implements OpenSaga {
     }
     const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
     if (texts.length > 1 && (isInterrupted || flow.session.history.cancelledAt !== undefined)) {
-      flow.sagas.failure ??= { error: new Permanent(texts.join("\n")) }; // no branch would get the saga's error
+      // No branch would get the saga's error. Lists show the first line, so the failures come first.
+      flow.sagas.failure ??= { error: new Permanent([...texts.slice(1), texts[0]].join("\n")) };
     }
     if (texts[0] === LOST && texts.length === 1) {
       return new Permanent(`${LOST}, so ${LOST_ADVICE}`);
