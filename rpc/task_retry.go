@@ -30,12 +30,14 @@ var beforeRetryProposal atomic.Pointer[func(id uint64)]
 func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
 	resp, err := s.retryTask(ctx, req)
 	// A task that is not finished may have been retried by a call that was interrupted.
-	if err == nil || errorReason(err) == reason.NotTerminal {
-		err = cmp.Or(s.retryArchivedDependents(ctx, req.Dependents), err)
-	}
-	if err != nil {
+	if err != nil && errorReason(err) != reason.NotTerminal {
 		return nil, err
 	}
+	warnings, dependentsErr := s.retryArchivedDependents(ctx, req.Dependents)
+	if err := cmp.Or(dependentsErr, err); err != nil {
+		return nil, err
+	}
+	resp.Warnings = append(resp.Warnings, warnings...)
 	return resp, nil
 }
 

@@ -2,9 +2,13 @@ package rpc
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/archive"
@@ -26,29 +30,43 @@ const retryPollInterval = 10 * time.Millisecond
 
 // retryArchivedDependents retries the archived tasks that were cancelled with a task that has since been
 // retried, and theirs. The state machine rejects a dependent that still has a failed parent. dependents is
-// the request's field.
-func (s *Server) retryArchivedDependents(ctx context.Context, dependents *bool) error {
+// the request's field. It returns a warning if a dependent stays cancelled for another reason.
+func (s *Server) retryArchivedDependents(ctx context.Context, dependents *bool) (warnings []string, _ error) {
 	if !s.retriesDependents(ctx, dependents) {
-		return nil
+		return nil, nil
 	}
 	// Two calls that found the same dependent could retry it again after it has run and failed.
 	select {
 	case s.dependentsTurn <- struct{}{}:
 		defer func() { <-s.dependentsTurn }()
 	case <-ctx.Done():
-		return s.toStatus(ctx.Err())
+		return nil, s.toStatus(ctx.Err())
+	}
+	var warnOnce sync.Once
+	isSkipped := func(id uint64, err error) bool {
+		why := errorReason(err)
+		// A dependent whose large values do not fit must not fail all later retries.
+		if !isSkippedInBulk(id, err) && why != reason.BlobsFull {
+			return false
+		}
+		if why != reason.ParentFailed && why != reason.NotTerminal {
+			warnOnce.Do(func() {
+				warnings = []string{fmt.Sprintf("at least one archived dependent, task %d, stays cancelled: %s", id, status.Convert(err).Message())}
+			})
+		}
+		return true
 	}
 	for {
-		count, err := s.settleRetriedParents(ctx)
+		count, err := s.settleRetriedParents(ctx, isSkipped)
 		if err != nil || count == 0 {
-			return err
+			return warnings, err
 		}
 	}
 }
 
 // settleRetriedParents retries the direct archived dependents of the tasks in fsm.Archive.RetriedParents,
 // and removes those tasks from that list. It returns the number of retried dependents.
-func (s *Server) settleRetriedParents(ctx context.Context) (count uint64, _ error) {
+func (s *Server) settleRetriedParents(ctx context.Context, isSkipped skipRule) (count uint64, _ error) {
 	state, err := s.readArchiveState(ctx)
 	if err == nil && len(state.RetriedParents) > 0 {
 		// Until then, a dependent may still have a failed parent, or be evicted before its retry.
@@ -64,8 +82,6 @@ func (s *Server) settleRetriedParents(ctx context.Context) (count uint64, _ erro
 	if err != nil {
 		return 0, s.toStatus(err)
 	}
-	// A dependent whose large values do not fit must not fail all later retries.
-	isSkipped := func(err error) bool { return isSkippedInBulk(err) || errorReason(err) == reason.BlobsFull }
 	count, err = s.retryEach(ctx, tasks, &taskraftv1.RetryTaskRequest{Dependents: new(true)}, isSkipped)
 	if err != nil {
 		return 0, err

@@ -76,7 +76,9 @@ func (s *Server) retryEvicted(ctx context.Context, r evictedRetry, countOnly boo
 	if counts.evicted, err = s.retryEach(ctx, tasks, r.each, isSkippedInBulk); err != nil {
 		return counts, err
 	}
-	return counts, s.retryArchivedDependents(ctx, r.each.Dependents)
+	warnings, err = s.retryArchivedDependents(ctx, r.each.Dependents)
+	counts.warnings = append(counts.warnings, warnings...)
+	return counts, err
 }
 
 // findWorkflowsWithEvictedResults returns the matches in the state whose replay needs the result of a child
@@ -111,9 +113,11 @@ func (s *Server) findWorkflowsWithEvictedResults(ctx context.Context, r evictedR
 	return tasks, err
 }
 
-// retryEach retries tasks in their order, with the options of each. It skips a task if isSkipped accepts
-// the error of its retry, and returns how many it has not skipped.
-func (s *Server) retryEach(ctx context.Context, tasks []archivedMatch, each *taskraftv1.RetryTaskRequest, isSkipped func(error) bool) (uint64, error) {
+// skipRule reports whether a series of retries continues although the retry of a task has failed with err.
+type skipRule func(id uint64, err error) bool
+
+// retryEach retries tasks in their order, with the options of each, and returns how many it has not skipped.
+func (s *Server) retryEach(ctx context.Context, tasks []archivedMatch, each *taskraftv1.RetryTaskRequest, isSkipped skipRule) (uint64, error) {
 	var count atomic.Uint64
 	for len(tasks) > 0 {
 		n := 1
@@ -124,7 +128,7 @@ func (s *Server) retryEach(ctx context.Context, tasks []archivedMatch, each *tas
 		for _, t := range tasks[:n] {
 			group.Go(func() error {
 				_, err := s.retryTask(ctx, &taskraftv1.RetryTaskRequest{Id: t.id, Changes: each.GetChanges(), Dependents: each.Dependents})
-				if isSkipped(err) {
+				if isSkipped(t.id, err) {
 					return nil
 				}
 				count.Add(1)
@@ -140,7 +144,7 @@ func (s *Server) retryEach(ctx context.Context, tasks []archivedMatch, each *tas
 }
 
 // isSkippedInBulk reports whether the error of a retry concerns only its task.
-func isSkippedInBulk(err error) bool {
+func isSkippedInBulk(_ uint64, err error) bool {
 	switch status.Code(err) {
 	case codes.FailedPrecondition, codes.AlreadyExists, codes.NotFound:
 		return true

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -210,5 +211,26 @@ func TestRepeatOfInterruptedRetryBringsBackArchivedDependents(t *testing.T) {
 				t.Errorf("the dependents %v are still cancelled", left)
 			}
 		})
+	}
+}
+
+func TestRetryWarnsOfArchivedDependentThatStaysCancelled(t *testing.T) {
+	for _, hasPayload := range []bool{false, true} {
+		m := startMaster(t)
+		archiveDead(t, m, "load", hasPayload)
+		parent := submit(t, m, &v1.TaskSpec{Queue: "extract"})
+		other := submit(t, m, &v1.TaskSpec{Queue: "extract"})
+		dependent := submit(t, m, &v1.TaskSpec{Queue: "load", Payload: []byte("rows"), After: []uint64{parent}})
+		blocked := submit(t, m, &v1.TaskSpec{Queue: "report", After: []uint64{parent, other}})
+		mustKill(t, m, parent)
+		mustKill(t, m, other)
+		evictAll(t, m, "load", dependent)
+		evictAll(t, m, "report", blocked)
+
+		resp, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: parent})
+		warning := strings.Join(resp.GetWarnings(), "\n")
+		if err != nil || (hasPayload && warning != "") || (!hasPayload && !strings.Contains(warning, fmt.Sprintf("task %d, stays cancelled", dependent))) {
+			t.Errorf("with payload %v: got the warning %q, %v", hasPayload, warning, err)
+		}
 	}
 }

@@ -91,6 +91,10 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if err != nil {
 		return nil, err
 	}
+	if more.workflows > 0 && !req.GetValidateOnly() {
+		v.warnings = append(v.warnings, fmt.Sprintf(
+			"workflows that need archived child tasks (%d) have been retried separately, although the bulk operation counts them as skipped", more.workflows))
+	}
 	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + more.evicted, Position: r.position, Warnings: append(v.warnings, more.warnings...)}, nil
 }
 
