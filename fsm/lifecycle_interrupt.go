@@ -114,6 +114,7 @@ func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 // modifiable copy of the stored task old, and has no attempt.
 func (m *Machine) repeatChildForSaga(q *queueState, old, t *Task, cause Cause) {
 	q.editOptions(t, func(o *Options) { o.AfterKill = 0 })
+	t.Failures = min(t.Failures, t.MaxAttempts-1) // the last attempt may have timed out before the saga stopped it
 	m.requeue(q, old, t, cause)
 	m.releaseCallerOfStoppedChild(t)
 }

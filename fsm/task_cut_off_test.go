@@ -144,6 +144,20 @@ func TestAChildThatWasCutOffRunsToItsEndBeforeItsSagaCompensates(t *testing.T) {
 	}
 }
 
+func TestAChildThatIsRepeatedAfterItsLastAttemptHasOneAttempt(t *testing.T) {
+	w := newWorkflowTest(t)
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
+	parent := w.submit(new(fsmpb.TaskSpec))
+	ship := callWait("ship")
+	ship.Call.MaxAttempts = new(uint32(1))
+	w.suspendInSaga(parent, ship)
+	child := parent + 1
+	w.play(child, "start hang cancel-parent crash start fail")
+	if got := w.task(child); got.State != Dead || got.Failures != 1 {
+		t.Errorf("the child is %v after %d failures, want DEAD after 1", got.State, got.Failures)
+	}
+}
+
 func TestASagaThatIsStoppedWhileItWaitsForACancelledChildGetsItsSuccess(t *testing.T) {
 	for _, events := range []string{"give-up cancel-parent", "give-up kill-parent", "give-up kill-parent cancel-parent"} {
 		t.Run(events, func(t *testing.T) {

@@ -147,6 +147,9 @@ func (m *Machine) runAgainForSaga(t *Task, cause string) {
 	t.clearAttempt()
 	t.State, t.Reason = Ready, ""
 	t.AfterKill = ""
+	if t.Failures == t.MaxAttempts {
+		t.Failures--
+	}
 	m.endDelayForCancelledChild(t)
 }
 

@@ -328,7 +328,7 @@ func (env *simEnv) describeUnfinished() (text string) {
 			if t.State <= fsm.Stopping && (t.Kind == "workflow" || t.Kind == tenantKind || t.Queue == blobQueue) {
 				text = fmt.Sprintf("task %d of the kind %s is %v", t.ID, t.Kind, t.State)
 			}
-			if t.Retain == shortRetention {
+			if t.Retain == shortRetention && t.State != fsm.Dead { // a dead letter is kept for longer
 				text = fmt.Sprintf("task %d is %v, and not archived", t.ID, t.State)
 			}
 			if t.State <= fsm.Stopping && t.Extras != nil && t.Extras.Schedule != "" {
