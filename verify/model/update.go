@@ -68,7 +68,7 @@ func (m *Machine) startsTooLate(c *fsmpb.Change, limit int64) bool {
 
 // retryStartsTooLate is startsTooLate for a retry, from which the task's deadline counts again.
 func (m *Machine) retryStartsTooLate(t *Task, c *fsmpb.Change) bool {
-	return t.timeLimit != 0 && m.startsTooLate(c, m.now+t.timeLimit)
+	return t.deadline() != 0 && m.startsTooLate(c, m.now+t.timeLimit)
 }
 
 // checkHistoryMove checks that a token may move a task to another queue together with the task's
