@@ -139,6 +139,9 @@ func (env *simEnv) compareHeldTasks(q *fsm.Queue, want model.QueueStops) {
 		case env.table.WaitsBehind(t) != 0: // the end of a hold would not let the task start
 		case reason == fsm.HeldByHandler:
 			env.cover["task held with its queue"]++
+			if rate := q.Settings.GetRate(); rate.GetTokens() != 0 { // the task may also have to wait for the next token
+				queueUntil = max(queueUntil, env.model.Now()+rate.GetPeriod()/int64(rate.GetTokens())+1)
+			}
 			env.checkWakeUp(queueUntil, "the hold of queue "+q.Name)
 		case reason == fsm.HeldByKeyHandler:
 			env.cover["task held with its key"]++
