@@ -116,7 +116,6 @@ func (m *Machine) repeatChildForSaga(q *queueState, old, t *Task, cause Cause) {
 	q.editOptions(t, func(o *Options) { o.AfterKill = 0 })
 	t.Failures = min(t.Failures, t.MaxAttempts-1) // the last attempt may have timed out before the saga stopped it
 	m.requeue(q, old, t, cause)
-	m.releaseCallerOfStoppedChild(t)
 }
 
 // loseAttempt finishes an attempt because its session has ended. The task returns to its old
@@ -126,19 +125,13 @@ func (m *Machine) repeatChildForSaga(q *queueState, old, t *Task, cause Cause) {
 // another attempt starts. The attempt becomes invalid instead if a new process has taken over the
 // worker, an operator has removed the worker, or the worker's token has lost the work role.
 func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
-	t := *old
-	m.markCutOff(q, &t)
 	if old.State == Stopping {
 		m.emitAttemptInvalidated(old, cause)
-		// A saga that has given up the call gets a repeat only after a crash, so that it can leave a child that hangs.
-		if mustRepeatForSaga(&t) && m.isStoppingForSaga(old) && m.findDelayedCaller(old) != nil {
-			t.EndAttempt(EndedAttempt{Cause: cause, At: m.now})
-			m.repeatChildForSaga(q, old, &t, cause)
-			return
-		}
 		m.finishStopping(q, old)
 		return
 	}
+	t := *old
+	m.markCutOff(q, &t)
 	if cause != CauseClosed && cause != CauseRemoved && cause != CauseLeft && cause != CauseRevoked && !base.Mutated("M15") { // an orderly end of the session does not count as a crash
 		countCrash(&t)
 	}

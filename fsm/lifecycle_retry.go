@@ -13,8 +13,8 @@ import (
 func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
 	resetForManualRetry(&t, m.now)
-	if t.AfterKill != 0 {
-		q.editOptions(&t, func(o *Options) { o.AfterKill = 0 })
+	if t.AfterKill != 0 || t.Spared {
+		q.editOptions(&t, func(o *Options) { o.AfterKill, o.Spared = 0, false })
 	}
 	// Retrying a task that has never started undoes its cancellation, so its times still apply.
 	if old.Attempts == 0 && (opts.change == nil || !changesStart(opts.change)) && m.atLevel(feature.KeptTimes) {

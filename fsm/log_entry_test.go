@@ -484,12 +484,14 @@ func setLevel8Fields(c *fsmpb.Command) {
 			m.Unreceived = []uint64{8, 11}
 		case *fsmpb.SetSchedule:
 			m.DefaultOverlap, m.KeepOwner = true, true
+		case *fsmpb.Park:
+			m.LetFinish = true
 		}
 	})
 }
 
 func TestLevel8Golden(t *testing.T) {
-	for _, name := range []string{"fire", "open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
+	for _, name := range []string{"fail", "fire", "open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel8Fields(c)
 		checkGolden(t, name+"_level8", c)

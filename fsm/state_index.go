@@ -38,6 +38,9 @@ func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	if len(m.blobs.byAttempt) > 0 && old != nil && old.Fence != t.Fence && !(base.Mutated("S49") && t.State == Ready) {
 		m.blobs.releaseUploads(old.Fence)
 	}
+	if t.Spared {
+		m.reconcileAfterSparedAttempt(old, t)
+	}
 }
 
 // bytesPerTransition converts sizes into units of a log entry's work budget, which is counted in

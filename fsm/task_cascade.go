@@ -132,7 +132,7 @@ func (m *Machine) reconcileChildBeforeStart(t *Task) bool {
 //     exemption from the order of its concurrency key is recomputed.
 //   - A finished child of a retried workflow is retried, or its outcome is delivered to the
 //     workflow. A child that is being cancelled is handled in that way once it has stopped.
-//   - A workflow that is about to compensate stops its children, and waits for their outcomes.
+//   - A workflow that is about to compensate stops or spares its children, and waits for their outcomes.
 func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	retryingCallerID, planned := m.childTasks.childrenToReconcile.Delete(id)
 	if !planned {
@@ -153,7 +153,8 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 		case caller.Attempts > 0:
 			m.retryChildOrDeliverOutcome(caller, w, t)
 		}
-	} else if caller, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil && (!hasCancelledCall(caller, w) || mustRepeatForSaga(t)) {
+	} else if caller, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil && m.mayChildContinue(caller, w, t) {
+		t, _ = m.tasks.Get(id)
 		m.updateOrderingExemptionInSubtree(t)
 	} else {
 		m.stopAbandonedChild(t)

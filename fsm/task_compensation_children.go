@@ -15,6 +15,8 @@ import (
 //     of them have finished.
 //   - Its handler gives up the call, because the saga has failed or the child has lost a race. The
 //     history then has the call as cancelled, and the workflow's next attempt is delayed.
+//
+// task_spared_children.go describes the children that are not interrupted.
 
 // hasCancelledCall reports whether the workflow caller waits for a child task only until that child
 // has stopped. Children that a compensation has started are not affected by the cancellation.
@@ -125,10 +127,9 @@ func (m *Machine) releaseCallerOfStoppedChild(child *Task) {
 	if child.State == Succeeded || mustRepeatForSaga(child) {
 		t := *old
 		reopenCalls(&t, func(id uint64) bool { return id == child.ID })
-		if steps := t.Steps(); child.State.Terminal() { // as if it had finished during the attempt
-			m.fireDueTimers(steps)
-			m.recordChildOutcomeAsStep(steps, steps.FindCall(child.ID), child)
-		}
+		steps := t.Steps()
+		m.fireDueTimers(steps) // as if the child had finished during the attempt
+		m.recordChildOutcomeAsStep(steps, steps.FindCall(child.ID), child)
 		q.updateRequiredWorkerFeatures(&t)
 		m.put(q, old, &t)
 		old = &t

@@ -153,7 +153,6 @@ func TestACancelledSagaLearnsOfItsChildsLateSuccess(t *testing.T) {
 			child := parent + 1
 			fence := w.startAttempt(child)
 			w.do(tt.stop)
-			w.wantState(child, Stopping)
 			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: fence}))
 			w.wantState(child, tt.want)
 			if tt.want == Succeeded {
@@ -317,7 +316,7 @@ func TestASagaGetsTheResultOfAChildThatItHasCancelledTooLate(t *testing.T) {
 	w.wantState(id, Scheduled)
 	w.do(failCmd("w01", &fsmpb.Failure{Task: car, Fence: carFence, Error: "stopped"}))
 	w.wantState(id, Ready)
-	w.wantHistory(id, "charge flight! car! hotel limit?")
+	w.wantHistory(id, "charge flight! hotel car! limit?")
 }
 
 func TestAKilledChildCompensatesWhenItIsCancelled(t *testing.T) {

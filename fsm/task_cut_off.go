@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
@@ -14,8 +13,8 @@ import (
 //
 //   - A saga's compensating run first repeats the steps that may have been running. If they keep failing,
 //     the task becomes Dead.
-//   - A child task that is no workflow runs to its end, whichever way its saga cancels it. Its timeouts
-//     do not count, because a saga must be able to give up a child that hangs.
+//   - A child task that is no workflow runs to its end before its saga compensates, unless it has lost
+//     a race. Its timeouts do not count, because a saga must be able to give up a child that hangs.
 //
 // The mark outlasts failed attempts, because an error says nothing about an earlier call. A suspension
 // removes it, since no step is then in progress. So does an operator who kills the compensating task,
@@ -57,36 +56,18 @@ func (m *Machine) hasOutlastedTimeout(t *Task) bool {
 }
 
 // mayReportUnfinishedWork reports whether a worker's report on the Stopping task t may lack the outcome of
-// its work. A worker that shuts down interrupts even the steps of a saga. And a worker gives up the handler of a
-// cancelled child task after StopGrace at the earliest, although that handler may only be slow.
+// its work. A worker that shuts down interrupts even the steps of a saga. A child task can be interrupted
+// after its effect, if it loses a race or its workflow dies.
 func (m *Machine) mayReportUnfinishedWork(t *Task) bool {
 	if s := m.sessions.statesByID[t.Session]; s != nil && s.rec.Draining {
 		return true
 	}
-	stoppedAt := t.Deadline - stopGrace(t, m.queueStates[t.Queue].rec.settings)
-	return t.Saga == NoSaga && t.StopCause == CauseCancelled && m.now-stoppedAt >= StopGrace
+	return t.Saga == NoSaga && t.StopCause == CauseCancelled && t.Reason == ReasonCaller
 }
 
-// mustRepeatForSaga reports whether t is a child task that its saga does not cancel.
+// mustRepeatForSaga reports whether t is a child task that runs to its end before its saga compensates.
 func mustRepeatForSaga(t *Task) bool {
-	return t.CutOff && t.IsChild() && !t.IsWorkflow() && t.Extras.CancelSignal == ""
-}
-
-// spareCutOffChildren returns the waits that the workflow t may cancel, of those that its attempt has
-// asked to. If it has left out a child task, t must stay suspended until something arrives.
-func (m *Machine) spareCutOffChildren(t *Task, cancel []*fsmpb.Park) (others []*fsmpb.Park, hasSpared bool) {
-	if t.Saga == NoSaga {
-		return cancel, false
-	}
-	others = slices.DeleteFunc(slices.Clone(cancel), func(p *fsmpb.Park) bool {
-		w := t.Steps().FindWait(waitKey(p))
-		if w == nil || w.Kind != StepCall || m.searchIndex.HasFinished(w.Task) {
-			return false
-		}
-		child := m.tasks.Head(w.Task)
-		return child != nil && mustRepeatForSaga(child) && !child.Cancelling()
-	})
-	return others, len(others) < len(cancel)
+	return t.CutOff && isPlainChild(t)
 }
 
 // giveUpCutOffSteps lets the task with this ID compensate without repeating any step.

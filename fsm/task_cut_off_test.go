@@ -25,8 +25,6 @@ func (w workflowTest) play(id uint64, events string) {
 			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Error: "declined", Permanent: event == "die"}))
 		case "drain":
 			w.do(&fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: t.Session, Draining: true}}})
-		case "linger":
-			w.advance(StopGrace)
 		case "hang":
 			w.advance(t.Timeout)
 		case "wait":
@@ -40,12 +38,13 @@ func (w workflowTest) play(id uint64, events string) {
 			w.do(cancelCmd("", t.Extras.Follows))
 		case "kill-parent":
 			w.do(killCmd("", t.Extras.Follows))
-		case "give-up": // the parent's handler cancels the call
+		case "give-up", "lose-race": // the parent's handler cancels the call
 			parent := w.task(t.Extras.Follows)
 			if parent.Steps().Parked {
 				w.do(signalCmd(&fsmpb.Signal{Task: parent.ID, Name: "give up"}))
 			}
-			suspend := &fsmpb.Suspend{Start: []*fsmpb.Park{sleepWait("after cancelling", 0)}, Cancel: []*fsmpb.Park{{Kind: uint32(StepCall), Name: "ship"}}}
+			ship := &fsmpb.Park{Kind: uint32(StepCall), Name: "ship", LetFinish: event == "give-up"}
+			suspend := &fsmpb.Suspend{Start: []*fsmpb.Park{sleepWait("after cancelling", 0)}, Cancel: []*fsmpb.Park{ship}}
 			w.do(failCmd("w01", &fsmpb.Failure{Task: parent.ID, Fence: w.startAttempt(parent.ID), Suspend: suspend}))
 		case "kill":
 			w.do(killCmd("", id))
@@ -97,42 +96,40 @@ func TestWhenACompensatingRunRepeatsSteps(t *testing.T) {
 // manyFailedRepeats are more attempts than a task's record lists.
 var manyFailedRepeats = strings.Repeat(" start fail", KeepEnded+1)
 
-func TestAChildThatWasCutOffRunsToItsEndBeforeItsSagaCompensates(t *testing.T) {
+// newSagaWithChild returns a saga that waits for the child task "ship", to which the events have happened.
+func newSagaWithChild(t *testing.T, events string) (w workflowTest, parent, child uint64) {
+	w = newWorkflowTest(t)
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
+	parent = w.submit(new(fsmpb.TaskSpec))
+	w.suspendInSaga(parent, callWait("ship"), signalWait("give up", 0))
+	child = parent + 1
+	w.play(child, "start "+events)
+	return w, parent, child
+}
+
+func TestASagaWaitsForAChildThatRunsOrWasCutOff(t *testing.T) {
 	for events, want := range map[string]State{
+		"cancel-parent":                   Running,
+		"give-up":                         Running,
+		"give-up cancel-parent":           Running,
+		"hang cancel-parent":              Stopping,
 		"crash cancel-parent":             Ready,
 		"cancel-parent crash":             Ready,
+		"cancel-parent release":           Ready,
 		"crash start cancel-parent":       Running,
 		"crash start fail cancel-parent":  Scheduled,
+		"cancel-parent crash start fail":  Scheduled,
 		"kill-parent crash cancel-parent": Ready,
 		"kill-parent cancel-parent crash": Ready,
+		"kill-parent fail cancel-parent":  Ready,
 		"crash give-up":                   Running,
-		"give-up crash give-up":           Running,
-		"cancel-parent linger fail":       Ready,
-		"give-up linger fail":             Cancelled,
-		"give-up fail":                    Cancelled,
-		"hang fail cancel-parent":         Cancelled,
-		"fail cancel-parent":              Cancelled,
-		"cancel-parent fail":              Cancelled,
-		"cancel cancel-parent crash":      Cancelled,
-		"crash cancel-parent cancel":      Cancelled,
+		"give-up crash":                   Ready,
 	} {
 		t.Run(events, func(t *testing.T) {
-			w := newWorkflowTest(t)
-			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
-			parent := w.submit(new(fsmpb.TaskSpec))
-			w.suspendInSaga(parent, callWait("ship"), signalWait("give up", 0))
-			child := parent + 1
-			w.play(child, "start "+events)
+			w, parent, child := newSagaWithChild(t, events)
 			w.wantState(child, want)
-			if want == Cancelled {
-				w.wantState(parent, Ready)
-				if ship := w.task(parent).Steps().Find(StepKey{Kind: StepCall, Name: "ship"}); (ship.Error == ErrorCutOff) != w.task(child).CutOff {
-					t.Errorf("the saga has got %q", ship.Error)
-				}
-				return
-			}
 			w.wantState(parent, Scheduled)
-			if want != Running {
+			if !w.task(child).IsHeldBySession() {
 				w.play(child, "start")
 			}
 			w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: w.task(child).Fence}))
@@ -144,6 +141,42 @@ func TestAChildThatWasCutOffRunsToItsEndBeforeItsSagaCompensates(t *testing.T) {
 	}
 }
 
+func TestASagaCancelsAChildThatHasLeftItsWorkerOrLostARace(t *testing.T) {
+	for events, want := range map[string]string{
+		"fail cancel-parent":         "CANCELLED: declined",
+		"hang fail cancel-parent":    "CANCELLED: attempt timed out",
+		"cancel-parent fail":         "CANCELLED: declined",
+		"give-up fail":               "CANCELLED: declined",
+		"give-up wait":               "CANCELLED: caller",
+		"give-up cancel fail":        "CANCELLED: cancelled",
+		"cancel-parent hang fail":    ErrorCutOff,
+		"give-up hang fail":          ErrorCutOff,
+		"lose-race fail":             ErrorCutOff,
+		"lose-race crash":            ErrorCutOff,
+		"cancel cancel-parent crash": ErrorCutOff,
+		"crash cancel-parent cancel": ErrorCutOff,
+	} {
+		t.Run(events, func(t *testing.T) {
+			w, parent, child := newSagaWithChild(t, events)
+			w.wantState(child, Cancelled)
+			w.wantState(parent, Ready)
+			if ship := w.task(parent).Steps().Find(StepKey{Kind: StepCall, Name: "ship"}); ship.Error != want {
+				t.Errorf("the saga has got %q, want %q", ship.Error, want)
+			}
+		})
+	}
+}
+
+func TestARetryLetsASparedChildUseItsAttempts(t *testing.T) {
+	w, parent, child := newSagaWithChild(t, "give-up kill-parent fail")
+	w.do(retryCmd(parent))
+	w.startAttempt(parent)
+	w.wantState(child, Ready)
+	if w.task(child).Spared {
+		t.Error("the child would be cancelled after its next attempt")
+	}
+}
+
 func TestAChildThatIsRepeatedAfterItsLastAttemptHasOneAttempt(t *testing.T) {
 	w := newWorkflowTest(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
@@ -152,21 +185,16 @@ func TestAChildThatIsRepeatedAfterItsLastAttemptHasOneAttempt(t *testing.T) {
 	ship.Call.MaxAttempts = new(uint32(1))
 	w.suspendInSaga(parent, ship)
 	child := parent + 1
-	w.play(child, "start hang cancel-parent crash start fail")
+	w.play(child, "start hang kill-parent cancel-parent crash start fail")
 	if got := w.task(child); got.State != Dead || got.Failures != 1 {
 		t.Errorf("the child is %v after %d failures, want DEAD after 1", got.State, got.Failures)
 	}
 }
 
 func TestASagaThatIsStoppedWhileItWaitsForACancelledChildGetsItsSuccess(t *testing.T) {
-	for _, events := range []string{"give-up cancel-parent", "give-up kill-parent", "give-up kill-parent cancel-parent"} {
+	for _, events := range []string{"lose-race cancel-parent", "lose-race kill-parent", "give-up kill-parent", "give-up kill-parent cancel-parent"} {
 		t.Run(events, func(t *testing.T) {
-			w := newWorkflowTest(t)
-			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Compensates: true, Supervises: true, Slots: MaxSlots}))
-			parent := w.submit(new(fsmpb.TaskSpec))
-			w.suspendInSaga(parent, callWait("ship"), signalWait("give up", 0))
-			child := parent + 1
-			w.play(child, "start "+events)
+			w, parent, child := newSagaWithChild(t, events)
 			if w.task(parent).State == Ready {
 				t.Fatal("the saga compensates beside its child")
 			}

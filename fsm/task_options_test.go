@@ -21,7 +21,7 @@ func TestEveryOptionIsSubmitted(t *testing.T) {
 		if o.HasSteps || o.HasBlobs || o.Defaults != 0 { // derived from the rest of the task or spec
 			continue
 		}
-		if o.Saga != NoSaga || o.AfterKill != 0 || o.CutOff { // set by state transitions
+		if o.Saga != NoSaga || o.AfterKill != 0 || o.CutOff || o.Spared { // set by state transitions
 			continue
 		}
 		if o.ArchiveLimit != 0 { // set only on archived tasks

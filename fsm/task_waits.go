@@ -244,7 +244,7 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	// Cancellations are applied first, so that a wait that the command both cancels and starts gets
 	// a new timer.
 	starts := m.updateSagaState(q, &t, c.GetStart(), c.GetCancel())
-	cancels, hasSparedChild := m.spareCutOffChildren(&t, c.GetCancel())
+	cancels, hasSparedChild := m.spareChildren(&t, c.GetCancel())
 	m.cancelWaits(s, old.Fence, cancels)
 	fresh, arrived := selectUnstartedWaits(s, starts)
 	if !m.canAddWaits(s, fresh) {

@@ -102,7 +102,7 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	case f.GetRestart() != nil:
 		item.Restart = s.parseRestart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:
-		item.Suspend = &fsmpb.Suspend{Start: s.parseWaits(&v, "suspend.start", f.GetSuspend().GetStart()), Cancel: v.parseCancelledWaits(f.GetSuspend().GetCancel())}
+		item.Suspend = &fsmpb.Suspend{Start: s.parseWaits(&v, "suspend.start", f.GetSuspend().GetStart()), Cancel: s.parseCancelledWaits(&v, f.GetSuspend().GetCancel())}
 		item.Suspend.Keep = v.duration("suspend.keep", f.GetSuspend().GetKeep(), 0, time.Duration(fsm.MaxKeep))
 		item.Suspend.Handler = v.parseSuspendedHandler(f.GetSuspend())
 	default:
@@ -262,10 +262,11 @@ func (s *Server) parseChildSpec(v *violations, field string, in *taskraftv1.Task
 }
 
 // parseCancelledWaits validates and converts the waits that a handler cancels.
-func (v *violations) parseCancelledWaits(in []*taskraftv1.Park) []*fsmpb.Park {
+func (s *Server) parseCancelledWaits(v *violations, in []*taskraftv1.Park) []*fsmpb.Park {
 	out, size := make([]*fsmpb.Park, len(in)), 0
 	for i, p := range in {
 		out[i] = &fsmpb.Park{Kind: toLogWaitKind(p), Name: p.GetName(), Index: p.GetIndex()}
+		out[i].LetFinish = p.GetLetFinish() && !s.isBelowLevel(v, feature.Compensations)
 		size += len(p.GetName())
 	}
 	if len(in) > fsm.MaxSteps || size > fsm.MaxStepBytes {

@@ -32,7 +32,7 @@ var (
 		t.MaxAttempts = 2
 		t.BackoffBase = time.Millisecond
 	})
-	// rigChild hangs, fails, or outlasts its cancellation without noticing it, if its input says so.
+	// rigChild hangs, snoozes, fails or books, if its input says so.
 	rigChild = task.Define[string, int]("rig-child")
 
 	errDeclined = errors.New("declined")
@@ -83,12 +83,10 @@ func (r *workflowRig) addWorker(handler rigHandler) *tasktest.Worker {
 		switch command {
 		case "hang":
 			<-ctx.Done()
-		case "outlast":
-			r.record(command)
-			r.eventually("the child's cancellation", func() bool {
-				record, err := r.master.Client().Get(r.Context(), worker.TaskOf(ctx).ID)
-				return err != nil || record.GetState().String() == "STOPPING"
-			})
+		case "book", "book slowly", "book and fail":
+			return 0, r.book(ctx, command)
+		case "snooze":
+			return 0, worker.Snooze(time.Hour)
 		case "fail":
 			return 0, worker.Permanent(errDeclined)
 		}

@@ -62,7 +62,7 @@ func TestCancelledSagas(t *testing.T) {
 		}, "CANCELLED", "", "charge a, charge b, refund b, refund a"},
 		"with a child": {func(ctx context.Context, r *workflowRig) error {
 			err := r.inSaga(ctx, "a", func(ctx context.Context) error {
-				_, err := rigChild.Call(ctx, "approve", "hang")
+				_, err := rigChild.Call(ctx, "approve", "snooze")
 				return err
 			})
 			return errors.Join(err, r.step(ctx, "fall back"), worker.Publish(ctx, "status", "failed"))

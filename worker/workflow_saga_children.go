@@ -9,22 +9,29 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// isInFailedGroup reports whether ctx belongs to a saga, and was cancelled by a final error, such as that of
-// another branch. No child task starts with such a context.
-func isInFailedGroup(ctx context.Context) bool {
-	return sagaFrom(ctx) != nil && ctx.Err() != nil && isFinal(context.Cause(ctx))
+// isInEndingSaga reports whether ctx belongs to a saga, and was cancelled by a final error, such as that of
+// another branch, or because the whole saga has lost a race. No child task starts with such a context.
+func isInEndingSaga(ctx context.Context) bool {
+	s := sagaFrom(ctx)
+	return s != nil && ctx.Err() != nil && (isFinal(context.Cause(ctx)) || context.Cause(s.ctx) == context.Canceled)
 }
 
-// stopChildrenOfFailedSaga is called when the handler has cancelled the context of the wait w. If w only
-// waits for child tasks in a failed group, it cancels the children and returns true. The branch must then
-// go on waiting for their outcomes: a child may have succeeded all the same, and only this branch can add its
-// compensation.
-func (h *history) stopChildrenOfFailedSaga(ctx context.Context, w *branchWait) bool {
+// isLeftBehind reports whether the handler has returned while the saga of w was waiting for w.
+func (h *history) isLeftBehind(w *branchWait) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return w.saga != nil && w.saga.isLost && h.winningPosition(w) >= h.scheduler.cursor
+}
+
+// stopChildrenOfEndingSaga is called when the saga of the wait w is about to compensate. If w only waits for
+// child tasks, it cancels them and returns true. The branch must then go on waiting for their outcomes: a
+// running child may still succeed, and only this branch can add its compensation.
+func (h *history) stopChildrenOfEndingSaga(w *branchWait) bool {
 	isOtherWait := func(p *futurePart) bool { return p.park.GetKind() != taskraftv1.StepKind_STEP_CALL }
-	if !isInFailedGroup(ctx) || len(w.cases) > 1 || slices.ContainsFunc(w.cases[0].parts, isOtherWait) {
+	if len(w.cases) > 1 || slices.ContainsFunc(w.cases[0].parts, isOtherWait) {
 		return false
 	}
-	started := h.cancelChildren(w.cases[0].parts)
+	started := h.cancelChildren(w)
 	if len(started) == 0 {
 		return true
 	}
@@ -39,13 +46,14 @@ func (h *history) stopChildrenOfFailedSaga(ctx context.Context, w *branchWait) b
 	return true
 }
 
-// cancelChildren cancels the child tasks of a future that have no outcome yet, and returns those that the
-// masters have started. The future no longer waits for the others.
-func (h *history) cancelChildren(parts []*futurePart) (started []stepID) {
+// cancelChildren cancels the child tasks of w that have no outcome yet, and returns those that the masters
+// have started. From now on, w waits only for those, and the end of its saga does not end it.
+func (h *history) cancelChildren(w *branchWait) (started []stepID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	w.saga = nil
 	var unfinished []stepID
-	for _, p := range parts {
+	for _, p := range w.cases[0].parts {
 		id := parkID(p.park)
 		if done, _ := h.find(id); done != nil || p.cancelled {
 			continue

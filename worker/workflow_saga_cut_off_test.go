@@ -154,39 +154,6 @@ func TestACancelledSagaAddsTheCompensationAfterAValidator(t *testing.T) {
 	r.wantEnd("CANCELLED", "", "charge, book, release, refund")
 }
 
-// The flight fails while the hotel's child is running, and that child succeeds without noticing its cancellation.
-func TestAFailedGroupCompensatesTheChildThatSucceedsMeanwhile(t *testing.T) {
-	for _, isKept := range []bool{false, true} {
-		t.Run(map[bool]string{false: "replayed", true: "kept"}[isKept], func(t *testing.T) {
-			r := newWorkflowRig(t)
-			r.keepHandlers()
-			r.config.Slots = 8
-			r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
-				if isKept {
-					r.must(fillHistory(ctx))
-				}
-				ctx, saga := worker.NewSaga(ctx, "trip")
-				defer func() { err = saga.Finish(err) }()
-				g, groupCtx := worker.NewGroup(ctx)
-				for _, child := range []string{"outlast", "hang"} {
-					g.Go(func() error {
-						if _, err := rigChild.Call(groupCtx, child, child); err != nil {
-							return err
-						}
-						saga.OnFailure("undo "+child, func(context.Context) error { r.record("undo ", child); return nil })
-						return nil
-					})
-				}
-				g.Go(func() error { return errors.Join(awaitApproval(groupCtx), worker.Permanent(errDeclined)) })
-				return 0, g.Wait()
-			})
-			r.eventually("the child's start", func() bool { return len(r.recorded()) == 1 })
-			r.must(r.master.Client().Signal(r.Context(), r.id, "approve", nil))
-			r.wantEnd("DEAD", "declined", "outlast, undo outlast")
-		})
-	}
-}
-
 func TestAFailedGroupStartsNoChild(t *testing.T) {
 	r := newWorkflowRig(t)
 	r.deploy(func(ctx context.Context, _ int) (_ int, err error) {
@@ -195,7 +162,7 @@ func TestAFailedGroupStartsNoChild(t *testing.T) {
 		g, groupCtx := worker.NewGroup(ctx)
 		g.Go(func() error { return worker.Permanent(errDeclined) })
 		g.Go(func() error {
-			if _, err := rigChild.Call(groupCtx, "hotel", "outlast"); !errors.Is(err, context.Canceled) {
+			if _, err := rigChild.Call(groupCtx, "hotel", "book"); !errors.Is(err, context.Canceled) {
 				r.Errorf("the call has returned %v, want context.Canceled", err)
 			}
 			return nil

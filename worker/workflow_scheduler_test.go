@@ -326,7 +326,7 @@ func TestSagasWithBranches(t *testing.T) {
 	runWorkflowCases(t, map[string]workflowCase{
 		"a replay finds all compensations": {inSaga(func(ctx context.Context, r *workflowRig, saga *worker.Saga) error {
 			g, ctx := worker.NewGroup(ctx)
-			g.Go(func() error { return callChild(ctx, "slow", "hang") })
+			g.Go(func() error { return callChild(ctx, "slow", "snooze") })
 			g.Go(func() error { return waitSignal(ctx, "never", 0) })
 			g.Go(func() error {
 				for _, name := range []string{"hotel", "car"} {
@@ -353,7 +353,7 @@ func TestSagasWithBranches(t *testing.T) {
 			return g.Wait()
 		}), "DEAD", "declined", "refund"},
 		"only a child to cancel": {inSaga(func(ctx context.Context, _ *workflowRig, _ *worker.Saga) error {
-			rigChild.Start(ctx, "slow", "hang")
+			rigChild.Start(ctx, "slow", "snooze")
 			return callChild(ctx, "child", "fail")
 		}), "DEAD", "declined", ""},
 		"a step in its backoff": {inSaga(func(ctx context.Context, _ *workflowRig, _ *worker.Saga) error {

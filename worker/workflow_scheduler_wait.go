@@ -37,7 +37,7 @@ func (h *history) winningPosition(w *branchWait) int {
 
 // awaitWinner is history.awaitWinner for a branch. It returns context.Canceled if the handler
 // cancels ctx or the saga fails before one of the futures has finished, except as
-// stopChildrenOfFailedSaga describes.
+// stopChildrenOfEndingSaga describes.
 func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, error) {
 	s, h := b.scheduler, b.scheduler.history
 	w := &branchWait{cases: cases, saga: sagaFrom(ctx)}
@@ -58,7 +58,8 @@ func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, erro
 		}
 		b.yield(position, isCancelled)
 	}
-	if isCancelled() && h.stopChildrenOfFailedSaga(ctx, w) {
+	isSagaEnding := (isCancelled() && isInEndingSaga(ctx)) || h.isLeftBehind(w)
+	if isSagaEnding && h.stopChildrenOfEndingSaga(w) {
 		cancellable = false
 		for position, visible := b.lookUp(ctx, w); !visible; position, visible = b.lookUp(ctx, w) {
 			b.yield(position, nil)

@@ -2673,7 +2673,7 @@ func (x *Failure) GetHold() uint32 {
 type Suspend struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Start    []*Park                `protobuf:"bytes,1,rep,name=start,proto3" json:"start,omitempty"`
-	Cancel   []*Park                `protobuf:"bytes,2,rep,name=cancel,proto3" json:"cancel,omitempty"`     // the waits to cancel; only their kind, name and index are used
+	Cancel   []*Park                `protobuf:"bytes,2,rep,name=cancel,proto3" json:"cancel,omitempty"`     // the waits to cancel; only their kind, name, index and let_finish are used
 	Deferral *Deferral              `protobuf:"bytes,3,opt,name=deferral,proto3" json:"deferral,omitempty"` // feature.Admission
 	// How long the worker keeps the handler alive, in nanoseconds.
 	Keep          int64             `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`      // feature.KeptHandlers
@@ -3040,8 +3040,10 @@ type Park struct {
 	NoInherit bool `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"` // feature.Workflows
 	// If the caller abandons a child task that has started, the child receives a signal with this
 	// name instead of being cancelled.
-	CancelSignal  string `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"` // feature.PendingSignals
-	InputDigest   uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // feature.InputDigests
+	CancelSignal string `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"` // feature.PendingSignals
+	InputDigest  uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // feature.InputDigests
+	// For a cancelled call: a running child task finishes its attempt.
+	LetFinish     bool `protobuf:"varint,11,opt,name=let_finish,json=letFinish,proto3" json:"let_finish,omitempty"` // feature.Compensations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3144,6 +3146,13 @@ func (x *Park) GetInputDigest() uint64 {
 		return x.InputDigest
 	}
 	return 0
+}
+
+func (x *Park) GetLetFinish() bool {
+	if x != nil {
+		return x.LetFinish
+	}
+	return false
 }
 
 // Checkpoint records steps that attempts of one worker process have run.
@@ -8067,7 +8076,7 @@ const file_log_proto_rawDesc = "" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x120\n" +
 	"\breceived\x18\x03 \x03(\v2\x14.taskraft.fsm.AmountR\breceived\x12!\n" +
-	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\"\x9f\x02\n" +
+	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\"\xbe\x02\n" +
 	"\x04Park\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -8080,7 +8089,9 @@ const file_log_proto_rawDesc = "" +
 	"no_inherit\x18\b \x01(\bR\tnoInherit\x12#\n" +
 	"\rcancel_signal\x18\t \x01(\tR\fcancelSignal\x12!\n" +
 	"\finput_digest\x18\n" +
-	" \x01(\x06R\vinputDigest\"f\n" +
+	" \x01(\x06R\vinputDigest\x12\x1d\n" +
+	"\n" +
+	"let_finish\x18\v \x01(\bR\tletFinish\"f\n" +
 	"\n" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +

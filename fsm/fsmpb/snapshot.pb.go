@@ -2015,6 +2015,7 @@ type TaskRecord struct {
 	AfterKill           uint32           `protobuf:"varint,119,opt,name=after_kill,json=afterKill,proto3" json:"after_kill,omitempty"`                                // level 8: the fsm.State in which a killed task finishes
 	Supervised          bool             `protobuf:"varint,128,opt,name=supervised,proto3" json:"supervised,omitempty"`                                               // level 8: the attempt's worker supervises its handlers
 	CutOff              bool             `protobuf:"varint,129,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`                                         // level 8: an attempt may have had an effect that is not recorded
+	Spared              bool             `protobuf:"varint,130,opt,name=spared,proto3" json:"spared,omitempty"`                                                       // level 8: a saga cancels the child task after its attempt
 	// If set, the task has the id after that of the previous record, and takes its omitted fields
 	// from that record.
 	Next          bool `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`
@@ -2734,6 +2735,13 @@ func (x *TaskRecord) GetSupervised() bool {
 func (x *TaskRecord) GetCutOff() bool {
 	if x != nil {
 		return x.CutOff
+	}
+	return false
+}
+
+func (x *TaskRecord) GetSpared() bool {
+	if x != nil {
+		return x.Spared
 	}
 	return false
 }
@@ -6970,7 +6978,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xe2\x19\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xfb\x19\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -7097,7 +7105,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"supervised\x18\x80\x01 \x01(\bR\n" +
 	"supervised\x12\x18\n" +
-	"\acut_off\x18\x81\x01 \x01(\bR\x06cutOff\x12\x12\n" +
+	"\acut_off\x18\x81\x01 \x01(\bR\x06cutOff\x12\x17\n" +
+	"\x06spared\x18\x82\x01 \x01(\bR\x06spared\x12\x12\n" +
 	"\x04next\x18o \x01(\bR\x04next\"\xd7\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +

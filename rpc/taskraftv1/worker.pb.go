@@ -1418,7 +1418,11 @@ type Park struct {
 	CancelSignal string `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
 	// For a call: any digest of its input. Later assignments return it, so that a replay can notice that it asks for
 	// another call under this name. Ignored below feature level 6.
-	InputDigest   uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
+	InputDigest uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
+	// For a call in Suspend.cancel: its saga is about to compensate, and needs to know whether the child task has had its
+	// effect. A running child then finishes its attempt, unless it is a workflow or has a cancel signal. Its wait stays
+	// open until it has an outcome. Leave this unset for the loser of a race. Ignored below feature level 8.
+	LetFinish     bool `protobuf:"varint,11,opt,name=let_finish,json=letFinish,proto3" json:"let_finish,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1521,6 +1525,13 @@ func (x *Park) GetInputDigest() uint64 {
 		return x.InputDigest
 	}
 	return 0
+}
+
+func (x *Park) GetLetFinish() bool {
+	if x != nil {
+		return x.LetFinish
+	}
+	return false
 }
 
 type StartWaitsRequest struct {
@@ -5373,7 +5384,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\x1a;\n" +
 	"\rReceivedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xd0\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xef\x02\n" +
 	"\x04Park\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -5386,7 +5397,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"no_inherit\x18\b \x01(\bR\tnoInherit\x12#\n" +
 	"\rcancel_signal\x18\t \x01(\tR\fcancelSignal\x12!\n" +
 	"\finput_digest\x18\n" +
-	" \x01(\x06R\vinputDigest\"\xb4\x01\n" +
+	" \x01(\x06R\vinputDigest\x12\x1d\n" +
+	"\n" +
+	"let_finish\x18\v \x01(\bR\tletFinish\"\xb4\x01\n" +
 	"\x11StartWaitsRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +

@@ -68,9 +68,9 @@ func (m *Machine) confirmStop(t *Task) string {
 	if t.Saga != "" && (cause == "timed_out" || t.Saga == SagaExpired || m.now-t.Started >= t.Timeout) {
 		m.noteCutOff(t)
 	}
-	// A worker that shuts down interrupts its handlers. One that has waited for long may have left its handler behind.
-	isSlow := cause == "cancelled" && t.Saga == "" && m.now+m.stopGrace(t)-t.Deadline >= slowStop
-	if s := m.sessions[t.Session]; isSlow || (s != nil && s.draining) {
+	// A worker that shuts down interrupts its handlers, and so does a parent that stops its child.
+	isInterrupted := cause == "cancelled" && t.Saga == "" && t.Reason == "caller"
+	if s := m.sessions[t.Session]; isInterrupted || (s != nil && s.draining) {
 		m.finishStopping(t)
 	} else {
 		m.leaveStopping(t)
@@ -97,7 +97,7 @@ func (m *Machine) leaveStopping(t *Task) {
 		m.loseUnconfirmed(t)
 		return
 	}
-	t.endAttempt(m.now, t.Stop, "", 0)
+	m.endAttempt(t, t.Stop, "", 0)
 	if t.AfterKill != "" {
 		m.finish(t, t.AfterKill, t.Reason)
 		return
@@ -154,13 +154,13 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		case m.level >= 5 && !t.markUnreadSignals(i.GetSignals()):
 			outcome = "SIGNAL_PENDING"
 			m.touch(t)
-			t.endAttempt(m.now, "parked", "complete", i.GetDigest())
+			m.endAttempt(t, "parked", "complete", i.GetDigest())
 			t.clearAttempt()
 			t.State, t.Reason = Ready, ""
 		default:
 			outcome = "ACCEPTED"
 			m.passUnreadSignals(t)
-			t.endAttempt(m.now, "completed", "complete", i.GetDigest())
+			m.endAttempt(t, "completed", "complete", i.GetDigest())
 			t.Result, t.Error = i.GetResult(), ""
 			t.ResultBlob = i.GetResultBlob()
 			t.Attachments = slices.Concat(t.Attachments, i.GetAttachments())
@@ -218,7 +218,7 @@ func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 		t.avoidedSessions = slices.Sorted(slices.Values(append(slices.Clip(t.avoidedSessions), t.Session)))
 		if i.GetPermanent() && m.canRunElsewhere(t, m.sessions[t.Session]) {
 			m.touch(t)
-			t.endAttempt(m.now, "released", verb, i.GetDigest())
+			m.endAttempt(t, "released", verb, i.GetDigest())
 			t.clearAttempt()
 			t.State, t.Reason = Ready, ""
 			return
@@ -227,12 +227,12 @@ func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 	t.ResultBlob = i.GetResultBlob()
 	if i.GetSnooze() {
 		m.holdForSnooze(t, i)
-		t.endAttempt(m.now, "snoozed", "fail", i.GetDigest())
+		m.endAttempt(t, "snoozed", "fail", i.GetDigest())
 		t.Error = i.GetError()
 		m.requeueAt(t, m.now+i.GetRetryAfter())
 		return
 	}
-	t.endAttempt(m.now, "failed", verb, i.GetDigest())
+	m.endAttempt(t, "failed", verb, i.GetDigest())
 	t.Error = i.GetError()
 	t.Failures++
 	switch {

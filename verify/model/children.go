@@ -86,7 +86,7 @@ func (m *Machine) reconcileChild(id uint64) bool {
 	case !due:
 	case m.inheritsKill(t):
 		m.stopWithoutCompensating(t, Cancelled, "caller")
-	case active && !m.isAwaited(t) && !(t.isCutOffChild() && m.hasCompensatingParent(t)):
+	case active && !m.isWanted(t):
 		if !m.sendCancelSignal(t) {
 			m.cancelOne(id, "caller")
 		}

@@ -34,7 +34,7 @@ func (m *Machine) takeBack(t *Task) {
 		return
 	}
 	m.touch(t)
-	t.endAttempt(m.now, "released", "", 0)
+	m.endAttempt(t, "released", "", 0)
 	t.clearAttempt()
 	t.State = Ready
 }
@@ -42,7 +42,7 @@ func (m *Machine) takeBack(t *Task) {
 // loseUnconfirmed ends an unconfirmed attempt. It counts as a crash instead of a failure, and the
 // task returns to its previous position in the queue.
 func (m *Machine) loseUnconfirmed(t *Task) {
-	t.endAttempt(m.now, "expired", "", 0)
+	m.endAttempt(t, "expired", "", 0)
 	t.Failures--
 	t.Error = "the assignment may not have reached the worker"
 	t.crash()

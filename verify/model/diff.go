@@ -47,6 +47,7 @@ func DiffTask(have, want Task) string {
 	diffField(&d, "unique until resolved", have.UntilResolved, want.UntilResolved)
 	diffField(&d, "queue of the unique key", have.KeyQueue, want.KeyQueue)
 	diffField(&d, "saga (S58)", have.Saga, want.Saga)
+	diffField(&d, "spared (S58)", have.Spared, want.Spared)
 	diffField(&d, "cut off (S58)", have.CutOff, want.CutOff)
 	diffField(&d, "state after a kill", have.AfterKill, want.AfterKill)
 	diffField(&d, "has a successor", have.HasSuccessor, want.HasSuccessor)

@@ -270,7 +270,7 @@ func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	for _, w := range t.calls() {
 		m.abandonChild(w.task)
 	}
-	t.endAttempt(m.now, "parked", "fail", i.GetDigest())
+	m.endAttempt(t, "parked", "fail", i.GetDigest())
 	t.steps = renumberSignals(steps)
 	t.waits = nil
 	t.Saga = ""

@@ -70,7 +70,7 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 	default:
 		m.noteCutOff(t)
 	}
-	t.endAttempt(m.now, cause, "release", 0)
+	m.endAttempt(t, cause, "release", 0)
 	t.clearAttempt()
 	t.State = Ready
 }

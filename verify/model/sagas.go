@@ -3,7 +3,6 @@ package model
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -137,26 +136,16 @@ func (t *Task) isCutOffChild() bool {
 	return t.CutOff && t.isChild && t.cancelSignal == "" && !t.isWorkflow()
 }
 
-// slowStop is the time after which a worker may give up a handler that it has told to stop.
-const slowStop = int64(10 * time.Second)
-
 // runAgainForSaga ends the attempt of a STOPPING child, and lets the child run once more.
 func (m *Machine) runAgainForSaga(t *Task, cause string) {
 	m.touch(t)
-	t.endAttempt(m.now, cause, "", 0)
+	m.endAttempt(t, cause, "", 0)
 	t.clearAttempt()
 	t.State, t.Reason = Ready, ""
 	t.AfterKill = ""
 	if t.Failures == t.MaxAttempts {
 		t.Failures--
 	}
-	m.endDelayForCancelledChild(t)
-}
-
-// keepsChild reports whether the saga t goes on waiting for a child although its handler cancels w.
-func (m *Machine) keepsChild(t *Task, w *wait) bool {
-	child := m.tasks[w.task]
-	return t.Saga != "" && child != nil && !child.Terminal() && !child.isCancelling() && child.isCutOffChild()
 }
 
 // cancelKilledAttempt turns the kill of a saga that is still STOPPING into a cancellation, and reports
@@ -231,7 +220,7 @@ func (m *Machine) delayedParent(child *Task) *Task {
 }
 
 // endDelayForCancelledChild lets a saga go on whose last cancelled child has left its worker. If a child
-// has succeeded, its result takes the place of its cancellation. If it runs again, the saga waits for it again.
+// has succeeded or was cut off, that outcome takes the place of its cancellation.
 func (m *Machine) endDelayForCancelledChild(child *Task) {
 	t := m.delayedParent(child)
 	if t == nil {
@@ -240,8 +229,6 @@ func (m *Machine) endDelayForCancelledChild(child *Task) {
 	m.touch(t)
 	if child.State == Succeeded || child.isCutOffChild() {
 		t.awaitAgain(child)
-	}
-	if child.State == Succeeded || (child.Terminal() && child.isCutOffChild()) {
 		m.fireTimers(t)
 		m.deliverChildResult(t, m.findCallWait(t.ID, child.ID))
 	}
@@ -275,7 +262,7 @@ func (m *Machine) finishCompensating(t *Task, verb string, digest uint64) {
 	if t.Saga == SagaExpired {
 		state = Dead
 	}
-	t.endAttempt(m.now, "cancelled", verb, digest)
+	m.endAttempt(t, "cancelled", verb, digest)
 	t.Result, t.ResultBlob, t.Error = nil, "", ""
 	t.reopenSagaIfUntouched()
 	m.finish(t, state, reason)

@@ -281,16 +281,12 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 	}
 	for _, t := range m.heldTasks(s) {
 		m.noteCutOff(t)
-		if t.isCutOffChild() && m.stopsForSaga(t) && m.delayedParent(t) != nil {
-			m.runAgainForSaga(t, cause)
-			continue
-		}
 		if t.State == Stopping {
 			m.finishStopping(t)
 			continue
 		}
 		m.touch(t)
-		t.endAttempt(m.now, cause, "", 0)
+		m.endAttempt(t, cause, "", 0)
 		if cause != "closed" && cause != "removed" && cause != "left" && cause != "revoked" {
 			t.crash()
 		}

@@ -54,6 +54,7 @@ type Task struct {
 	KeyQueue     string
 	HasSuccessor bool   // a later task has taken the unique key, and this task was not retried since
 	Saga         string // "", SagaOpen, SagaCancelled or SagaExpired
+	Spared       bool   // a saga cancels this child when its attempt has ended
 	CutOff       bool   // an attempt of a saga or a child has ended at an unknown point, and its work may be unrecorded
 	AfterKill    string // the state in which the task ends, without compensating, after a kill; "": none
 	// These are set if the submit has left the option to the task's queue, at feature level 8 or higher.
@@ -211,12 +212,15 @@ func byID(a, b *Task) int    { return cmp.Compare(a.ID, b.ID) }
 
 // endAttempt records how the current attempt ended. If the attempt was lost with its session and
 // its worker now reports it after all, the new record replaces the earlier one.
-func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
+func (m *Machine) endAttempt(t *Task, cause, verb string, digest uint64) {
+	if t.Spared && t.isHeld() {
+		m.pendingActions = append(m.pendingActions, pendingAction{"review spared", t.ID})
+	}
 	if cause != "parked" && cause != "completed" {
 		t.republishOnReplay(func(s step) bool { return s.fence == t.Fence })
 	}
 	t.pastAttempts = slices.DeleteFunc(t.pastAttempts, func(e pastAttempt) bool { return e.fence == t.Fence })
-	t.pastAttempts = append(t.pastAttempts, pastAttempt{t.Fence, t.Worker, t.Boot, cause, verb, digest, now})
+	t.pastAttempts = append(t.pastAttempts, pastAttempt{t.Fence, t.Worker, t.Boot, cause, verb, digest, m.now})
 	if len(t.pastAttempts) > maxPastAttempts {
 		t.pastAttempts = slices.Clone(t.pastAttempts[len(t.pastAttempts)-maxPastAttempts:])
 	}

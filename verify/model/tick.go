@@ -203,6 +203,7 @@ func (m *Machine) startGeneration(t *Task) {
 	t.started = false
 	t.HasSuccessor = false
 	t.AfterKill = ""
+	t.Spared = false
 	t.Result = nil
 	t.ResultBlob = ""
 	t.Error = ""

@@ -330,7 +330,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	if c.GetHandler() != nil {
 		m.recordSuspendedHandler(t, c.GetHandler())
 	}
-	t.endAttempt(m.now, "parked", "fail", digest)
+	m.endAttempt(t, "parked", "fail", digest)
 	t.clearAttempt()
 	t.Result = nil
 	t.ResultBlob = ""
@@ -341,7 +341,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	keepsChild := false
 	for _, p := range c.GetCancel() {
 		w := t.findWait(stepKey{p.GetKind(), p.GetIndex(), p.GetName()})
-		if w != nil && m.keepsChild(t, w) {
+		if w != nil && m.keepsChild(t, w, p) {
 			keepsChild = true
 			continue
 		}
@@ -414,7 +414,7 @@ func (m *Machine) deliverChildResult(caller *Task, w *wait) {
 	switch t := m.tasks[w.task]; {
 	case t == nil:
 		s.error = "CANCELLED: its record was removed"
-	case t.State == Cancelled && t.isCutOffChild():
+	case t.State == Cancelled && (t.isCutOffChild() || t.hasTimedOutSpared()):
 		s.error = "CANCELLED: its work was cut off"
 	case t.State != Succeeded:
 		s.error = t.State + ": " + cmp.Or(t.Error, t.Reason)
@@ -434,6 +434,11 @@ func (m *Machine) runPendingActions() {
 		c := m.pendingActions[0]
 		m.pendingActions = m.pendingActions[1:]
 		switch t := m.tasks[c.task]; {
+		case c.verb == "review spared":
+			if t != nil && !t.Terminal() && !t.isCancelling() {
+				m.pendingReconciles[t.ID] = 0
+				m.pendingActions = slices.Insert(m.pendingActions, 0, pendingAction{"review", t.ID})
+			}
 		case c.verb == "review":
 			if m.reconcilesLeft > 0 {
 				m.reconcileChild(c.task)

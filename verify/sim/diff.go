@@ -38,6 +38,7 @@ func toModelTask(t *fsm.Task) model.Task {
 	out.Supervised, out.HasDefaultTimeout = t.Supervised, fsm.HasDefaultTimeout(t)
 	out.Saga = []string{"", model.SagaOpen, model.SagaCancelled, model.SagaExpired}[t.Saga]
 	out.CutOff = t.CutOff
+	out.Spared = t.Spared
 	if t.AfterKill != 0 {
 		out.AfterKill = t.AfterKill.String()
 	}

@@ -67,6 +67,7 @@ func (run *cascadeRun) disturbSaga() {
 	for t := range m.TasksBefore(0) {
 		if parent := run.parentOf(t); parent != nil {
 			env.coverIf("child repeated for a cancelled saga", t.State == fsm.Running && t.CutOff && parent.IsCompensating())
+			env.coverIf("child cancelled after its spared attempt", t.State == fsm.Cancelled && t.Spared)
 		}
 	}
 }
@@ -101,7 +102,7 @@ func (run *cascadeRun) reportInSaga(t *fsm.Task) {
 		timer := &fsmpb.Park{Kind: uint32(fsm.StepSleep), Name: strconv.FormatUint(t.Fence, 10), Patience: env.rng.Int64N(2) * second}
 		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: append(sagaWait(), timer)}}
 		for _, w := range t.Steps().Calls {
-			failure.Suspend.Cancel = append(failure.Suspend.Cancel, &fsmpb.Park{Kind: uint32(w.Kind), Name: w.Name})
+			failure.Suspend.Cancel = append(failure.Suspend.Cancel, &fsmpb.Park{Kind: uint32(w.Kind), Name: w.Name, LetFinish: env.chance(0.5)})
 		}
 		if len(t.Steps().Calls) == 0 {
 			for _, name := range []string{"flight ", "hotel "} {

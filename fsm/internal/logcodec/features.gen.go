@@ -67,6 +67,7 @@ var addedFields = map[string]uint16{
 	"Park.no_inherit":                   feature.Workflows,
 	"Park.cancel_signal":                feature.PendingSignals,
 	"Park.input_digest":                 feature.InputDigests,
+	"Park.let_finish":                   feature.Compensations,
 	"StepDone.error":                    feature.Workflows,
 	"StepDone.index":                    feature.Workflows,
 	"StepDone.start":                    feature.Workflows,

@@ -71,8 +71,8 @@ func (t *Task) HashChanging() base.Hash {
 		e := &t.Ended[i]
 		h = h.Word(e.Fence).Word(e.Digest).Word(uint64(e.At)).Word(uint64(e.Cause) | uint64(e.Verb)<<8)
 	}
-	if t.Saga != NoSaga || t.AfterKill != 0 || t.CutOff {
-		h = h.Word(uint64(t.Saga) | uint64(t.AfterKill)<<8 | base.Bit(t.CutOff)<<16)
+	if t.Saga != NoSaga || t.AfterKill != 0 || t.CutOff || t.Spared {
+		h = h.Word(uint64(t.Saga) | uint64(t.AfterKill)<<8 | base.Bit(t.CutOff)<<16 | base.Bit(t.Spared)<<17)
 	}
 	if x := t.Extras; !x.IsPlain() {
 		w := uint64(len(x.After)) | base.Bit(x.Waiting)<<32 | uint64(len(x.Superseded))<<33

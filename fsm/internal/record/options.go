@@ -47,6 +47,9 @@ type Options struct {
 	// CutOff means that an attempt of a saga or of a child task may have had an effect that is not
 	// recorded (see fsm/task_cut_off.go). It requires feature level 8.
 	CutOff bool
+	// Spared means that a saga has given up this child task, and lets it finish its attempt. A manual
+	// retry resets it. It requires feature level 8.
+	Spared bool
 
 	// CompleteOutput tells workers not to drop any of the task's output. It requires feature level
 	// 4.
@@ -126,7 +129,7 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 		Queue: queue, Kind: r.Kind, ContentType: r.ContentType, Priority: r.Priority,
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
-		Defaults: Defaults(r.Defaults), Saga: SagaState(r.Saga), AfterKill: State(r.AfterKill), CutOff: r.CutOff,
+		Defaults: Defaults(r.Defaults), Saga: SagaState(r.Saga), AfterKill: State(r.AfterKill), CutOff: r.CutOff, Spared: r.Spared,
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
 		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, handlerNeedsBlob),
 	}
@@ -163,6 +166,7 @@ func (o *Options) AppendPacked(b []byte) []byte {
 	w.Number(19, uint64(o.Saga))
 	w.Number(20, uint64(o.AfterKill))
 	w.Bool(21, o.CutOff)
+	w.Bool(22, o.Spared)
 	return w.Buf
 }
 
@@ -212,6 +216,8 @@ func UnpackOptions(b []byte) *Options {
 			o.AfterKill = State(f.Number())
 		case 21:
 			o.CutOff = f.Number() != 0
+		case 22:
+			o.Spared = f.Number() != 0
 		default:
 			f.Fail()
 		}

@@ -70,6 +70,7 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	e.Bool(127, t.Unconfirmed)
 	e.Bool(128, t.Supervised)
 	e.Bool(129, t.CutOff)
+	e.Bool(130, t.Spared)
 }
 
 // writeEndedAttempt appends the fields of a fsmpb.EndedFence.

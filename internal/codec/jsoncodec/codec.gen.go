@@ -1566,6 +1566,9 @@ func (r *reader) messagePark(m *taskraftv1.Park) *taskraftv1.Park {
 		case "cancel_signal", "cancelSignal":
 			r.once(&seen, 8)
 			m.CancelSignal = r.text()
+		case "let_finish", "letFinish":
+			r.once(&seen, 10)
+			m.LetFinish = r.flag()
 		default:
 			r.fail()
 		}
