@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -152,6 +153,11 @@ func (m *Machine) unblockTask(q *queueState, old *Task) {
 		return
 	}
 	t.EligibleAt = m.now
+	hasFinished := func(w *Wait) bool { return m.searchIndex.HasFinished(w.Task) } // a manual retry reopens such calls
+	if awaitsCancelledChildren(&t) && !slices.ContainsFunc(t.Steps().Calls, hasFinished) {
+		m.suspendTask(q, old, &t)
+		return
+	}
 	// A broadcast can be past its expiry time before a tick has cancelled it, and must not open
 	// then.
 	if t.Broadcast() != nil && t.HasExpired(m.now) {

@@ -44,6 +44,11 @@ func (m *Machine) queueForCompensation(q *queueState, old, t *Task) {
 	t.ExpiresAt = 0
 	t.Failures = 0
 	t.SetResult(&record.NoResultFields, "")
+	if t.IsBlocked() && t.Schedule() != "" { // it must not overlap another run of its schedule (S30)
+		m.put(q, old, t)
+		m.emit(Event{Kind: TaskScheduled, Task: t})
+		return
+	}
 	t.EditExtras().Waiting = false
 	if awaitsCancelledChildren(t) {
 		t.SetReason("")

@@ -25,3 +25,19 @@ func TestCancelOldInAFullEntry(t *testing.T) {
 		t.Errorf("the old run is %v and the new one %v, want Cancelled and Ready", a, b)
 	}
 }
+
+func TestADeadSagaCompensatesOnlyAfterTheCurrentRunOfItsSchedule(t *testing.T) {
+	w := newSagaTest(t)
+	w.do(scheduleCmd(&fsmpb.SetSchedule{Schedule: "s", Overlap: uint32(OverlapQueue)}))
+	dead := w.do(triggerCmd("s")).IDs[0]
+	w.suspendInSaga(dead)
+	w.failPermanently(dead)
+	current := w.do(triggerCmd("s")).IDs[0]
+	fence := w.startAttempt(current)
+	w.do(cancelCmd("", dead))
+	w.wantState(dead, Scheduled)
+	w.do(completeCmd("w01", &fsmpb.Completion{Task: current, Fence: fence}))
+	if got := w.task(dead); got.State != Ready || !got.IsCompensating() {
+		t.Errorf("the saga is %v, compensating %t; want READY, true", got.State, got.IsCompensating())
+	}
+}

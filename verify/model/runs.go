@@ -88,6 +88,9 @@ func (m *Machine) notifySchedules() {
 		if t.Eligible <= m.now {
 			t.Eligible = m.now
 			m.makeReady(t)
+			if !slices.ContainsFunc(t.calls(), func(w *wait) bool { return m.tasks[w.task] == nil || m.tasks[w.task].Terminal() }) {
+				t.awaitCancelledChildren()
+			}
 		}
 	}
 }

@@ -175,16 +175,23 @@ func (m *Machine) reviveCutOffChild(t *Task) bool {
 func (m *Machine) awaitCompensation(t *Task) {
 	m.touch(t)
 	t.clearAttempt()
-	t.pendingParents, t.heldBack = nil, false
+	t.pendingParents, t.heldBack = nil, t.heldBack && t.Schedule != ""
 	t.Eligible, t.Expires = min(t.Eligible, m.now), 0
 	t.Failures = 0
 	t.Result, t.ResultBlob = nil, ""
 	t.Error, t.Reason = "", ""
-	t.State = Ready
+	if !t.heldBack {
+		t.State = Ready
+		t.awaitCancelledChildren()
+	}
+	m.endDelayForCancelledChild(t)
+}
+
+// awaitCancelledChildren suspends a ready task that cannot compensate before its children have finished.
+func (t *Task) awaitCancelledChildren() {
 	if slices.ContainsFunc(t.calls(), t.precedesCancellation) {
 		t.State, t.suspended = Scheduled, true
 	}
-	m.endDelayForCancelledChild(t)
 }
 
 // childrenCancelledBy returns the child tasks that the attempt with this fence has cancelled inside a saga.
