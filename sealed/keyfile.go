@@ -137,7 +137,10 @@ func readKeyset(file string) (*keyset.Handle, os.FileMode, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	keys, err := insecurecleartextkeyset.Read(keyset.NewJSONReader(bytes.NewReader(textfile.Decode(text))))
+	if text, err = textfile.Decode(text); err != nil {
+		return nil, 0, fmt.Errorf("%s is %w", file, err)
+	}
+	keys, err := insecurecleartextkeyset.Read(keyset.NewJSONReader(bytes.NewReader(text)))
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s is not a Tink keyset in JSON: %w", file, err)
 	}

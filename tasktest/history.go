@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -17,11 +16,10 @@ import (
 // ReadHistory reads a task's history from a file, for worker.Replay. The file holds the output of
 // `taskraft task get ID -o json`, or the response to GET /v1/tasks/ID.
 func ReadHistory(path string) (worker.History, error) {
-	data, err := os.ReadFile(path)
+	data, err := textfile.ReadFile(path)
 	if err != nil {
 		return worker.History{}, fmt.Errorf("read history: %w", err)
 	}
-	data = textfile.Decode(data)
 	var response struct{ Task json.RawMessage }
 	if err := json.Unmarshal(data, &response); err != nil {
 		return worker.History{}, fmt.Errorf("read history %s: want the JSON of one task: %w", path, err)

@@ -47,7 +47,10 @@ func Read(file string) (*Map, error) {
 // parse parses a cluster map, and resolves relative file names against dir.
 func parse(data []byte, dir string) (*Map, error) {
 	var root any
-	data = textfile.Decode(data)
+	data, err := textfile.Decode(data)
+	if err != nil {
+		return nil, fmt.Errorf("is %w", err)
+	}
 	if err := json.Unmarshal(data, &root); err != nil {
 		return nil, fmt.Errorf("is no JSON: %w", err)
 	}

@@ -2,7 +2,6 @@ package argsource
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/internal/input/records"
+	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
 // Input holds the values for one command.
@@ -38,30 +38,14 @@ func Values(values []string, columns *regexp.Regexp) Source {
 // columns is not nil, it splits each line into several values.
 func Lines(in io.Reader, name string, columns *regexp.Regexp) Source {
 	return func(yield func(Input, error) bool) {
-		text := bufio.NewReader(in)
-		errNul := fmt.Errorf("%s contains NUL bytes: use --null if they separate the inputs", name)
-		head, err := text.Peek(text.Size())
-		if err != nil && !errors.Is(err, io.EOF) {
-			yield(Input{}, withFileName(name, err))
-			return
-		}
-		// The output of "find . -print0" starts like UTF-16, but has no UTF-16 line breaks.
-		if bytes.IndexByte(head, 0) == 1 && !bytes.Contains(head, []byte("\n\x00")) {
-			yield(Input{}, errNul)
-			return
-		}
-		var all io.Reader = text
-		if err != nil { // a terminal reports EOF only once
-			all = bytes.NewReader(head)
-		}
 		blanks := 0
-		for line, err := range records.Lines(all) {
+		for line, err := range records.Lines(in) {
 			switch {
+			case errors.Is(err, textfile.ErrZeroByte):
+				yield(Input{}, fmt.Errorf("%s contains NUL bytes: use --null if they separate the inputs, or save it as UTF-8", name))
+				return
 			case err != nil:
 				yield(Input{}, withFileName(name, err))
-				return
-			case strings.ContainsRune(line, 0):
-				yield(Input{}, errNul)
 				return
 			case strings.TrimSpace(line) == "":
 				blanks++

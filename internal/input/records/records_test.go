@@ -108,8 +108,6 @@ func TestAllFormatsYieldSameRecords(t *testing.T) {
 		"line ends of old Macs":       func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
 		"UTF-16, little end first":    func(s string) string { return encodeUTF16("\ufeff"+s, true) },
 		"UTF-16, big end first":       func(s string) string { return encodeUTF16("\ufeff"+s, false) },
-		"UTF-16 without a mark":       func(s string) string { return encodeUTF16(strings.ReplaceAll(s, "\n", "\r\n"), true) },
-		"UTF-16 without a mark, big":  func(s string) string { return encodeUTF16(s, false) },
 		"mark and line ends, at once": func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
 		"more empty lines at its end": func(s string) string { return strings.TrimRight(s, "\n") + "\n\n\n" },
 	}
@@ -231,6 +229,7 @@ func TestAmbiguousInputIsRejected(t *testing.T) {
 		{"another separator", "kind,text\na,b\nc;d\n", "", 3, "1 of the header's 2 cells"},
 		{"payload and its parts", "payload,payload.to\nx,y\n", "", 2, "payload.to: given together with payload"},
 		{"a quote in a cell", "kind,text\na,say \"hi\"\n", "", 2, "double each inner quote"},
+		{"UTF-16 without a mark", encodeUTF16(`{"kind":"a"}`, true), "", 1, "UTF-16 without a byte order mark"},
 		{"broken UTF-16", encodeUTF16("\ufeff{\"kind\":\"", true) + "\x00\xd8" + encodeUTF16("\"}", true), "", 1, "broken UTF-16"},
 	}
 	for _, tt := range tests {

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"io"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
 // headBytes is how much of a text is inspected to detect its format.
@@ -40,8 +40,6 @@ type textReader struct {
 // byte order mark, and normalizes line endings to \n. The reader's errors are of type *Error.
 func NewTextReader(in io.Reader) (io.Reader, error) { return newTextReader(in) }
 
-// newTextReader detects the encoding of a file. It recognizes UTF-16 by its byte order mark, or by
-// zero bytes, which no other text contains.
 func newTextReader(in io.Reader) (*textReader, error) {
 	raw := bufio.NewReader(in)
 	head, err := raw.Peek(4)
@@ -52,11 +50,8 @@ func newTextReader(in io.Reader) (*textReader, error) {
 		return nil, errorAtLine(0, "this is %s: save or unpack it as text, for example as CSV", kind)
 	}
 	t := &textReader{atLineStart: true, mustHaveRecords: true, recordBudget: MaxRecordBytes}
-	var decoder transform.Transformer = encoding.UTF8Validator
-	if order, isUTF16 := byteOrder(head); isUTF16 {
-		t.utf16, decoder = true, unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder()
-	}
-	t.in = bufio.NewReaderSize(transform.NewReader(raw, decoder), headBytes)
+	t.utf16 = bytes.HasPrefix(head, []byte("\xff\xfe")) || bytes.HasPrefix(head, []byte("\xfe\xff"))
+	t.in = bufio.NewReaderSize(transform.NewReader(raw, textfile.NewDecoder()), headBytes)
 	return t, nil
 }
 
@@ -74,19 +69,6 @@ func binaryFileKind(head []byte) string {
 	return ""
 }
 
-func byteOrder(head []byte) (order unicode.Endianness, utf16 bool) {
-	if len(head) < 2 {
-		return unicode.LittleEndian, false
-	}
-	switch {
-	case head[0] == 0xff && head[1] == 0xfe, head[0] != 0 && head[1] == 0:
-		return unicode.LittleEndian, true
-	case head[0] == 0xfe && head[1] == 0xff, head[0] == 0 && head[1] != 0:
-		return unicode.BigEndian, true
-	}
-	return unicode.LittleEndian, false
-}
-
 func (t *textReader) Read(p []byte) (int, error) {
 	n, err := t.read(p)
 	if err == nil || errors.Is(err, io.EOF) {
@@ -97,7 +79,7 @@ func (t *textReader) Read(p []byte) (int, error) {
 		line++ // the error is in the next line
 	}
 	switch {
-	case errors.Is(err, encoding.ErrInvalidUTF8):
+	case errors.Is(err, textfile.ErrEncoding) && !errors.Is(err, textfile.ErrZeroByte):
 		err = errEncoding
 	case errors.Is(err, errTooLong):
 		line = max(t.recordLine, 1)

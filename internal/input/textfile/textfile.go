@@ -1,38 +1,63 @@
-// Package textfile reads small text files as editors and shells save them. Notepad may write a byte order
-// mark, and > in Windows PowerShell writes UTF-16.
+// Package textfile reads text files as editors and shells save them. Notepad may write a byte order
+// mark, and > in Windows PowerShell writes UTF-16 with such a mark.
 package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
-	"unicode/utf16"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Decode returns the contents of a file as UTF-8 without byte order marks. It recognizes UTF-16 by
-// its byte order mark, or by the zero byte in a first character that is ASCII. Other content is
-// returned unchanged.
-func Decode(data []byte) []byte {
-	if order := byteOrder(data); order != nil {
-		units := make([]uint16, len(data)/2)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i:])
-		}
-		data = []byte(string(utf16.Decode(units)))
-	}
-	const bom = "\ufeff"
-	// Also remove byte order marks at the start of later lines, which result from concatenating
-	// files.
-	return bytes.ReplaceAll(bytes.TrimPrefix(data, []byte(bom)), []byte("\n"+bom), []byte("\n"))
+// ErrEncoding is the error for a text that is neither UTF-8, nor UTF-16 with a byte order mark.
+var ErrEncoding = errors.New("not UTF-8 text: save it as UTF-8")
+
+// ErrZeroByte is the ErrEncoding for a NUL byte, as in UTF-32, or in UTF-16 without a byte order mark.
+var ErrZeroByte = fmt.Errorf("%w (it has NUL bytes, like UTF-16 without a byte order mark)", ErrEncoding)
+
+// NewDecoder returns a transformer that converts a text file to UTF-8 without its byte order mark. It
+// fails with ErrEncoding at the first byte that shows another encoding.
+func NewDecoder() transform.Transformer {
+	return transform.Chain(unicode.BOMOverride(transform.Nop), textValidator{})
 }
 
-func byteOrder(data []byte) binary.ByteOrder {
-	switch {
-	case len(data) < 2 || len(data)%2 != 0:
-		return nil
-	case data[0] == 0xff && data[1] == 0xfe, data[0] != 0 && data[1] == 0:
-		return binary.LittleEndian
-	case data[0] == 0xfe && data[1] == 0xff, data[0] == 0 && data[1] != 0:
-		return binary.BigEndian
+// textValidator rejects invalid UTF-8 and NUL bytes.
+type textValidator struct{ transform.NopResetter }
+
+// Transform implements [transform.Transformer].
+func (textValidator) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	text, _, hasZero := bytes.Cut(src, []byte{0})
+	nDst, nSrc, err = encoding.UTF8Validator.Transform(dst, text, atEOF || hasZero)
+	if errors.Is(err, encoding.ErrInvalidUTF8) {
+		err = ErrEncoding
+	} else if err == nil && hasZero {
+		err = ErrZeroByte
 	}
-	return nil
+	return nDst, nSrc, err
+}
+
+// Decode returns the contents of a small file as UTF-8, or ErrEncoding. It also removes the byte order
+// marks at the start of later lines, which result from concatenating files.
+func Decode(data []byte) ([]byte, error) {
+	text, _, err := transform.Bytes(NewDecoder(), data)
+	if err != nil {
+		return nil, err
+	}
+	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")), nil
+}
+
+// ReadFile is like [os.ReadFile], followed by [Decode].
+func ReadFile(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if data, err = Decode(data); err != nil {
+		return nil, fmt.Errorf("%s is %w", path, err)
+	}
+	return data, nil
 }

@@ -41,11 +41,11 @@ func (f *secretFile) withCA(jwt string) (string, error) {
 	if f.caFile == "" || ExtractJWT(f.caFile) != "" {
 		return "", ErrNoCA
 	}
-	ca, err := os.ReadFile(f.caFile)
+	ca, err := textfile.ReadFile(f.caFile)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrNoCA, err)
 	}
-	return jwt + fileSeparator + string(textfile.Decode(ca)), nil
+	return jwt + fileSeparator + string(ca), nil
 }
 
 // parseJWTSecrets returns the secrets of a client with a JWT. ca is the text of the CA file. The

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
 // Public is a certificate from the operator, which a master presents to clients that do not request
@@ -53,6 +55,9 @@ func (p *Public) poll() fileContent {
 		return fileContent{err: err.Error()}
 	}
 	key := p.key.poll()
+	if strings.Contains(key.err, textfile.ErrEncoding.Error()) {
+		key.err = "no PEM data in key file " + p.key.path + ": convert a DER key with openssl pkey -inform DER"
+	}
 	if key.err != "" {
 		return key
 	}

@@ -87,7 +87,11 @@ func (f *secretFile) readText() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text := string(textfile.Decode(data))
+	decoded, err := textfile.Decode(data)
+	if err != nil {
+		return "", fmt.Errorf("%s is %w", path, err)
+	}
+	text := string(decoded)
 	forbidden := os.FileMode(0o006)
 	verb := "read"
 	if f.holdsJWT(text) {

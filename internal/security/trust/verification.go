@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os"
 
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
@@ -66,14 +65,14 @@ func StandardTLSConfig(caFile string) (*tls.Config, error) {
 	if caFile == "" {
 		return cfg, nil
 	}
-	ca, err := os.ReadFile(caFile)
+	ca, err := textfile.ReadFile(caFile)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA file: %w", err)
 	}
 	if cfg.RootCAs, err = x509.SystemCertPool(); err != nil {
 		cfg.RootCAs = x509.NewCertPool()
 	}
-	if !cfg.RootCAs.AppendCertsFromPEM(textfile.Decode(ca)) {
+	if !cfg.RootCAs.AppendCertsFromPEM(ca) {
 		return nil, fmt.Errorf("the CA file %s has no certificate", caFile)
 	}
 	return cfg, nil

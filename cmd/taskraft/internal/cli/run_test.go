@@ -27,7 +27,7 @@ func TestRunDryRun(t *testing.T) {
 		{args: []string{"x", ":::", "#fff"}, want: `x \#fff` + "\n"},
 		{args: []string{":::", "a &> b"}, want: "bash -c 'a &> b'\n"},
 		{args: []string{"-C", ",", "x", "{2}", ":::", "a,b"}, want: "x b\n"},
-		{args: []string{"x", "{}"}, stdin: "a\x00b\x00\r\x00\n\x00", want: "x ab\n"},
+		{args: []string{"x", "{}"}, stdin: "\xff\xfea\x00b\x00\r\x00\n\x00", want: "x ab\n"},
 		{args: []string{"--each-line", "-"}, stdin: "a | b\n", want: "sh -c 'a | b'\n"},
 	} {
 		r := runIn(t, []string{"SHELL=/bin/sh"}, c.stdin, append([]string{"run", "--dry-run"}, c.args...)...)

@@ -3,6 +3,7 @@ package accesscmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -125,12 +126,15 @@ func readIssuerFile(a *app.App, name string) (string, error) {
 	}
 	defer file.Close()
 	data, err := io.ReadAll(io.LimitReader(file, maxIssuerFileBytes+1))
-	text := strings.TrimSpace(strings.ToValidUTF8(string(textfile.Decode(data)), "?"))
+	decoded, encodingErr := textfile.Decode(data)
+	text := strings.TrimSpace(string(decoded))
 	switch {
 	case err != nil:
 		return "", err
 	case len(data) > maxIssuerFileBytes:
 		return "", errors.New("the input is larger than 1 MiB")
+	case encodingErr != nil:
+		return "", fmt.Errorf("the input is %w", encodingErr)
 	case text == "": // a failed command in a pipeline must not clear the setting
 		return "", errors.New("the input is empty")
 	}

@@ -153,10 +153,13 @@ func readLoginInput(a *app.App, c *contexts.Context, keepMasters, haveMasters bo
 	f, ok := a.In.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		text, err := io.ReadAll(io.LimitReader(a.In, maxLoginInputBytes))
+		if err == nil {
+			text, err = textfile.Decode(text)
+		}
 		if err != nil {
 			return exit.With(exit.Usage, "", "read the token: %w", err)
 		}
-		return apply(string(textfile.Decode(text)))
+		return apply(string(text))
 	}
 	line, err := promptHidden(a, f, "token (input is hidden): ")
 	if err == nil {
