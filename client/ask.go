@@ -36,7 +36,7 @@ const askCallTimeout = 50 * time.Millisecond
 // The request is delivered once, even across a failover. Cancelling ctx does not withdraw the
 // request. Set s.RequestID if you want to call Ask again and receive the same answer.
 //
-// Ask requires feature level 6, and the permission to read the task's result.
+// Ask requires the permission to read the task's result.
 func (c *Client) Ask(ctx context.Context, s Signal) (Value, error) {
 	const op = "ask task"
 	if s.RequestID == "" {

@@ -6,12 +6,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Blobs returns the cluster's limits for large values, and the number of bytes in use. It returns
-// nil if the cluster's feature level is below 5.
+// Blobs returns the cluster's limits for large values, and the number of bytes in use.
 func (c *Client) Blobs(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
@@ -20,14 +18,11 @@ func (c *Client) Blobs(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 }
 
 // SetBlobBytes limits the total size of large values and attachments, and returns the resulting
-// limit in bytes. The limit is at least 32 MiB, and zero restores the default of 2 GiB. It requires
-// feature level 5.
+// limit in bytes. The limit is at least 32 MiB, and zero restores the default of 2 GiB.
 func (c *Client) SetBlobBytes(ctx context.Context, limit uint64) (uint64, error) {
 	var resp *taskraftv1.SetRetentionResponse
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if err = c.checkVersion(ctx, conn, feature.Blobs); err == nil { // An older master would ignore BlobBytes, and reset the limit on the number of records instead.
-			resp, err = taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{BlobBytes: &limit})
-		}
+		resp, err = taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{BlobBytes: &limit})
 		return err
 	})
 	c.reportWarnings(resp.GetWarnings())

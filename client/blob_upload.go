@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
@@ -26,7 +25,7 @@ const minClusterBlobBytes = 32 << 20
 
 // Upload stores a blob of 1 byte to 16 MiB for tasks of a queue, and returns a reference to use in
 // [Task.Attachments] or [Task.PayloadBlob]. Submit the tasks within 10 minutes. If the submit fails
-// with reason.NoBlob, upload the blob again. Upload requires feature level 5.
+// with reason.NoBlob, upload the blob again.
 //
 // You need not call Upload for a large Payload, which is uploaded automatically.
 func (c *Client) Upload(ctx context.Context, queue string, data []byte) (string, error) {
@@ -109,13 +108,10 @@ func (c *Client) extractLargePayloads(ctx context.Context, op, fieldName string,
 		if err != nil {
 			return large, wrapError(op, err, false)
 		}
-		if err = blobcall.CheckSize(s.Payload, s.ContentType); err == nil && limits == nil {
-			err = blobcall.CheckInline(s.Payload, blobcall.MaxInlineBytes)
-		}
-		if err != nil {
+		if err := blobcall.CheckSize(s.Payload, s.ContentType); err != nil {
 			return large, invalidArgument(op, fieldError(strings.Replace(fieldName, "[]", fmt.Sprintf("[%d]", i), 1), "%v", err))
 		}
-		if limits == nil || len(s.Payload) <= int(limits.GetMaxPayload()) {
+		if len(s.Payload) <= int(limits.GetMaxPayload()) {
 			continue
 		}
 		if seen == nil {
@@ -141,9 +137,6 @@ func (c *Client) blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error)
 // after the masters have reported a missing blob, so that rejected and duplicate calls cost no
 // upload.
 func mutateWithBlobs[Resp positionedResponse](ctx context.Context, c *Client, op string, large largePayloads, call mutation[Resp]) (Resp, error) {
-	if large.hasUserBlobRefs || large.uploads != nil {
-		ctx = withRequiredLevel(ctx, feature.Blobs)
-	}
 	var backoff leaderconn.Backoff
 	for round := 0; ; round++ {
 		resp, err := mutate(ctx, c, op, call)

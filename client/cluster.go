@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -169,6 +170,19 @@ func (c *Client) Finalize(ctx context.Context, level uint32, validateOnly bool) 
 	return out.GetFeatureLevel(), wrapError("finalize", err, true)
 }
 
+// HoldUpgrade keeps the leader from finalizing the current upgrade by itself, which it otherwise does
+// seven days after the last master was upgraded. With isHeld false, it allows that again.
+func (c *Client) HoldUpgrade(ctx context.Context, isHeld bool) error {
+	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		if err := c.checkVersion(ctx, conn, feature.UpgradeHolds); err != nil {
+			return err
+		}
+		_, err := taskraftv1.NewClusterServiceClient(conn).Finalize(ctx, &taskraftv1.FinalizeRequest{Hold: &isHeld})
+		return err
+	})
+	return wrapError("hold upgrade", err, true)
+}
+
 // SetLock makes all masters require TLS if locked is true, and accept plaintext again if it is
 // false. Every member must respond. With validateOnly, it only checks whether the change is
 // possible.
@@ -194,7 +208,7 @@ func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error)
 }
 
 // SetArchive sets how long the archive retains a task after the task has finished. Zero turns the
-// archive off, and deletes its contents. It requires feature level 4.
+// archive off, and deletes its contents.
 func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})

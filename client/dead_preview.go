@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -59,13 +58,10 @@ func countUnarchived(l deadLetterLoss) uint64 {
 	return l.GetDeadLettersDeleted() - l.GetDeadLettersArchived()
 }
 
-// preview makes a validate_only call on the leader. It checks the master's version first, because
-// an older master would ignore validate_only and apply the change.
+// preview makes a validate_only call on the leader.
 func (c *Client) preview(ctx context.Context, op string, call func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
 	err = c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if err = c.checkVersion(ctx, conn, feature.DeadLetterFloor); err == nil {
-			n, err = call(ctx, conn)
-		}
+		n, err = call(ctx, conn)
 		return err
 	})
 	return n, wrapError(op, err, false)

@@ -3,53 +3,73 @@ package client
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn/leaderconntest"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestOlderMasterGetsNoOptionThatItWouldIgnore(t *testing.T) {
-	state := newFakeState(t, 1)
-	var level, statusCalls, mutations atomic.Uint32
-	level.Store(3)
-	state.cluster.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
-		if _, ok := req.(*taskraftv1.GetStatusRequest); ok {
-			statusCalls.Add(1)
-			return &taskraftv1.GetStatusResponse{Leader: state.cluster.Info(), Position: state.cluster.Position(1), FeatureLevel: level.Load(), NewestFeatureLevel: level.Load()}, nil
-		}
-		mutations.Add(1)
-		return &taskraftv1.SubmitTaskResponse{Id: 1, Position: state.cluster.Position(1)}, nil
-	}
-	c := newClient(t, state.cluster.Addrs()...)
-	ctx := t.Context()
-	task := Task{Deadline: time.Hour}
-	rejected := func(_ any, err error) {
-		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), "with feature level 4") || mutations.Load() > 0 {
-			t.Errorf("got %v, and %d changes were sent", err, mutations.Load())
-		}
-	}
-	rejected(c.Submit(ctx, task))
-	rejected(c.SubmitMany(ctx, []Task{{}, {OnDead: []Task{task}}}))
-	rejected(c.SubmitBatch(ctx, Batch{OnSuccess: []Task{task}}))
-	rejected(c.CreateSchedule(ctx, Schedule{Name: "nightly", Cron: "@daily", Task: task}))
-	rejected(c.PreviewUpdateQueue(ctx, "mail", QueueSettings{RetainDead: time.Second}))
-	rejected(nil, c.ReleaseBatches(ctx, nil, []uint64{1}))
-	rejected(c.Update(ctx, 1, Changes{RunNow: true}))
-	rejected(c.CountRetry(ctx, "queue=mail", RetryOptions{}))
-	rejected(c.SubmitBatch(ctx, Batch{KeepResults: time.Hour}))
-	rejected(c.PreviewRetention(ctx, 1))
+// versionedMaster is a fake master whose version the test can change.
+type versionedMaster struct {
+	level, statusCalls, otherCalls atomic.Uint32
+}
 
-	level.Store(4)
-	statusCalls.Store(0)
-	for range 2 {
-		if _, err := c.Submit(ctx, task); err != nil || statusCalls.Load() != 1 {
-			t.Errorf("after the upgrade: %v, and %d requests for the level, want 1", err, statusCalls.Load())
+func startVersionedMaster(t *testing.T, level uint32) (*versionedMaster, *Client) {
+	m, cluster := new(versionedMaster), newFakeState(t, 1).cluster
+	m.level.Store(level)
+	cluster.CallServesStatus = true
+	cluster.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+		if _, ok := req.(*taskraftv1.GetStatusRequest); ok {
+			m.statusCalls.Add(1)
+			return &taskraftv1.GetStatusResponse{Name: "n1", Version: "v0", FeatureLevel: m.level.Load(), NewestFeatureLevel: m.level.Load()}, nil
 		}
+		m.otherCalls.Add(1)
+		return &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Id: 1}, Position: cluster.Position(1)}, nil
 	}
+	return m, newClient(t, cluster.Addrs()...)
+}
+
+func (m *versionedMaster) wantRejection(t *testing.T, err error, text string) {
+	t.Helper()
+	if !hasReason(err, reason.LevelRefused) || !strings.Contains(err.Error(), text) || m.otherCalls.Load() > 0 {
+		t.Errorf("got %v after %d calls, want LEVEL_REFUSED with %q and no call", err, m.otherCalls.Load(), text)
+	}
+}
+
+func TestAMasterFromBeforeThePreviousReleaseGetsNoCall(t *testing.T) {
+	m, c := startVersionedMaster(t, feature.Floor-1)
+	const text = "master n1 runs version v0, which is too old"
+	_, err := c.Submit(t.Context(), Task{})
+	m.wantRejection(t, err, text)
+	_, err = c.Get(t.Context(), 1)
+	m.wantRejection(t, err, text)
+
+	m.level.Store(feature.Floor)
+	m.statusCalls.Store(0)
+	var reads sync.WaitGroup
+	for range 10 {
+		reads.Go(func() {
+			if _, err := c.Get(t.Context(), 1); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	reads.Wait()
+	if n := m.statusCalls.Load(); n != 1 {
+		t.Errorf("after the upgrade, the version was requested %d times, want once", n)
+	}
+}
+
+func TestThePreviousReleaseGetsNoOptionThatItWouldIgnore(t *testing.T) {
+	m, c := startVersionedMaster(t, feature.Floor)
+	const text = "needs a version with feature level 8"
+	_, err := c.RetryWith(t.Context(), 1, RetryOptions{FromStart: true})
+	m.wantRejection(t, err, text)
+	m.wantRejection(t, c.HoldUpgrade(t.Context(), true), text)
 }

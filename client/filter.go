@@ -34,7 +34,7 @@ type TaskFilter struct {
 	Archived  *bool  // true: only archived tasks; false: no archived tasks; nil: both
 
 	// ScheduledFor selects SCHEDULED tasks by the reason why they wait: "delay", "retry", "snooze",
-	// "parents" or "workflow". A bulk operation with it needs feature level 7.
+	// "parents" or "workflow".
 	ScheduledFor string
 }
 

@@ -13,7 +13,7 @@ const (
 	// id.
 	//
 	// If the existing task has started, a new task is created, and no older task with the same key
-	// runs after the new one. Below feature level 4, Replace behaves like Keep in that case.
+	// runs after the new one.
 	Replace
 )
 

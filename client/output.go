@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/internal/command/commandresult"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -100,9 +99,6 @@ func (c *Client) CopyOutput(ctx context.Context, t *taskraftv1.Task, stdout, std
 	var last *taskraftv1.AttemptOutput
 	var written uint64
 	for page, err := range c.ReadOutput(ctx, t.GetId(), OutputSelector{Fence: fence}) {
-		if e, ok := errors.AsType[*Error](err); ok && e.Code == codes.Unimplemented {
-			return fmt.Errorf("task %d: %w: the masters are too old to store it", t.GetId(), ErrOutputIncomplete)
-		}
 		if err == nil {
 			err = write(page.Output...)
 		}

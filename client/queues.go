@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -33,19 +32,17 @@ type QueueSettings struct {
 	// Dead letters have their own retention, so successful tasks never evict them. RetainDead is
 	// how long dead letters are retained, including those that the queue already has. It defaults
 	// to Retain if that is set, and otherwise to 14 days. RetainDeadCount (default 100,000) and
-	// RetainDeadBytes (default 64 MiB) limit their number and total size. All three require feature
-	// level 3.
+	// RetainDeadBytes (default 64 MiB) limit their number and total size.
 	RetainDead                       time.Duration
 	RetainDeadCount, RetainDeadBytes *uint64
 
 	// IdempotencyWindow is how long the idempotency key of a submit (Task.RequestID) is retained,
 	// from a second to a year. A key is always retained until its task has finished. The default is
-	// 24 hours. A change also applies to the keys that are already stored. It requires feature
-	// level 6.
+	// 24 hours. A change also applies to the keys that are already stored.
 	IdempotencyWindow time.Duration
 	// StopGrace is how long a task stays STOPPING at most, if its handler keeps running after a
 	// timeout or a cancellation. Its retry waits that long. The default is 10 s, and the maximum 24
-	// hours. It needs feature level 7.
+	// hours.
 	StopGrace time.Duration
 
 	MaxRunning       uint32        // concurrency limit, including STOPPING tasks
@@ -77,29 +74,26 @@ type QueueSettings struct {
 	NoSelfFence bool
 
 	// RequireSignalRole, if true, allows only tokens with the signal or admin role to send signals
-	// to the queue's tasks. Having submitted the task, or being an operator, is then not enough. It
-	// requires feature level 4.
+	// to the queue's tasks. Having submitted the task, or being an operator, is then not enough.
 	RequireSignalRole *bool
 	// KeepSteps, if true, retains the results of a workflow's steps after the workflow has
-	// succeeded. It requires feature level 5.
+	// succeeded.
 	KeepSteps *bool
 	// KeyLimits sets concurrency limits for individual concurrency keys. Such a limit overrides
 	// MaxRunningPerKey, and any limit that is written in the key itself. Keys that are not listed
-	// keep their limits, and 0 removes a key's limit. A queue stores up to 1,000 limits. It
-	// requires feature level 5.
+	// keep their limits, and 0 removes a key's limit. A queue stores up to 1,000 limits.
 	KeyLimits map[string]uint32
 
 	// Ordered makes the tasks of each ConcurrencyKey run one at a time in the order of their ids,
-	// even across retries. It requires feature level 4.
+	// even across retries.
 	Ordered Ordering
 
 	// KeepOutput is how many bytes from the start of each attempt's output are stored, in addition
-	// to the last 64 KiB. The default is 1 MiB, and 0 stores none. It requires feature level 4.
+	// to the last 64 KiB. The default is 1 MiB, and 0 stores none.
 	KeepOutput *uint64
 
 	// Archive selects the tasks that are archived when retention removes them. If ArchivePayloads
-	// is false, they are archived without their payloads, results and steps. Both require feature
-	// level 4.
+	// is false, they are archived without their payloads, results and steps.
 	Archive         Archiving
 	ArchivePayloads *bool
 
@@ -265,7 +259,7 @@ func (c *Client) PauseQueue(ctx context.Context, name string) (*taskraftv1.Queue
 // PauseQueueUntil is like [Client.PauseQueue], but the queue resumes automatically at the given time,
 // which must not have passed. It replaces the end of an earlier pause.
 func (c *Client) PauseQueueUntil(ctx context.Context, name string, until time.Time) (*taskraftv1.Queue, error) {
-	return c.pauseQueue(withRequiredLevel(ctx, feature.TimedPauses), name, timestamppb.New(until))
+	return c.pauseQueue(ctx, name, timestamppb.New(until))
 }
 
 func (c *Client) pauseQueue(ctx context.Context, name string, until *timestamppb.Timestamp) (*taskraftv1.Queue, error) {
@@ -302,7 +296,6 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, featureLevelForSettings(mask.GetPaths()))
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, Call: call})
 	})

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn/leaderconntest"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -130,10 +131,11 @@ func TestWaitPollsUntilTaskFinishes(t *testing.T) {
 
 func TestLeaderAndTransfer(t *testing.T) {
 	state := newFakeState(t, 2)
+	state.cluster.CallServesStatus = true
 	state.cluster.EveryMaster = func(req proto.Message) bool { _, ok := req.(*taskraftv1.GetStatusRequest); return ok }
 	state.cluster.Call = func(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		if _, ok := req.(*taskraftv1.GetStatusRequest); ok {
-			return &taskraftv1.GetStatusResponse{Name: m.Name, Leader: state.cluster.Info(), Position: state.cluster.Position(1)}, nil
+			return &taskraftv1.GetStatusResponse{Name: m.Name, NewestFeatureLevel: feature.Newest, Leader: state.cluster.Info(), Position: state.cluster.Position(1)}, nil
 		}
 		// The new leader is announced before the old one responds.
 		state.cluster.Lead(state.cluster.Masters[1])

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// RetryOptions configures a manual retry. The options require feature level 2.
+// RetryOptions configures a manual retry.
 type RetryOptions struct {
 	// Alone retries only the task itself. By default, a retry also brings back the tasks that were
 	// cancelled because this task did not succeed, directly or indirectly. They wait for their
@@ -24,8 +24,8 @@ type RetryOptions struct {
 	// lets FromStep keep steps that a saga may have undone. RetryDeadWith ignores it.
 	AtOnce bool
 	// FromStep reruns the workflow step with this name, and everything that the handler did after
-	// that step. The steps that are rerun get new idempotency keys (see worker.StepKey). It
-	// requires feature level 4. RetryDeadWith rejects it.
+	// that step. The steps that are rerun get new idempotency keys (see worker.StepKey).
+	// RetryDeadWith rejects it.
 	FromStep string
 	// FromStart reruns a workflow from its start, as FromStep does from a step. It requires feature
 	// level 8, and only RetryWith accepts it.
@@ -36,8 +36,7 @@ type RetryOptions struct {
 	// Changes sets new options for the retried task. RetryDeadWith rejects it, so use RetryAll
 	// instead.
 	Changes Changes
-	// Payload replaces the task's payload. It requires feature level 4, and only RetryWith accepts
-	// it.
+	// Payload replaces the task's payload. Only RetryWith accepts it.
 	Payload *Payload
 }
 
@@ -72,9 +71,6 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 	}
 	if bad != nil {
 		return nil, invalidArgument(op, bad...)
-	}
-	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore these options
-		ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
 	}
 	if o.FromStart {
 		ctx = withRequiredLevel(ctx, feature.ChosenSteps)
@@ -114,7 +110,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 // expired, or whose unique key a later task has had. It returns an id
 // for [Client.Sweep], and the number of matching tasks.
 //
-// Only the options Alone, Dependents and Changes are allowed. It requires feature level 4.
+// Only the options Alone, Dependents and Changes are allowed.
 func (c *Client) RetryAll(ctx context.Context, filter string, o RetryOptions) (sweep, count uint64, err error) {
 	return c.retryAll(ctx, "retry tasks", filter, o, false)
 }
@@ -134,7 +130,6 @@ func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions
 	if bad != nil {
 		return 0, 0, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTasks(ctx, &taskraftv1.RetryTasksRequest{
 			Filter: filter, Changes: changes, Dependents: new(o.Dependents || !o.Alone), ValidateOnly: validateOnly, Call: call,

@@ -84,15 +84,6 @@ func (s *Schedule) Revision() string {
 // the schedule.
 func (s *Schedule) featureLevel() uint32 {
 	level := s.Task.featureLevel()
-	if s.Jitter != 0 || s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_QUEUE || len(s.Task.OnSuccess)+len(s.Task.OnDead) > 0 {
-		level = max(level, feature.ScheduleRuns)
-	}
-	if !s.Start.IsZero() || !s.End.IsZero() || s.RunAtCreate {
-		level = max(level, feature.ScheduleSpans)
-	}
-	if s.App != "" {
-		level = max(level, feature.AppSchedules)
-	}
 	if s.App == "*" {
 		level = max(level, feature.CodeOwners)
 	}
@@ -209,8 +200,7 @@ func (c *Client) TriggerScheduleAt(ctx context.Context, name string, fireTime ti
 		return 0, invalidArgument(op, bad...)
 	}
 	req := taskraftv1.TriggerScheduleRequest{Name: name}
-	if !fireTime.IsZero() { // an older master would ignore the fire time
-		ctx = withRequiredLevel(ctx, feature.ScheduleRuns)
+	if !fireTime.IsZero() {
 		req.FireTime = timestamppb.New(fireTime)
 	}
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.TriggerScheduleResponse, error) {

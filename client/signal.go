@@ -8,7 +8,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -21,7 +20,7 @@ func (c *Client) Signal(ctx context.Context, id uint64, name string, v any) erro
 	return err
 }
 
-// Signal is a signal with its options, which require feature level 4.
+// Signal is a signal with its options.
 type Signal struct {
 	Task      uint64
 	UniqueKey string // alternative to Task: selects the unfinished task with this unique key
@@ -31,7 +30,7 @@ type Signal struct {
 	// signal with the same Name and RequestID.
 	RequestID string
 	// Start makes this a signal-with-start. If no unfinished task has UniqueKey, Start is submitted
-	// with that key and receives the signal, atomically. It requires feature level 5.
+	// with that key and receives the signal, atomically.
 	Start *Task
 	// Scope selects among the queues and kinds that use UniqueKey. With Start, that task's queue and
 	// kind are the scope.
@@ -86,9 +85,6 @@ func sendSignal[Resp positionedResponse](
 	if s.Start != nil && s.Start.ContentType == blobcall.SealedType && s.Value != nil && value.ContentType != blobcall.SealedType {
 		return resp, invalidArgument(op, fieldError("payload", "is not encrypted, although the task to start is: use SealSignal or AskSealed, which encrypt both"))
 	}
-	if s.UniqueKey+s.RequestID != "" {
-		ctx = withRequiredLevel(ctx, feature.Workflows)
-	}
 	var large largePayloads
 	var start *taskraftv1.TaskSpec
 	if s.Start != nil {
@@ -99,7 +95,7 @@ func sendSignal[Resp positionedResponse](
 			t.joinTrace(span)
 			defer func() { endSpan(span, err) }()
 		}
-		ctx, start = withRequiredLevel(ctx, feature.PendingSignals), t.Spec()
+		start = t.Spec()
 		if large, err = c.extractLargePayloads(ctx, op, "start.payload", start); err != nil {
 			return resp, err
 		}

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -78,16 +77,11 @@ type RestoreOptions struct {
 // RestoreSnapshotWith is like [Client.RestoreSnapshot], with options.
 func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions) (*taskraftv1.RestoreSnapshotResponse, error) {
 	const op = "restore snapshot"
-	if !o.Resume { // older masters would ignore the pause, and start the tasks
-		ctx = withRequiredLevel(ctx, feature.LoggedRestore)
-	}
 	first := &taskraftv1.SnapshotChunk{KeepTokens: o.KeepTokens, Paused: !o.Resume, RestoreId: make([]byte, 16)}
 	rand.Read(first.RestoreId)
 	var out *taskraftv1.RestoreSnapshotResponse
 	err := c.leaderConn.Do(ctx, func(tryCtx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if err = c.checkVersion(tryCtx, conn, requiredLevel(ctx)); err == nil {
-			out, err = sendBackup(tryCtx, conn, first, r)
-		}
+		out, err = sendBackup(tryCtx, conn, first, r)
 		return err
 	})
 	return out, wrapError(op, err, true)

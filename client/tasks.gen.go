@@ -3,7 +3,6 @@
 package client
 
 import (
-	feature "github.com/taskraft/taskraft/fsm/feature"
 	taskraftv1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -44,11 +43,5 @@ func (t *Task) checkPlain(bad []Field, prefix string) []Field {
 
 // plainLevel returns the feature level that the plain options need, or 0.
 func (t *Task) plainLevel() (level uint32) {
-	if t.Deadline != 0 {
-		level = max(level, feature.Workflows)
-	}
-	if t.CompleteOutput {
-		level = max(level, feature.Output)
-	}
 	return level
 }

@@ -77,8 +77,8 @@ type Task struct {
 	UniqueKey        string
 	UniqueUntilStart bool
 	// UniqueUntilResolved makes the task keep its UniqueKey while it is DEAD, until it is retried
-	// or deleted. Submits and signals with that key are rejected meanwhile. It is the default
-	// for signal-with-start. It overrides UniqueUntilStart, and needs feature level 7.
+	// or deleted. Submits and signals with that key are rejected meanwhile. It is the default for
+	// signal-with-start. It overrides UniqueUntilStart.
 	UniqueUntilResolved bool
 	// UniqueUntilTerminal frees the UniqueKey of a DEAD task, which is the default except for
 	// signal-with-start. The two fields above override it.
@@ -176,7 +176,7 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 		s.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
 	}
 	if t.Delay != 0 {
-		s.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(max(t.Delay, 0))} // older masters reject a negative delay
+		s.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(max(t.Delay, 0))}
 	} else if !t.RunAt.IsZero() {
 		s.Start = &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(t.RunAt)}
 	}

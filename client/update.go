@@ -9,12 +9,10 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Changes are new options for an existing task. A zero field leaves its option unchanged. Changes
-// require feature level 4.
+// Changes are new options for an existing task. A zero field leaves its option unchanged.
 type Changes struct {
 	Queue    string // moves the task to this queue; it keeps its id and its other options
 	Priority *int32
@@ -61,15 +59,6 @@ func (c Changes) toProto() (*taskraftv1.TaskChanges, []Field) {
 	return m, bad
 }
 
-// featureLevel returns the feature level that the changes require. An older master would ignore
-// them.
-func (c Changes) featureLevel() uint32 {
-	if c.KeepStart {
-		return feature.KeptStarts
-	}
-	return feature.Updates
-}
-
 // Update changes a SCHEDULED or READY task, and returns it. For any other task the call fails with
 // NOT_CHANGEABLE.
 func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskraftv1.Task, error) {
@@ -78,7 +67,6 @@ func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskr
 	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, feature.Updates)
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).UpdateTask(ctx, &taskraftv1.UpdateTaskRequest{Id: id, Changes: m, Call: call})
 	})
@@ -105,7 +93,6 @@ func (c *Client) updateAll(ctx context.Context, op, filter string, changes Chang
 	if bad != nil {
 		return 0, 0, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, feature.Updates)
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: filter, Changes: m, ValidateOnly: validateOnly, Call: call})
 	})

@@ -58,7 +58,7 @@ type ValueQuery struct {
 
 // Value returns the latest value that a task has published under a name (see worker.Publish), or
 // [ErrNoValue]. No worker is involved, and the value can be read for as long as the task's record
-// is retained. It requires feature level 6.
+// is retained.
 func (c *Client) Value(ctx context.Context, q ValueQuery) (Value, error) {
 	return c.readValue(ctx, "read value", q.toProto(), false)
 }

@@ -66,6 +66,9 @@ type Config struct {
 	// RemoveReplacedAfter is how long a voter must be down before the leader removes it in favor of
 	// a master that has joined in the meantime. Zero disables the removal.
 	RemoveReplacedAfter time.Duration
+	// FinalizeAfter is how long all members must have supported a new feature level before the leader
+	// raises the cluster to it.
+	FinalizeAfter time.Duration
 	// ScrubRate is how many bytes per second the scrubber reads back to detect corruption. Zero
 	// disables scrubbing. ScrubInterval is the delay between two scrubs.
 	ScrubRate     int64
@@ -184,9 +187,9 @@ func DefaultConfig() Config {
 		Logger:        slog.Default(),
 
 		AutoRejoin:          true,
-		RemoveReplacedAfter: 5 * time.Minute,
-		ScrubRate:           8 << 20,
-		ScrubInterval:       10 * time.Minute,
+		RemoveReplacedAfter: 5 * time.Minute, FinalizeAfter: 7 * 24 * time.Hour,
+		ScrubRate:     8 << 20,
+		ScrubInterval: 10 * time.Minute,
 
 		Backups: chain.Config{History: true, FullInterval: 6 * time.Hour, LogInterval: 15 * time.Second, Retention: 3 * 24 * time.Hour},
 

@@ -3,13 +3,18 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
@@ -37,7 +42,6 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 		if err := lead.Finalize(t.Context(), 2, dryRun); err != nil {
 			t.Errorf("a level that it has passed: %v", err)
 		}
-		wantRejected(0, dryRun, "cannot be lowered")
 	}
 	if _, moved := errors.AsType[*leader.NotLeaderError](c.nodes[follower].Finalize(t.Context(), fsm.Level, false)); !moved {
 		t.Error("a follower took it")
@@ -72,15 +76,7 @@ func TestRestartDoesNotFinalize(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	key, err := trust.ParseKey(trust.NewKey())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterNegotiator(t, key, cfg.Name) })
-	c.prepareLockedDirectories()
-	c.start(0)
-	c.start(1) // the third master stays down for now
-	c.submit("before")
+	c := startAtFloor(t, time.Hour)
 	c.start(2)
 	c.checkDigestsEqual()
 	for i := range c.nodes {
@@ -88,7 +84,94 @@ func TestRestartDoesNotFinalize(t *testing.T) {
 	}
 	c.startAll()
 	c.submit("after")
-	if got := c.nodes[c.leader()].FeatureLevel(); got != 1 {
-		t.Errorf("the table is at level %d, want 1", got)
+	if got := c.nodes[c.leader()].FeatureLevel(); got != feature.Floor {
+		t.Errorf("the table is at level %d, want %d", got, feature.Floor)
+	}
+}
+
+// startAtFloor starts two of three masters. The missing one keeps the new cluster at feature.Floor.
+func startAtFloor(t *testing.T, finalizeAfter time.Duration) *testCluster {
+	t.Helper()
+	key, err := trust.ParseKey(trust.NewKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) {
+		cfg.Negotiator = newMasterNegotiator(t, key, cfg.Name)
+		cfg.FinalizeAfter = finalizeAfter
+	})
+	c.prepareLockedDirectories()
+	c.start(0)
+	c.start(1)
+	c.submit("before")
+	return c
+}
+
+// awaitPlan waits until all masters plan to finalize at the same time, which is later than after.
+func (c *testCluster) awaitPlan(after time.Time) (at time.Time) {
+	c.t.Helper()
+	eventually(c.t, "all masters have the same plan", func() bool {
+		at, _ = c.nodes[0].PlannedFinalize()
+		differs := func(n *Node) bool { own, _ := n.PlannedFinalize(); return !own.Equal(at) }
+		return at.After(after) && !slices.ContainsFunc(c.nodes, differs)
+	})
+	return at
+}
+
+func TestThePeriodOfAnUpgradeSurvivesRestartsButNoRollback(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	c := startAtFloor(t, time.Hour)
+	c.start(2)
+	planned := c.awaitPlan(time.Now())
+	for i := range c.nodes {
+		c.crash(i)
+	}
+	c.startAll()
+	c.submit("after")
+	if got := c.awaitPlan(time.Now()); !got.Equal(planned) {
+		t.Errorf("after a restart, the upgrade is finalized at %v, want %v", got, planned)
+	}
+	// This is how a leader records a member that runs the previous release again.
+	eventually(t, "the rollback is recorded", func() bool {
+		lead := c.nodes[c.leader()]
+		rolledBack := proto.CloneOf(lead.state.Member(lead.cfg.Name))
+		if rolledBack == nil {
+			return false
+		}
+		rolledBack.Level = feature.Floor
+		_, _, err := lead.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: rolledBack}})
+		lead.members.Wake()
+		return err == nil
+	})
+	c.awaitPlan(planned)
+}
+
+func TestAnUpgradeIsFinalizedUnlessItIsHeld(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	c := startAtFloor(t, 0)
+	setHold := func(isHeld bool) {
+		eventually(t, "the hold is changed", func() bool { return c.nodes[c.leader()].HoldUpgrade(isHeld, false) == nil })
+	}
+	setHold(true)
+	c.start(2)
+	first := c.leader()
+	c.crash(first)
+	c.submit("under another leader")
+	c.start(first)
+	for _, n := range c.nodes {
+		eventually(t, "every master knows of the hold", func() bool { _, isHeld := n.PlannedFinalize(); return isHeld })
+	}
+	c.checkDigestsEqual()
+	if got := c.nodes[c.leader()].FeatureLevel(); got != feature.Floor {
+		t.Fatalf("the held upgrade is at level %d", got)
+	}
+	setHold(false)
+	eventually(t, "the upgrade is finalized", func() bool { return c.nodes[c.leader()].FeatureLevel() == fsm.Level })
+	if err := c.nodes[c.leader()].HoldUpgrade(true, false); err == nil {
+		t.Error("a finalized upgrade was held")
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 	"github.com/taskraft/taskraft/cluster/upkeep/restore"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
@@ -60,8 +61,8 @@ func TestFrozenBackups(t *testing.T) {
 		if _, err := n.RestoreWith(t.Context(), bytes.NewReader(file), restore.Options{ID: apply.RestoreID{1}}); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if got := n.FeatureLevel(); got != a.Info.Level {
-			t.Errorf("%s: feature level %d after the restore, want %d: the cluster cannot roll back", name, got, a.Info.Level)
+		if got := n.FeatureLevel(); got != max(a.Info.Level, feature.Floor) {
+			t.Errorf("%s: feature level %d after the restore, want %d: the cluster cannot roll back", name, got, max(a.Info.Level, feature.Floor))
 		}
 		found := 0
 		n.state.View(func(m *fsm.Machine) {

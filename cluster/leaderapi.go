@@ -7,7 +7,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/output"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -18,9 +17,6 @@ import (
 // After a *NotLeaderError, ErrOverloaded, ErrDiskLow or *LevelError, the command was not applied.
 // After ErrUncertain, it may have been applied.
 func (n *Node) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, leader.Position, error) {
-	if cmd.GetCall().GetDigest() != 0 && n.applier.Level() < feature.CallDigests {
-		cmd.Call.Digest = 0 // older masters do not know the field
-	}
 	if err := n.checkLevel(cmd); err != nil {
 		return fsm.Result{}, leader.Position{}, err
 	}

@@ -97,9 +97,8 @@ func (c *testCluster) prepareLockedDirectories() {
 	}
 }
 
-// If a member is down at the first election, the state cannot record that the cluster is locked. A
-// master that joins then is still locked, and the state records the lock once the feature level
-// allows it.
+// If a member is down at the first election, the first entry does not record that the cluster is locked.
+// A master that joins then is still locked, and the state records the lock soon afterwards.
 func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -110,9 +109,6 @@ func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 	c.start(0)
 	c.start(1)
 	lead := c.nodes[c.leader()]
-	if l := lead.state.ClusterLock(); l.Changes != 0 || lead.FeatureLevel() != 1 {
-		t.Fatalf("the table has %+v at level %d, want none at level 1", l, lead.FeatureLevel())
-	}
 	at := c.addJoiner("n4")
 	c.cfgs[at].Negotiator = newMasterNegotiator(t, key, "n4")
 	joined := c.start(at)
@@ -122,7 +118,6 @@ func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 	}
 	c.start(2)
 	c.awaitVoters("n1", "n2", "n3", "n4")
-	eventually(t, "the level is raised", func() bool { return c.nodes[c.leader()].Finalize(t.Context(), 2, false) == nil })
 	for _, n := range c.nodes {
 		eventually(t, "every master has the lock from the table", func() bool { kept, _, _ := n.dir.Security(); return kept.Changes > 0 })
 		if l := n.state.ClusterLock(); !l.Locked || n.cfg.Negotiator.AllowsPlaintext() {

@@ -57,7 +57,8 @@ func (n *Node) wireMaintenanceSubsystems() {
 	n.members = membership.New(n.ctx, membership.Config{
 		Self: c.self(), Listed: c.sortedPeers(), GRPC: c.GRPC, HTTP: c.HTTP, Version: c.Version, Join: c.Join, Admit: c.Admit,
 		AutoJoin: c.AutoJoin, Rejoin: c.Rejoin, Heartbeat: c.Heartbeat, RemoveReplacedAfter: c.RemoveReplacedAfter, Negotiator: c.Negotiator, Log: n.log,
-		Dir: n.dir, Store: n.store, Port: n.port, Peers: n.peers, Replica: n.replica, Applier: n.applier, State: n.state,
+		FinalizeAfter: c.FinalizeAfter,
+		Dir:           n.dir, Store: n.store, Port: n.port, Peers: n.peers, Replica: n.replica, Applier: n.applier, State: n.state,
 		Leader: n.leader, Handover: n.handover, Lock: n.lock,
 		Started: n.started, Propose: n.Propose, Fail: n.failWithError, AtRisk: n.divergence.AtRisk, CopiesHistory: n.history.Copying,
 	})

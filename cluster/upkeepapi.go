@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/taskraft/taskraft/cluster/consensus/apply"
 	"github.com/taskraft/taskraft/cluster/store/archive"
@@ -17,6 +18,12 @@ import (
 
 // Transfer transfers leadership to another master. See [handover.Transferrer.Transfer].
 func (n *Node) Transfer(ctx context.Context, to string) error { return n.handover.Transfer(ctx, to) }
+
+// HoldUpgrade stops or resumes the automatic finalization. See [membership.Coordinator.HoldUpgrade].
+func (n *Node) HoldUpgrade(isHeld, dryRun bool) error { return n.members.HoldUpgrade(isHeld, dryRun) }
+
+// PlannedFinalize returns when the upgrade will be finalized. See [membership.Coordinator.PlannedFinalize].
+func (n *Node) PlannedFinalize() (at time.Time, isHeld bool) { return n.members.PlannedFinalize() }
 
 // Finalize raises the cluster's feature level. See [membership.Coordinator.Finalize].
 func (n *Node) Finalize(ctx context.Context, level uint32, dryRun bool) error {

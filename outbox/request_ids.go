@@ -8,16 +8,10 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"google.golang.org/grpc/codes"
-
-	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/rpc/reason"
 )
 
 // The masters remember the request id of a submit that has a deadline for at least a day, whatever
-// the window of its queue. That takes memory, and below feature level 6 the number of ids is
-// limited. Relays therefore free the ids of deleted rows.
+// the window of its queue. That takes memory, so relays free the ids of deleted rows.
 //
 // A submit that took effect after its id was freed would create a second task. Such a submit could
 // come from a relay that hangs, from a relay that was killed during its call, or from a master that
@@ -38,32 +32,29 @@ import (
 // If the masters are too old to support deadlines, a submitted row is simply deleted, and the
 // masters keep its id for a day.
 
-// noDeadline is the value of the column sent_until if a row was ever submitted without a deadline.
+// noDeadline is the value of the column sent_until if an earlier release has submitted a row without a
+// deadline.
 const noDeadline = math.MaxInt64
 
 // maxIDsPerCall is the maximum number of request ids that one call frees.
 const maxIDsPerCall = 1000
 
-// maxClockAge is the maximum age of the response from which a relay estimates the masters' time. It
-// is also how often a relay checks whether older masters support deadlines yet.
+// maxClockAge is the maximum age of the response from which a relay estimates the masters' time.
 const maxClockAge = time.Minute
 
 // masterClock is a relay's latest reading of the masters' clock.
 type masterClock struct {
-	masterTime time.Time // zero if the masters do not support deadlines
+	masterTime time.Time
 	observedAt time.Time // the local time of the reading, or zero if there is none
 }
 
 // submitDeadline returns the deadline for the submits of a new claim, in Unix milliseconds on the
-// masters' clock. It returns noDeadline if the masters do not support deadlines.
+// masters' clock.
 func (r *relay) submitDeadline(ctx context.Context) (int64, error) {
 	if r.clock.observedAt.IsZero() || time.Since(r.clock.observedAt) > maxClockAge {
 		if err := r.forgetRequests(ctx); err != nil {
 			return 0, err
 		}
-	}
-	if r.clock.masterTime.IsZero() {
-		return noDeadline, nil
 	}
 	return r.clock.masterTime.Add(time.Since(r.clock.observedAt) + leaseDuration).UnixMilli(), nil
 }
@@ -77,9 +68,6 @@ func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
 	// ahead, so no deadline is too early.
 	requestedAt := time.Now()
 	at, err := r.Client.ForgetRequests(ctx, ids...)
-	if clientErr, ok := errors.AsType[*client.Error](err); ok && (clientErr.Reason == reason.LevelRefused || clientErr.Code == codes.Unimplemented) {
-		at, err = time.Time{}, nil
-	}
 	if err != nil {
 		return err
 	}
@@ -172,9 +160,6 @@ func (r *relay) freeIDsIfDeadlinePassed(ctx context.Context, until int64, ids []
 		}
 	}
 	// The masters are too old to support deadlines. They forget request ids themselves after a day.
-	if r.clock.masterTime.IsZero() {
-		return true, nil
-	}
 	if r.clock.masterTime.UnixMilli() <= until {
 		return false, nil
 	}

@@ -128,10 +128,6 @@ func (d *delivery) submit(ctx context.Context, rows []row) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if d.claim.submitDeadline == noDeadline {
-		_, err := d.Client.SubmitMany(ctx, tasks)
-		return err
-	}
 	_, err := d.Client.SubmitUntil(ctx, time.UnixMilli(d.claim.submitDeadline), tasks)
 	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Reason == reason.TooLate {
 		d.clock = masterClock{} // the estimate of the masters' time may be wrong

@@ -70,6 +70,9 @@ func auditAttrs(req any) (out []any) {
 	case *taskraftv1.SetArchiveRequest:
 		out = append(out, "retain", m.GetRetain().AsDuration())
 	case *taskraftv1.FinalizeRequest:
+		if m.Hold != nil {
+			return append(out, "hold", m.GetHold())
+		}
 		out = append(out, "level", m.GetLevel())
 	}
 	return out

@@ -8,7 +8,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -119,11 +118,9 @@ func authorizeSignal(a *accessRequest) error {
 	if m.GetUniqueKey() != "" {
 		return nil
 	}
-	if a.s.hasFeatureLevel(a.ctx, feature.Workflows) {
-		// Make a rejection name the signal role instead of the operate role. The signal role grants
-		// less, and is enough to send signals whatever the queue's settings.
-		a.role = rights.Signal
-	}
+	// Make a rejection name the signal role instead of the operate role. The signal role grants
+	// less, and is enough to send signals whatever the queue's settings.
+	a.role = rights.Signal
 	return a.checkTask(m.GetId(), true, rights.Signal, rights.Operate)
 }
 

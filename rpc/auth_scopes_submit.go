@@ -5,7 +5,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
@@ -147,17 +146,15 @@ func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest
 	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(t.StoredScheduleName(set)) }); err != nil {
 		return err
 	}
-	// The operate role is not needed if the name is free or the schedule is the caller's own. That
-	// holds only from feature level 4 on. Below it, the state machine does not notice if another
-	// token creates a schedule with this name after this check.
-	if own := old == nil || a.call.Caller().IsCreator(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
+	// The operate role is not needed if the name is free or the schedule is the caller's own.
+	if old == nil || a.call.Caller().IsCreator(old.Maker) {
 		return nil
 	}
 	err := a.call.Want(rights.Operate, queueOrDefault(m.GetSpec().GetTask().GetQueue()))
-	if err == nil && old != nil {
+	if err == nil {
 		err = a.call.WantFound(rights.Operate, scheduleQueue(old))
 	}
-	if r, ok := errors.AsType[*auth.Rejection](err); ok && old != nil && !a.call.Caller().IsCreator(old.Maker) {
+	if r, ok := errors.AsType[*auth.Rejection](err); ok {
 		taken := *r
 		taken.Message = "another token's schedule has this name: choose another name, or replace that schedule, which requires the role operate on its current queue and on the new one, and " + r.Message
 		return &taken

@@ -16,7 +16,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
@@ -115,10 +114,6 @@ func (in *batchReceiver) next() (*batchChunk, error) {
 	tasks := req.GetTasks()
 	if n := len(tasks); (n == 0 && in.numTasks > 0) || n > fsm.MaxBatch {
 		v.add("tasks", "got %d tasks, want 1 to %d in one message", n, fsm.MaxBatch)
-		return nil, v.err()
-	}
-	if len(tasks) == 0 && !in.s.hasFeatureLevel(in.stream.Context(), feature.EmptyBatches) {
-		v.add("tasks", "got none, want 1 or more until the cluster has feature level 2 (taskraft cluster finalize)")
 		return nil, v.err()
 	}
 	// Check the size of the tasks as if they were in a SubmitTasksRequest. Their encoded size is

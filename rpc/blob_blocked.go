@@ -61,15 +61,3 @@ func (b *blockedUploads) reasonFor(fence uint64) string {
 	}
 	return ""
 }
-
-// count returns the number of attempts that are blocked with a reason code.
-func (b *blockedUploads) count(errReason string) (n uint32) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, u := range b.byFence {
-		if u.reason == errReason && !u.expired() {
-			n++
-		}
-	}
-	return n
-}

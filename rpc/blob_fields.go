@@ -2,9 +2,7 @@ package rpc
 
 import (
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -31,15 +29,12 @@ func (s *Server) checkValue(v *violations, field string, inline []byte, ref stri
 }
 
 func (s *Server) checkBlobRefs(v *violations, field string, refs ...string) {
-	switch {
-	case len(refs) > blobref.MaxAttachments:
+	if len(refs) > blobref.MaxAttachments {
 		v.add(field, "got %d, want at most %d", len(refs), blobref.MaxAttachments)
-	case len(refs) > 0 && s.isBelowLevel(v, feature.Blobs):
-		v.add(field, "%s", featureLevelMessage(feature.Blobs, "a large value"))
-	default:
-		for _, ref := range refs {
-			v.checkBlobRef(field, ref)
-		}
+		return
+	}
+	for _, ref := range refs {
+		v.checkBlobRef(field, ref)
 	}
 }
 
@@ -59,15 +54,11 @@ func (s *Server) checkNoBlobs(v *violations, prefix, where string, in *taskraftv
 	return false
 }
 
-// blobStatus converts the cluster's blob usage to its API form. It returns nil while the cluster's
-// feature level does not support blobs.
+// blobStatus converts the cluster's blob usage to its API form.
 func (s *Server) blobStatus(u fsm.BlobUsage) *taskraftv1.BlobStatus {
-	if s.node.FeatureLevel() < feature.Blobs {
-		return nil
-	}
 	return &taskraftv1.BlobStatus{
 		MaxPayload: uint32(s.cfg.MaxPayload), MaxResult: uint32(s.cfg.MaxResult), Used: uint64(u.Used), Limit: uint64(u.Limit),
-		Waiting: s.blockedUploads.count(reason.BlobsFull), HeldQueues: uint32(u.HeldQueues),
+		HeldQueues: uint32(u.HeldQueues),
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -14,9 +13,6 @@ import (
 func (s *Server) ReleaseAttachments(ctx context.Context, req *taskraftv1.ReleaseAttachmentsRequest) (*taskraftv1.ReleaseAttachmentsResponse, error) {
 	if n := len(req.GetIds()); n > fsm.MaxBatch {
 		return nil, invalidFieldError("ids", fmt.Sprintf("got %d, want at most %d", n, fsm.MaxBatch))
-	}
-	if !s.hasFeatureLevel(ctx, feature.Blobs) {
-		return nil, featureLevelError(feature.Blobs, "an attachment")
 	}
 	cmd := newCommand(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: req.GetIds()}}

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -173,28 +172,4 @@ func TestLargeResultSurvivesRetentionButNotDeletion(t *testing.T) {
 	_, _ = m.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: id})
 	_, err := download(t, m, id, 0, "result")
 	wantStatus(t, err, codes.NotFound, reason.Forgotten, "")
-}
-
-func TestBlobUsageAndBlockedUploadsAreReportedAtLevel5(t *testing.T) {
-	m := startUpgraded(t, 5)
-	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
-	a := pullTask(t, m, "q", 1, "q")
-	submit(t, m, &taskraftv1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)})
-	q, err := m.GetQueue(t.Context(), &taskraftv1.GetQueueRequest{Name: "q"})
-	if b := q.GetQueue().GetBlobs(); len(b) != 1 || b[0].State != taskraftv1.TaskState_READY || b[0].Size != uint64(len(largeDocument)) {
-		t.Errorf("the queue has %v, %v", b, err)
-	}
-	for i, want := range []string{reason.BlobsFull, ""} {
-		limit := &fsmpb.SetRetention{BlobBytes: new(uint64((i + 1) * len(largeDocument)))}
-		if _, _, err := m.node.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}}); err != nil {
-			t.Fatal(err)
-		}
-		_, uploaded := upload(t, m, &taskraftv1.Upload{Task: id, Fence: a.Fence}, largeDocument[1:])
-		if resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id}); err != nil || resp.GetTask().GetUploadHeldBy() != want {
-			t.Errorf("after %v the task is %v, %v; want it held by %q", uploaded, resp, err, want)
-		}
-		if resp, err := m.GetStatus(t.Context(), &taskraftv1.GetStatusRequest{}); err != nil || int(resp.GetBlobs().GetWaiting()) != 1-i {
-			t.Errorf("after %v the status has %v, %v", uploaded, resp.GetBlobs(), err)
-		}
-	}
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -136,9 +135,6 @@ func (s *Server) parseUpload(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.
 	}
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.Blobs) {
-		return nil, featureLevelError(feature.Blobs, "a large value")
 	}
 	return open, nil
 }

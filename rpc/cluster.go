@@ -38,6 +38,11 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 	if st.Serving {
 		out.ClusterTimeOffset = durationpb.New(st.TimeOffset)
 	}
+	finalizeTime, isHeld := s.node.PlannedFinalize()
+	out.UpgradeHeld = isHeld
+	if !finalizeTime.IsZero() {
+		out.FinalizeTime = timestamppb.New(finalizeTime)
+	}
 	describeSecurity(out, st.Negotiator)
 	return out, nil
 }
@@ -109,16 +114,24 @@ func (s *Server) RemoveMember(ctx context.Context, req *taskraftv1.RemoveMemberR
 	return &taskraftv1.RemoveMemberResponse{Leader: s.leaderInfo(lead)}, nil
 }
 
-// Finalize raises the cluster's feature level.
+// Finalize raises the cluster's feature level, or holds the upgrade.
 func (s *Server) Finalize(ctx context.Context, req *taskraftv1.FinalizeRequest) (*taskraftv1.FinalizeResponse, error) {
 	var v violations
-	if l := req.GetLevel(); l == 0 || l > math.MaxUint16 {
+	if req.Hold != nil && req.GetLevel() != 0 {
+		v.add("hold", "given together with level")
+	} else if l := req.GetLevel(); req.Hold == nil && (l == 0 || l > math.MaxUint16) {
 		v.add("level", "want a feature level from 1 to 65535")
 	}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if err := s.node.Finalize(ctx, req.GetLevel(), req.GetValidateOnly()); err != nil {
+	var err error
+	if req.Hold != nil {
+		err = s.node.HoldUpgrade(req.GetHold(), req.GetValidateOnly())
+	} else {
+		err = s.node.Finalize(ctx, req.GetLevel(), req.GetValidateOnly())
+	}
+	if err != nil {
 		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.FinalizeResponse{FeatureLevel: s.node.FeatureLevel()}, nil

@@ -9,7 +9,6 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -25,9 +24,6 @@ func (s *Server) SetArchive(ctx context.Context, req *taskraftv1.SetArchiveReque
 	}
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.Archive) {
-		return nil, featureLevelError(feature.Archive, "the archive")
 	}
 	out := new(taskraftv1.SetArchiveResponse)
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

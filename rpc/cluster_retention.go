@@ -4,14 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"google.golang.org/grpc/codes"
-
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -22,17 +18,12 @@ const minBlobBytes = 2 * blobref.MaxSize
 // SetRetention sets a cluster-wide limit on either the number of finished tasks that are retained,
 // or the total size of blobs.
 func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionRequest) (*taskraftv1.SetRetentionResponse, error) {
-	if !s.hasFeatureLevel(ctx, feature.ClusterRetention) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "cluster-wide retention requires feature level 2: see taskraft cluster finalize", nil)
-	}
 	switch n := req.GetBlobBytes(); {
 	case req.BlobBytes == nil:
 	case req.GetRetainCount() != 0:
 		return nil, invalidFieldError("blob_bytes", "cannot be combined with retain_count")
 	case n != 0 && n < minBlobBytes:
 		return nil, invalidFieldError("blob_bytes", fmt.Sprintf("got %d, want at least %d (32 MiB)", n, minBlobBytes))
-	case !s.hasFeatureLevel(ctx, feature.Blobs):
-		return nil, featureLevelError(feature.Blobs, "a limit for large values")
 	}
 	set := &fsmpb.SetRetention{Count: req.GetRetainCount(), BlobBytes: req.BlobBytes}
 	out := new(taskraftv1.SetRetentionResponse)

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/wildcard"
 	"github.com/taskraft/taskraft/rpc/auth"
@@ -38,9 +36,6 @@ func (s *Server) SetIssuer(ctx context.Context, req *taskraftv1.SetIssuerRequest
 		if err := s.applyIssuerSettings(i, req); err != nil {
 			return err
 		}
-		if i.AllowUnverifiedEmail && !s.hasFeatureLevel(ctx, feature.Addresses) {
-			return featureLevelError(feature.Addresses, "allowing unverified email addresses")
-		}
 		if err := s.sso.Discover(ctx, i); err != nil {
 			return statusError(codes.FailedPrecondition, reason.ProviderFailed, err.Error(), nil)
 		}
@@ -61,9 +56,6 @@ func (s *Server) SetIssuerRule(ctx context.Context, req *taskraftv1.SetIssuerRul
 		}
 		if err := applyIssuerRule(i, req); err != nil {
 			return err
-		}
-		if slices.ContainsFunc(i.Rules, (*fsmpb.IssuerRule).GetPattern) && !s.hasFeatureLevel(ctx, feature.Wildcards) {
-			return featureLevelError(feature.Wildcards, "a wildcard (*) in a rule")
 		}
 		return nil
 	})
@@ -116,8 +108,6 @@ func (s *Server) readIssuers(ctx context.Context) (known *fsm.Tokens, err error)
 		return nil, err
 	case s.sso == nil:
 		return nil, statusError(codes.FailedPrecondition, reason.NoTokens, "this embedded master has no single sign-on", nil)
-	case !s.hasFeatureLevel(ctx, feature.Issuers):
-		return nil, featureLevelError(feature.Issuers, "an issuer")
 	}
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { known = m.Tokens() }); err != nil {
 		return nil, s.toStatus(err)
@@ -179,8 +169,6 @@ func (s *Server) bindToSubject(ctx context.Context, v *violations, set *fsmpb.Se
 		v.add("issuer", "it accepts no workloads: taskraft issuer set %s --audience AUDIENCE", issuer.Name)
 	case set.Pattern && strings.Trim(set.Subject, "*") == "":
 		v.add("subject", "got %s, which matches everybody who can get a JWT from this issuer: begin it with text of your own, as in repo:shop@1234/*, or repo:shop/* if GitHub's subjects have no IDs", quoted(set.Subject))
-	case set.Pattern && !s.hasFeatureLevel(ctx, feature.Wildcards):
-		return featureLevelError(feature.Wildcards, "a wildcard (*) in a subject")
 	case other != nil && other.Name != set.Name:
 		return statusError(codes.AlreadyExists, reason.TokenExists, "the token "+other.Name+" is already bound to this subject", map[string]string{"token": other.Name})
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
@@ -56,24 +55,8 @@ func (s *Server) isBelowLevel(v *violations, level uint16) bool {
 	return !*v.levelCache[level]
 }
 
-// checkFollowUpLevel returns an error if one of specs uses an option that needs more than the given
-// feature level. The specs are follow-ups (tasks to submit when an attempt succeeds) in the report
-// of a worker that the leader dials.
-func checkFollowUpLevel(level uint32, specs []*fsmpb.TaskSpec) error {
-	for _, spec := range specs {
-		if problem := earlyOption(level, spec); problem != "" {
-			return invalidFieldError("follow_up", problem)
-		}
-		if level < feature.Resources && len(spec.GetNeeds()) > 0 {
-			return invalidFieldError("follow_up", resourcesLevelMessage)
-		}
-	}
-	return nil
-}
-
 // checkPushReportLevel returns an error if the completion or failure that a push worker reports
-// needs more than the given feature level. It complements checkFollowUpLevel, which checks the
-// options of the tasks that the report submits.
+// needs more than the given feature level.
 func checkPushReportLevel(level uint32, r leader.PushReport) error {
 	cmd := &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Items: []*fsmpb.Completion{r.Done}}}}
 	if r.Failed != nil {

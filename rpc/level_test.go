@@ -7,20 +7,15 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/fieldmaskpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -37,87 +32,6 @@ func withReleasedData(t *testing.T, level int) func(*cluster.Config) {
 		// The only member's address is part of the data. Nothing listens on it or dials it.
 		cfg.Advertise = "127.84.65.83:17401"
 		cfg.Peers[0].Raft = cfg.Advertise
-	}
-}
-
-// A cluster that was upgraded from level 3 rejects the calls of level 4 until it is finalized.
-func TestCallsBelowLevel4(t *testing.T) {
-	m := startUpgraded(t, 3)
-	tasks := taskraftv1.NewTaskServiceClient(m.conn)
-	set := func(path string, s *taskraftv1.QueueSettings) func() error {
-		return func() error {
-			_, err := taskraftv1.NewQueueServiceClient(m.conn).UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{
-				Name: "q", Settings: s, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{path}},
-			})
-			return err
-		}
-	}
-	if err := set("retain_dead_count", &taskraftv1.QueueSettings{RetainDeadCount: new(uint64(9))})(); err != nil {
-		t.Errorf("a setting of level 3: %v", err)
-	}
-	c, ctx := taskraftv1.NewScheduleServiceClient(m.conn), t.Context()
-	create := func(change func(*taskraftv1.ScheduleSpec)) func() error {
-		return func() error {
-			req := newScheduleRequest("options", "@yearly")
-			req.Replace = true
-			change(req.Spec)
-			_, err := c.CreateSchedule(ctx, req)
-			return err
-		}
-	}
-	if _, err := c.CreateSchedule(ctx, newScheduleRequest("plain", "@yearly")); err != nil || m.node.FeatureLevel() != 3 {
-		t.Fatalf("a schedule without new options at level %d: %v", m.node.FeatureLevel(), err)
-	}
-	past := timestamppb.New(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))
-	uses := []struct {
-		name, field string
-		call        func() error
-	}{
-		{"setting", "", set("keep_output", &taskraftv1.QueueSettings{KeepOutput: new(uint64(0))})},
-		{"unset setting", "", set("ordered", &taskraftv1.QueueSettings{})},
-		{"deadline", "deadline", func() error {
-			_, err := tasks.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q", Deadline: durationpb.New(time.Hour)}})
-			return err
-		}},
-		{"complete output", "complete_output", func() error {
-			_, err := tasks.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q", CompleteOutput: true}})
-			return err
-		}},
-		{"update", "", func() error {
-			_, err := tasks.UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: "queue=q", Changes: &taskraftv1.TaskChanges{Priority: new(int32(1))}})
-			return err
-		}},
-		{"overlap", "spec.overlap", create(func(s *taskraftv1.ScheduleSpec) { s.Overlap = taskraftv1.OverlapPolicy_OVERLAP_QUEUE })},
-		{"jitter", "spec.jitter", create(func(s *taskraftv1.ScheduleSpec) { s.Jitter = durationpb.New(time.Minute) })},
-		{"on_success", "spec.task.on_success", create(func(s *taskraftv1.ScheduleSpec) { s.Task.OnSuccess = []*spec{{Queue: "q"}} })},
-		{"on_dead", "spec.task.on_dead", create(func(s *taskraftv1.ScheduleSpec) { s.Task.OnDead = []*spec{{Queue: "q"}} })},
-		{"fire time", "", func() error {
-			_, err := c.TriggerSchedule(ctx, &taskraftv1.TriggerScheduleRequest{Name: "plain", FireTime: past})
-			return err
-		}},
-		{"backfill", "", func() error {
-			_, err := c.BackfillSchedule(ctx, &taskraftv1.BackfillScheduleRequest{Name: "plain", StartTime: past, EndTime: timestamppb.New(past.AsTime().Add(time.Hour))})
-			return err
-		}},
-	}
-	for _, use := range uses {
-		t.Run(use.name, func(t *testing.T) {
-			err := use.call()
-			if use.field == "" {
-				wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
-			} else {
-				wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, use.field)
-			}
-			if !strings.Contains(err.Error(), "needs feature level 4") {
-				t.Errorf("the error does not name the level: %v", err)
-			}
-		})
-	}
-	finalize(t, m, 4)
-	for _, use := range uses {
-		if err := use.call(); err != nil {
-			t.Errorf("%s at level 4: %v", use.name, err)
-		}
 	}
 }
 

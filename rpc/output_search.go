@@ -11,7 +11,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/output"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -130,8 +129,6 @@ func (s *Server) outputNotStoredWarning(ctx context.Context, tasks []*taskraftv1
 			switch q := m.Queue(t.GetSpec().GetQueue()); {
 			case t.GetSpec().GetCompleteOutput():
 				continue
-			case m.FeatureLevel() < feature.Output:
-				warning = fmt.Sprintf("output is not stored below feature level %d: see taskraft cluster finalize", feature.Output)
 			case m.ArchiveFor() == 0:
 				warning = "only complete output is stored while the archive is off: see taskraft cluster retention --archive"
 			case q != nil && q.Settings.KeepOutput != nil && *q.Settings.KeepOutput == 0:

@@ -8,7 +8,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -54,9 +53,6 @@ func (s *Server) parseResumeTime(v *violations, until *timestamppb.Timestamp) in
 	at := v.parseFireTime("until", until)
 	if time.Since(at) > maxClientClockSkew {
 		v.add("until", "got %s, want a time in the future", at.Format(time.RFC3339))
-	}
-	if s.isBelowLevel(v, feature.TimedPauses) {
-		v.add("until", "%s", featureLevelMessage(feature.TimedPauses, "a pause with an end"))
 	}
 	return at.UnixNano()
 }

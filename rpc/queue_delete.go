@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -22,9 +21,6 @@ func (s *Server) DeleteQueue(ctx context.Context, req *taskraftv1.DeleteQueueReq
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.QueueRemoval) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "deleting queues requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	deletion := &fsmpb.DeleteQueue{Queue: req.GetName(), Records: req.GetRecords()}
 	if deletion.Records {

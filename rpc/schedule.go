@@ -35,9 +35,6 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	}
 	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
-	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.isBelowLevel(&v, feature.ScheduleNames) {
-		v.add("name", "%s", featureLevelMessage(feature.ScheduleNames, "a name with upper case or more than 64 characters"))
-	}
 	s.finalizeSpecs(set.GetTask())
 	if call := tokenCallFrom(ctx); call != nil && isWorkerDeclaration(call, req) && v.err() == nil {
 		if denied := (&accessRequest{s: s, ctx: ctx, call: call}).checkStoreSchedule(req); denied != nil {
@@ -189,9 +186,6 @@ func (s *Server) TriggerSchedule(ctx context.Context, req *taskraftv1.TriggerSch
 	trigger := &fsmpb.TriggerSchedule{Schedule: req.GetName()}
 	cmd.Kind = &fsmpb.Command_TriggerSchedule{TriggerSchedule: trigger}
 	if req.GetFireTime() != nil {
-		if !s.hasFeatureLevel(ctx, feature.ScheduleRuns) {
-			return nil, featureLevelError(feature.ScheduleRuns, "a manual run with a fire time")
-		}
 		trigger.FireTimes = []int64{v.parseFireTime("fire_time", req.GetFireTime()).UnixNano()}
 	}
 	res, _, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())

@@ -44,11 +44,8 @@ func isNamedApp(app string) bool { return app != "" && app != fsm.CodeOwner }
 
 // checkScheduleOwnerLevel rejects an owner that the cluster's feature level cannot record.
 func (s *Server) checkScheduleOwnerLevel(ctx context.Context, app string) error {
-	switch {
-	case app == fsm.CodeOwner && !s.hasFeatureLevel(ctx, feature.CodeOwners):
+	if app == fsm.CodeOwner && !s.hasFeatureLevel(ctx, feature.CodeOwners) {
 		return featureLevelError(feature.CodeOwners, "a schedule that belongs to workers without an application")
-	case app != "" && !s.hasFeatureLevel(ctx, feature.AppSchedules):
-		return featureLevelError(feature.AppSchedules, "a schedule that belongs to an application")
 	}
 	return nil
 }

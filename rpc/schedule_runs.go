@@ -10,7 +10,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -34,8 +33,6 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 		return nil, s.toStatus(err)
 	case found == nil:
 		return nil, outcomeError(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
-	case !s.hasFeatureLevel(ctx, feature.ScheduleRuns):
-		return nil, featureLevelError(feature.ScheduleRuns, "a backfill")
 	}
 	times, err := backfillTimes(found, start, end)
 	if err != nil {

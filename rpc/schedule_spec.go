@@ -96,23 +96,8 @@ func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *
 	out.Jitter = v.parseJitter(in.GetJitter(), out.Task)
 	out.StartAt, out.EndAt = v.parseScheduleSpan(in.GetStartTime(), in.GetEndTime())
 	out.RunAtCreate = in.GetRunAtCreate()
-	for _, use := range []struct {
-		field, what string
-		level       uint16
-		used        bool
-	}{
-		{"spec.overlap", "the overlap policy queue", feature.ScheduleRuns, overlap == fsm.OverlapQueue},
-		{"spec.overlap", "the overlap policy latest", feature.LatestRuns, overlap == fsm.OverlapLatest},
-		{"spec.jitter", "jitter", feature.ScheduleRuns, out.Jitter != 0},
-		{"spec.task.on_success", "a callback of a schedule's task", feature.ScheduleRuns, len(out.Task.GetOnSuccess()) > 0},
-		{"spec.task.on_dead", "a callback of a schedule's task", feature.ScheduleRuns, len(out.Task.GetOnDead()) > 0},
-		{"spec.start_time", "the start of a schedule", feature.ScheduleSpans, out.StartAt != 0},
-		{"spec.end_time", "the end of a schedule", feature.ScheduleSpans, out.EndAt != 0},
-		{"spec.run_at_create", "a run at the creation of a schedule", feature.ScheduleSpans, out.RunAtCreate},
-	} {
-		if use.used && s.isBelowLevel(v, use.level) {
-			v.add(use.field, "%s", featureLevelMessage(use.level, use.what))
-		}
+	if overlap == fsm.OverlapLatest && s.isBelowLevel(v, feature.LatestRuns) {
+		v.add("spec.overlap", "%s", featureLevelMessage(feature.LatestRuns, "the overlap policy latest"))
 	}
 	return out
 }

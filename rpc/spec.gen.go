@@ -3,7 +3,6 @@
 package rpc
 
 import (
-	feature "github.com/taskraft/taskraft/fsm/feature"
 	fsmpb "github.com/taskraft/taskraft/fsm/fsmpb"
 	tasklimit "github.com/taskraft/taskraft/internal/input/tasklimit"
 	taskraftv1 "github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -34,13 +33,7 @@ func (s *Server) plainOptions(v *violations, in *taskraftv1.TaskSpec, out *fsmpb
 	if in.Deadline != nil {
 		out.Deadline = v.duration("deadline", in.Deadline, tasklimit.MinDeadline, tasklimit.MaxDeadline)
 	}
-	if out.GetDeadline() != 0 && s.isBelowLevel(v, feature.Workflows) {
-		v.add("deadline", "%s", featureLevelMessage(feature.Workflows, "deadline"))
-	}
 	out.CompleteOutput = in.CompleteOutput
-	if out.GetCompleteOutput() && s.isBelowLevel(v, feature.Output) {
-		v.add("complete_output", "%s", featureLevelMessage(feature.Output, "complete output"))
-	}
 }
 
 // givenOptions is the inverse of plainOptions.
@@ -66,15 +59,4 @@ func givenOptions(in *fsmpb.TaskSpec, out *taskraftv1.TaskSpec) {
 		out.Deadline = duration(in.GetDeadline())
 	}
 	out.CompleteOutput = in.CompleteOutput
-}
-
-// earlyOption says which plain option needs a higher feature level, or returns "".
-func earlyOption(level uint32, in *fsmpb.TaskSpec) string {
-	if level < feature.Workflows && in.GetDeadline() != 0 {
-		return featureLevelMessage(feature.Workflows, "deadline")
-	}
-	if level < feature.Output && in.GetCompleteOutput() {
-		return featureLevelMessage(feature.Output, "complete output")
-	}
-	return ""
 }

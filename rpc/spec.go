@@ -63,7 +63,7 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 	v.parseUniqueUntil(in, out)
 	out.Require = v.parseLabels("require", in.GetRequire())
 	out.Labels = v.parseLabels("labels", in.GetLabels())
-	out.Needs = s.parseNeeds(v, "needs", in.GetNeeds())
+	out.Needs = v.parseResources("needs", in.GetNeeds())
 	out.Priority = v.checkPriority("priority", in.Priority)
 	switch start := in.GetStart().(type) {
 	case *taskraftv1.TaskSpec_Delay:
@@ -103,7 +103,7 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 // Call it after computing the digests of the specs' contents, because a retried call must produce
 // the same digests.
 func (s *Server) finalizeSpecs(specs ...*fsmpb.TaskSpec) {
-	s.setProgramsIfSupported(specs)
+	setCommandPrograms(specs)
 	s.node.ConvertStartTimes(specs)
 }
 

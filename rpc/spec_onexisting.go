@@ -1,16 +1,12 @@
 package rpc
 
 import (
-	"context"
-	"slices"
 	"strconv"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -51,16 +47,6 @@ func (v *violations) forbidReplace(field string, spec *taskraftv1.TaskSpec, mess
 	if spec.GetOnExisting() == taskraftv1.OnExisting_ON_EXISTING_REPLACE {
 		v.add(field, "%s", message)
 	}
-}
-
-// checkReplaceLevel rejects tasks that replace others while the feature level still allows masters
-// that do not support replacing.
-func (s *Server) checkReplaceLevel(ctx context.Context, specs []*fsmpb.TaskSpec) error {
-	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) || s.hasFeatureLevel(ctx, feature.Debounce) {
-		return nil
-	}
-	return statusError(codes.FailedPrecondition, reason.LevelRefused,
-		"on_existing REPLACE needs feature level 2: upgrade all masters, then run taskraft cluster finalize", nil)
 }
 
 // replaceAcrossQueuesError returns the error for a task, at index in its call, that cannot replace

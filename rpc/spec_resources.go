@@ -6,11 +6,8 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
-
-const resourcesLevelMessage = "resource requests (needs) require feature level 2: see taskraft cluster finalize"
 
 // parseResources validates the resources that a task requests or a worker offers. It returns them
 // sorted by name, so that equal maps have equal digests.
@@ -30,15 +27,6 @@ func (v *violations) parseResources(field string, in map[string]uint64) []*fsmpb
 		out = append(out, &fsmpb.Amount{Name: name, Amount: in[name]})
 	}
 	return out
-}
-
-// parseNeeds validates a task's resource requests. They require a feature level, because older
-// masters would ignore them and start the task on any worker.
-func (s *Server) parseNeeds(v *violations, field string, in map[string]uint64) []*fsmpb.Amount {
-	if len(in) > 0 && s.isBelowLevel(v, feature.Resources) {
-		v.add(field, resourcesLevelMessage)
-	}
-	return v.parseResources(field, in)
 }
 
 // logAmountsToMap converts resource amounts from their log form. It returns nil if there are none.

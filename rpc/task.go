@@ -14,7 +14,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
 	"github.com/taskraft/taskraft/internal/codec/slab"
@@ -41,9 +40,6 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 		return nil, err
 	}
 	specs := []*fsmpb.TaskSpec{spec}
-	if err := s.checkReplaceLevel(ctx, specs); err != nil {
-		return nil, err
-	}
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
 	trace := s.startSubmitTrace(ctx)
 	trace.setContexts([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
@@ -70,12 +66,6 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	until := v.parseUntil(req.GetUntil())
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
-		return nil, err
-	}
-	if until != 0 && !s.hasFeatureLevel(ctx, feature.ForgetRequests) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "a submit deadline (until) requires feature level 2: see taskraft cluster finalize", nil)
-	}
-	if err := s.checkReplaceLevel(ctx, specs); err != nil {
 		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs, Until: until}}
@@ -268,9 +258,6 @@ func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) 
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.hasFeatureLevel(ctx, feature.Kill) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "killing tasks requires feature level 2: see taskraft cluster finalize", nil)
-	}
 	cmd.Kind = &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{req.GetId()}, Reason: req.GetReason()}}
 	o, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
@@ -282,9 +269,6 @@ func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) 
 // proposeForTask proposes a command for one task, and returns the outcome and the task's updated
 // record. It converts a rejection to a status with an explanation.
 func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm.Outcome, *taskraftv1.Task, *taskraftv1.Position, error) {
-	if err := s.checkMove(ctx, cmd, id); err != nil {
-		return 0, nil, nil, err
-	}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
 		return 0, nil, nil, s.toStatus(err)

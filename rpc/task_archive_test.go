@@ -104,30 +104,22 @@ func TestListsMergeStateAndArchive(t *testing.T) {
 }
 
 func TestRetryOfAnArchivedTaskHappensOnce(t *testing.T) {
-	t.Run("level 5", func(t *testing.T) { testArchivedRetry(t, startUpgraded(t, 5), true) })
-	t.Run("newest", func(t *testing.T) { testArchivedRetry(t, startMaster(t), false) })
-}
-
-func testArchivedRetry(t *testing.T, m *testMaster, copies bool) {
+	m := startMaster(t)
 	archiveDead(t, m, "letters", true)
 	archiveDead(t, m, "private", false)
 	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	id := submitKilled(t, m, &v1.TaskSpec{Traceparent: parent, Queue: "letters", Kind: "send", Payload: []byte("p"), RequestId: "r", UniqueKey: "u", Labels: map[string]string{"a": "b"}})
 	req := &v1.RetryTaskRequest{Id: id, Call: &v1.Call{ClientId: []byte("0123456789abcdef"), Seq: 1}, Changes: &v1.TaskChanges{Priority: new(int32(7))}}
-	retried, label := id, ""
-	if copies {
-		retried, label = id+1, fmt.Sprint(id)
-	}
 	for range 2 {
 		resp, err := m.RetryTask(t.Context(), req)
 		got := resp.GetTask()
-		if spec := got.GetSpec(); err != nil || got.GetId() != retried || got.GetState() != v1.TaskState_READY || string(spec.GetPayload()) != "p" ||
-			!strings.Contains(got.String(), parent) || spec.GetPriority() != 7 || spec.GetLabels()["a"] != "b" || spec.GetLabels()["retry_of"] != label {
+		if spec := got.GetSpec(); err != nil || got.GetId() != id || got.GetState() != v1.TaskState_READY || string(spec.GetPayload()) != "p" ||
+			!strings.Contains(got.String(), parent) || spec.GetPriority() != 7 || spec.GetLabels()["a"] != "b" {
 			t.Fatalf("%v, %v", resp, err)
 		}
 		req.Call.Repeat = true
 	}
-	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); errorReason(err) != map[bool]string{true: reason.UniqueKeyTaken, false: reason.NotTerminal}[copies] {
+	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); errorReason(err) != reason.NotTerminal {
 		t.Errorf("another retry: %v", err)
 	}
 	bare := submit(t, m, &v1.TaskSpec{Queue: "private", Payload: []byte("secret")})

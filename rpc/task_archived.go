@@ -13,7 +13,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -116,17 +115,12 @@ func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
 		return d, err
 	}
-	if level := s.node.FeatureLevel(); level >= feature.Archive && level < feature.Erasures {
-		// Trimmed looks in the master's cache of the tasks that retention has just removed. Below
-		// feature.Erasures, a deletion clears a task from that cache only if Archived is set.
-		d.Archived = s.node.Trimmed(id) != nil
-	}
 	if !archiveOn {
 		return d, nil
 	}
 	if t == nil {
 		found, err := s.node.SearchArchive(ctx, archive.Query{Low: id, High: id, Limit: 1})
-		d.Archived = d.Archived || found.Incomplete
+		d.Archived = found.Incomplete
 		if err != nil || len(found.Records) == 0 {
 			return d, err
 		}
@@ -138,12 +132,7 @@ func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete
 		}
 	}
 	d.Archived, d.RequestId = true, t.RequestID
-	if s.hasFeatureLevel(ctx, feature.DeletionTraces) {
-		d.KeySlot = t.KeySlot()
-	}
-	if s.hasFeatureLevel(ctx, feature.Reloads) {
-		d.Queue = t.Queue
-	}
+	d.KeySlot, d.Queue = t.KeySlot(), t.Queue
 	return d, nil
 }
 

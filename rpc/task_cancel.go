@@ -29,9 +29,6 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if filter.WaitsFor != "" && !s.hasFeatureLevel(ctx, feature.Steps) { // older masters do not support this filter term
-		return nil, featureLevelError(feature.Steps, "a filter by wait")
-	}
 	if req.GetKill() && !s.hasFeatureLevel(ctx, feature.Compensations) {
 		return nil, featureLevelError(feature.Compensations, "killing tasks by filter")
 	}
@@ -97,12 +94,6 @@ func (s *Server) startSweep(ctx context.Context, cmd *fsmpb.Command, filter *tas
 		}
 		r.position = s.position(pos)
 		return r, nil
-	}
-	if filter.ScheduledFor != 0 && !s.hasFeatureLevel(ctx, feature.WaitFilters) { // the filter enters the log
-		return r, featureLevelError(feature.WaitFilters, "a bulk operation with scheduled_for=")
-	}
-	if err := s.checkBulkMove(ctx, filter, sweep.GetChange()); err != nil {
-		return r, err
 	}
 	cmd.Kind = &fsmpb.Command_Sweep{Sweep: sweep}
 	res, pos, err := s.node.Propose(ctx, cmd)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
@@ -118,7 +117,7 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 		}
 		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried + more.evicted + more.workflows, Position: at, Warnings: more.warnings}, nil
 	}
-	filter.Dependents = s.retriesDependents(ctx, req.Dependents) && s.hasFeatureLevel(ctx, feature.RetryDependents)
+	filter.Dependents = s.retriesDependents(ctx, req.Dependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {

@@ -9,68 +9,59 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// beforeAndAfterLevel5 runs a test twice: at level 4, where package rpc enforces the rule, and at
-// the newest level, where the state machine does.
-func beforeAndAfterLevel5(t *testing.T, test func(*testing.T, *keyedMaster)) {
-	t.Run("level 4", func(t *testing.T) { test(t, startKeyedMaster(t, withReleasedData(t, 4))) })
-	t.Run("newest", func(t *testing.T) { test(t, startKeyedMaster(t)) })
-}
-
 func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
-	beforeAndAfterLevel5(t, func(t *testing.T, k *keyedMaster) {
-		ctx := t.Context()
-		ok := func(_ any, err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
+	k := startKeyedMaster(t)
+	ctx := t.Context()
+	ok := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	team := k.dialWithTokenCert(k.createToken("team", "submit:orders,drafts", "operate:drafts", "work:drafts"))
+	ok(k.UpdateQueue(ctx, &v1.UpdateQueueRequest{Name: "orders", Settings: &v1.QueueSettings{RequireSignalRole: new(true)}}))
+	draft := &v1.TaskSpec{Queue: "drafts", Kind: "order"}
+	move := &v1.TaskChanges{Queue: new("orders")}
+	forged := submit(t, team, draft)
+	a := pullTask(t, team, "forger", 1, "drafts")
+	ok(team.RecordSteps(ctx, &v1.RecordStepsRequest{WorkerId: "forger", BootId: "forger-boot", Steps: []*v1.StepDone{{Task: forged, Fence: a.GetFence(), Name: "paid"}}}))
+	ok(team.ReportTasks(ctx, &v1.ReportTasksRequest{WorkerId: "forger", BootId: "forger-boot", Goodbye: true}))
+	approved := submit(t, team, draft)
+	ok(team.SignalTask(ctx, &v1.SignalTaskRequest{Id: approved, Name: "approve"}))
+	for id, want := range map[uint64]string{forged: reason.NoRight, approved: reason.SignalDenied} {
+		filter := fmt.Sprintf("queue=drafts kind=order id>=%d id<=%[1]d", id)
+		_, updated := team.UpdateTask(ctx, &v1.UpdateTaskRequest{Id: id, Changes: move})
+		_, allUpdated := team.UpdateTasks(ctx, &v1.UpdateTasksRequest{Filter: filter, Changes: move})
+		ok(team.KillTask(ctx, &v1.KillTaskRequest{Id: id}))
+		_, retried := team.RetryTask(ctx, &v1.RetryTaskRequest{Id: id, Changes: move})
+		_, allRetried := team.RetryTasks(ctx, &v1.RetryTasksRequest{Filter: filter, Changes: move})
+		for i, err := range []error{updated, retried, allUpdated, allRetried} {
+			if skips := i >= 2; (skips && err != nil) || (!skips && errorReason(err) != want) {
+				t.Errorf("move %d of task %d: got %v, want %s", i, id, err, want)
 			}
 		}
-		team := k.dialWithTokenCert(k.createToken("team", "submit:orders,drafts", "operate:drafts", "work:drafts"))
-		ok(k.UpdateQueue(ctx, &v1.UpdateQueueRequest{Name: "orders", Settings: &v1.QueueSettings{RequireSignalRole: new(true)}}))
-		draft := &v1.TaskSpec{Queue: "drafts", Kind: "order"}
-		move := &v1.TaskChanges{Queue: new("orders")}
-		forged := submit(t, team, draft)
-		a := pullTask(t, team, "forger", 1, "drafts")
-		ok(team.RecordSteps(ctx, &v1.RecordStepsRequest{WorkerId: "forger", BootId: "forger-boot", Steps: []*v1.StepDone{{Task: forged, Fence: a.GetFence(), Name: "paid"}}}))
-		ok(team.ReportTasks(ctx, &v1.ReportTasksRequest{WorkerId: "forger", BootId: "forger-boot", Goodbye: true}))
-		approved := submit(t, team, draft)
-		ok(team.SignalTask(ctx, &v1.SignalTaskRequest{Id: approved, Name: "approve"}))
-		for id, want := range map[uint64]string{forged: reason.NoRight, approved: reason.SignalDenied} {
-			filter := fmt.Sprintf("queue=drafts kind=order id>=%d id<=%[1]d", id)
-			_, updated := team.UpdateTask(ctx, &v1.UpdateTaskRequest{Id: id, Changes: move})
-			_, allUpdated := team.UpdateTasks(ctx, &v1.UpdateTasksRequest{Filter: filter, Changes: move})
-			ok(team.KillTask(ctx, &v1.KillTaskRequest{Id: id}))
-			_, retried := team.RetryTask(ctx, &v1.RetryTaskRequest{Id: id, Changes: move})
-			_, allRetried := team.RetryTasks(ctx, &v1.RetryTasksRequest{Filter: filter, Changes: move})
-			for i, err := range []error{updated, retried, allUpdated, allRetried} {
-				if skips := i >= 2 && k.node.FeatureLevel() > 4; (skips && err != nil) || (!skips && errorReason(err) != want) {
-					t.Errorf("move %d of task %d: got %v, want %s", i, id, err, want)
-				}
-			}
-		}
-		if moved := listIDs(t, k.testMaster, "queue=orders"); moved != nil {
-			t.Error(invariant.Violation("S38", "tasks %v were moved", moved))
-		}
-		ok(team.UpdateTask(ctx, &v1.UpdateTaskRequest{Id: submit(t, team, draft), Changes: move}))
-		ok(k.RetryTask(ctx, &v1.RetryTaskRequest{Id: forged, Changes: move}))
-	})
+	}
+	if moved := listIDs(t, k.testMaster, "queue=orders"); moved != nil {
+		t.Error(invariant.Violation("S38", "tasks %v were moved", moved))
+	}
+	ok(team.UpdateTask(ctx, &v1.UpdateTaskRequest{Id: submit(t, team, draft), Changes: move}))
+	ok(k.RetryTask(ctx, &v1.RetryTaskRequest{Id: forged, Changes: move}))
 }
 
-func TestCopyOfArchivedTaskKeepsItsOwner(t *testing.T) {
-	beforeAndAfterLevel5(t, func(t *testing.T, k *keyedMaster) {
-		archiveDead(t, k.testMaster, "imports", true)
-		operator := k.dialWithTokenCert(k.createToken("operator", "operate:imports"))
-		id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "imports", OnSuccess: []*v1.TaskSpec{{Queue: "payroll"}}})
-		_, err := operator.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id})
-		if k.node.FeatureLevel() > 4 {
-			a := pullTask(t, k.testMaster, "importer", 1, "imports")
-			complete(t, k.testMaster, "importer", a.GetTask(), a.GetFence(), "")
-			_, err = operator.GetTask(t.Context(), &v1.GetTaskRequest{Id: listIDs(t, k.testMaster, "queue=payroll")[0]})
-		}
-		if errorReason(err) != reason.NoRight {
-			t.Error(invariant.Violation("S38", "got %v, want the callback closed to the operator", err))
-		}
-	})
+func TestRetriedArchivedTaskKeepsItsOwner(t *testing.T) {
+	k := startKeyedMaster(t)
+	archiveDead(t, k.testMaster, "imports", true)
+	operator := k.dialWithTokenCert(k.createToken("operator", "operate:imports"))
+	id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "imports", OnSuccess: []*v1.TaskSpec{{Queue: "payroll"}}})
+	if _, err := operator.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); err != nil {
+		t.Fatal(err)
+	}
+	a := pullTask(t, k.testMaster, "importer", 1, "imports")
+	complete(t, k.testMaster, "importer", a.GetTask(), a.GetFence(), "")
+	_, err := operator.GetTask(t.Context(), &v1.GetTaskRequest{Id: listIDs(t, k.testMaster, "queue=payroll")[0]})
+	if errorReason(err) != reason.NoRight {
+		t.Error(invariant.Violation("S38", "got %v, want the callback closed to the operator", err))
+	}
 }
 
 func TestRetryOfOutdatedArchivedVersionIsRejected(t *testing.T) {

@@ -5,15 +5,12 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -53,12 +50,6 @@ func (s *Server) ForgetRequests(ctx context.Context, req *taskraftv1.ForgetReque
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if len(req.GetBatchRequests())+len(req.GetBatchResults()) > 0 && !s.hasFeatureLevel(ctx, feature.Output) {
-		return nil, featureLevelError(feature.Output, "releasing batches")
-	}
-	if !s.hasFeatureLevel(ctx, feature.ForgetRequests) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "releasing request ids requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	cmd.Kind = &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{
 		RequestIds: req.GetRequestIds(), BatchRequests: req.GetBatchRequests(), BatchResults: req.GetBatchResults(),

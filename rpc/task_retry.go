@@ -102,14 +102,8 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 		return nil, err
 	}
 	numberRound(cmd.Call, round)
-	if req.GetFromStep() != "" && !s.hasFeatureLevel(ctx, feature.Workflows) {
-		return nil, featureLevelError(feature.Workflows, "a retry from a step")
-	}
 	if redoOf(req).All && !s.hasFeatureLevel(ctx, feature.ChosenSteps) {
 		return nil, featureLevelError(feature.ChosenSteps, "a retry from the start")
-	}
-	if change != nil && !s.hasFeatureLevel(ctx, feature.Updates) {
-		return nil, featureLevelError(feature.Updates, "a retry with changes")
 	}
 	erased := s.node.Erased().Count()
 	r, archived, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId())
@@ -119,12 +113,8 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 		}
 	}
 	switch {
-	case archived && !s.hasFeatureLevel(ctx, feature.Reloads):
-		return s.retryAsCopy(ctx, cmd, req, r)
 	case err != nil && !isTaskMissing(err): // a missing task is left for the state machine to report
 		return nil, err
-	case err == nil && req.Payload != nil && r.HasRestarted() && !s.hasFeatureLevel(ctx, feature.RestartPayloads):
-		return nil, featureLevelError(feature.RestartPayloads, "a new payload for a workflow that has restarted")
 	case err == nil && req.GetFromStep() != "" && !req.GetAtOnce():
 		if err := checkCompensatedSteps(r.Task, req.GetFromStep()); err != nil {
 			return nil, err
@@ -136,13 +126,11 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 		}
 	}
 	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
-	if s.hasFeatureLevel(ctx, feature.RetryDependents) {
-		retry.Dependents, retry.AtOnce = s.retriesDependents(ctx, req.Dependents), req.GetAtOnce()
-	}
+	retry.Dependents, retry.AtOnce = s.retriesDependents(ctx, req.Dependents), req.GetAtOnce()
 	if req.KeepSteps != nil && s.hasFeatureLevel(ctx, feature.ChosenSteps) {
 		retry.KeepSteps = req.KeepSteps
 	}
-	if err == nil && s.hasFeatureLevel(ctx, feature.Reloads) {
+	if err == nil {
 		if err := s.attachArchived(ctx, retry, r, archived, erased); err != nil {
 			return nil, err
 		}

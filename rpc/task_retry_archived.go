@@ -108,3 +108,7 @@ func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) erro
 		fmt.Sprintf("task %d is archived, and %s, so a retry may run an outdated payload: to accept that, retry it with at_once (--at-once)", t.ID, detail),
 		map[string]string{"id": strconv.FormatUint(t.ID, 10)})
 }
+
+// retryOfLabel marks a stored task as the copy of an archived one, which is how releases before feature
+// level 6 retried it. Its value is the id of the original task.
+const retryOfLabel = "retry_of"

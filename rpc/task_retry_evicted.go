@@ -159,7 +159,7 @@ func newArchivedMatch(t *fsm.Task) archivedMatch {
 // findEvicted returns the evicted matches of a filter, oldest first, and a warning about those that lack
 // their payloads.
 func (s *Server) findEvicted(ctx context.Context, f *taskFilter, start int64) (tasks []archivedMatch, warnings []string, err error) {
-	if (f.archived != nil && !*f.archived) || !s.hasFeatureLevel(ctx, feature.Reloads) {
+	if f.archived != nil && !*f.archived {
 		return nil, nil, nil
 	}
 	var withoutPayload int

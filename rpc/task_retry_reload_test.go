@@ -156,23 +156,15 @@ func TestRetryOfArchivedWorkflowNeedsFailedChild(t *testing.T) {
 }
 
 func TestArchivedLoopResumesFromLatestRestart(t *testing.T) {
-	for _, c := range []struct {
-		m    *testMaster
-		want string
-	}{{startUpgraded(t, 5), reason.NotChangeable}, {startMaster(t), ""}} {
-		archiveDead(t, c.m, "loops", true)
-		id := submit(t, c.m, &v1.TaskSpec{Queue: "loops", Payload: []byte("1")})
-		failAttempt(t, c.m, "loops", startAttempt(t, c.m, "loops", 1), &v1.Failure{Restart: &v1.Restart{Payload: []byte("2")}})
-		failAttempt(t, c.m, "loops", startAttempt(t, c.m, "loops", 2), &v1.Failure{Error: "broken", Permanent: true})
-		_, err := c.m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id})
-		if errorReason(err) != c.want {
-			t.Fatalf("got %v, want %q", err, c.want)
-		}
-		if err != nil {
-			_, err = c.m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, Payload: []byte("2")})
-		}
-		if a := startAttempt(t, c.m, "loops", 3); err != nil || string(a.GetPayload()) != "2" {
-			t.Error(invariant.Violation("S25", "it continues with %q: %v", a.GetPayload(), err))
-		}
+	m := startMaster(t)
+	archiveDead(t, m, "loops", true)
+	id := submit(t, m, &v1.TaskSpec{Queue: "loops", Payload: []byte("1")})
+	failAttempt(t, m, "loops", startAttempt(t, m, "loops", 1), &v1.Failure{Restart: &v1.Restart{Payload: []byte("2")}})
+	failAttempt(t, m, "loops", startAttempt(t, m, "loops", 2), &v1.Failure{Error: "broken", Permanent: true})
+	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); err != nil {
+		t.Fatal(err)
+	}
+	if a := startAttempt(t, m, "loops", 3); string(a.GetPayload()) != "2" {
+		t.Error(invariant.Violation("S25", "it continues with %q", a.GetPayload()))
 	}
 }

@@ -71,14 +71,3 @@ func TestRetryingTasksOfAnErrorNeedTheReadRole(t *testing.T) {
 		t.Errorf("a reader lists the error's retrying tasks: %v, %v; want one", list, err)
 	}
 }
-
-func TestReasonsBelowLevel7SelectTasksOnlyForReading(t *testing.T) {
-	m := startUpgraded(t, 6)
-	byError := submitRetryAndReminders(t, m)
-	counted, err := m.CancelTasks(t.Context(), &taskraftv1.CancelTasksRequest{Filter: byError, ValidateOnly: true})
-	if err != nil || counted.GetCount() != 1 {
-		t.Errorf("the dry run: %v, %v; want one task", counted, err)
-	}
-	_, err = m.CancelTasks(t.Context(), &taskraftv1.CancelTasksRequest{Filter: byError})
-	wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
-}

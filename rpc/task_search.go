@@ -11,7 +11,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/stateview"
@@ -214,8 +213,6 @@ func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter) (*fsmpb.
 		return nil, invalidFieldError("filter", "archived=true: leave it out, because a bulk retry covers the archived tasks within their retention period, and retry older ones by id")
 	case !f.needsScan():
 		return f.TaskFilter, nil
-	case !s.hasFeatureLevel(ctx, feature.Archive):
-		return nil, featureLevelError(feature.Archive, "a bulk operation with text= or unique=")
 	}
 	var ids []uint64
 	_, low, _, err := s.scanState(ctx, &taskSearch{filter: f}, math.MaxInt64, func(_ *waitExplainer, t *fsm.Task) bool {

@@ -66,12 +66,6 @@ func (s *Server) parseSignal(ctx context.Context, req signalRequest, kind *strin
 	switch err := v.err(); {
 	case err != nil:
 		return nil, nil, err
-	case !s.hasFeatureLevel(ctx, feature.Steps):
-		return nil, nil, featureLevelError(feature.Steps, "a signal")
-	case req.GetUniqueKey()+req.GetRequestId() != "" && !s.hasFeatureLevel(ctx, feature.Workflows):
-		return nil, nil, featureLevelError(feature.Workflows, "a signal's unique_key or request_id")
-	case start != nil && !s.hasFeatureLevel(ctx, feature.PendingSignals):
-		return nil, nil, featureLevelError(feature.PendingSignals, "signal-with-start")
 	}
 	// A Dead workflow keeps its key, or the next signal would start another one without its state.
 	if start != nil && req.GetStart().GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_UNSPECIFIED {

@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -25,8 +24,6 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 		v.add("steps", "got %d, want 1 to %d", n, fsm.MaxSlots)
 	}
 	c := &fsmpb.Checkpoint{Worker: req.GetWorkerId(), Boot: req.GetBootId()}
-	level := s.node.FeatureLevel()
-	failures, published := false, false
 	for i, step := range req.GetSteps() {
 		at := "steps[" + strconv.Itoa(i) + "]."
 		v.checkStepName(at+"name", step.GetName())
@@ -36,26 +33,15 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 			v.add(at+"index", "given without an error")
 		}
 		v.checkPublishFields(at, step)
-		published = published || step.GetPublish() > 0 || step.GetAnswers() != ""
-		failures = failures || step.GetError() != "" || step.GetConcurrentFailures() > 0
 		c.Items = append(c.Items, &fsmpb.StepDone{
 			Task: step.GetTask(), Fence: step.GetFence(), Name: step.GetName(), Result: step.GetResult(), ResultBlob: step.GetResultBlob(), ContentType: step.GetContentType(),
 			Error: fsm.Clip(step.GetError(), fsm.MaxError), Index: step.GetIndex(), ConcurrentFailures: step.GetConcurrentFailures(),
-			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(), Elapsed: parseStepElapsed(level, step.GetElapsed()),
-			Binding: step.GetBinding() && level >= feature.Verdicts,
+			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(), Elapsed: parseStepElapsed(step.GetElapsed()),
+			Binding: step.GetBinding(),
 		})
 	}
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.Steps) {
-		return nil, featureLevelError(feature.Steps, "a step")
-	}
-	if failures && !s.hasFeatureLevel(ctx, feature.Workflows) {
-		return nil, featureLevelError(feature.Workflows, "a step's retry policy")
-	}
-	if published && !s.hasFeatureLevel(ctx, feature.Values) {
-		return nil, featureLevelError(feature.Values, "a published value or an answer")
 	}
 	outcomes, pos, err := s.proposeCheckpoint(ctx, c)
 	if err != nil {

@@ -12,65 +12,55 @@ import (
 )
 
 // A replay is told which requests were answered and which were rejected. Those outcomes bind it
-// from level 7 on, until a retry from an earlier step releases them (S57).
+// until a retry from an earlier step releases them (S57).
 func TestAssignmentHasOutcomesOfRequests(t *testing.T) {
 	const answered, rejected, unknown = "REQUEST_ANSWERED", "REQUEST_REJECTED", "REQUEST_OUTCOME_UNSPECIFIED"
-	for level, want := range map[int][2][]string{
-		6: {{rejected + " false", answered + " false"}, {rejected + " false", answered + " false"}},
-		7: {{rejected + " true", answered + " true"}, {rejected + " true", unknown + " false"}},
-	} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			start := startMaster
-			if level == 6 {
-				start = func(t *testing.T) *testMaster { return startUpgraded(t, 6) }
-			}
-			m, ctx := start(t), t.Context()
-			check := func(_ any, err error) {
-				t.Helper()
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			id := submit(t, m, &taskraftv1.TaskSpec{Queue: "carts"})
-			for _, item := range []string{"piano", "tea"} {
-				check(m.SignalTask(ctx, &taskraftv1.SignalTaskRequest{Id: id, Name: "add", RequestId: item}))
-			}
-			polls := uint64(0)
-			startAttempt := func() (fence uint64, outcomes []string) {
-				polls++
-				resp, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{
-					WorkerId: "cart", BootId: "cart-boot", Queues: []*taskraftv1.QueueWeight{{Queue: "carts"}},
-					Max: 1, PollSeq: polls, Steps: true, Wait: durationpb.New(time.Minute),
-				})
-				check(resp, err)
-				a := resp.GetAssignments()[0]
-				for _, step := range a.GetSteps() {
-					if step.GetAnswered() {
-						outcomes = append(outcomes, fmt.Sprint(step.GetOutcome(), " ", step.GetOutcomeBinding()))
-					}
-				}
-				return a.GetFence(), outcomes
-			}
-			fail := func(fence uint64) {
-				failure := &taskraftv1.Failure{Task: id, Fence: fence, Error: "no", Permanent: true}
-				check(m.FailTask(ctx, &taskraftv1.FailTaskRequest{WorkerId: "cart", BootId: "cart-boot", Failure: failure}))
-			}
-
-			fence, _ := startAttempt()
-			check(m.RecordSteps(ctx, &taskraftv1.RecordStepsRequest{WorkerId: "cart", BootId: "cart-boot", Steps: []*taskraftv1.StepDone{
-				{Task: id, Fence: fence, Name: "add", Answers: "piano", Error: "not sold", Binding: true},
-				{Task: id, Fence: fence, Name: "reserve"},
-				{Task: id, Fence: fence, Name: "add", Answers: "tea", Binding: true},
-			}}))
-			for i, fromStep := range []string{"", "reserve"} {
-				fail(fence)
-				check(m.RetryTask(ctx, &taskraftv1.RetryTaskRequest{Id: id, FromStep: fromStep}))
-				var got []string
-				fence, got = startAttempt()
-				if !slices.Equal(got, want[i]) {
-					t.Errorf("after a retry from %q: got %q, want %q", fromStep, got, want[i])
-				}
-			}
+	want := [2][]string{{rejected + " true", answered + " true"}, {rejected + " true", unknown + " false"}}
+	m, ctx := startMaster(t), t.Context()
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "carts"})
+	for _, item := range []string{"piano", "tea"} {
+		check(m.SignalTask(ctx, &taskraftv1.SignalTaskRequest{Id: id, Name: "add", RequestId: item}))
+	}
+	polls := uint64(0)
+	startAttempt := func() (fence uint64, outcomes []string) {
+		polls++
+		resp, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{
+			WorkerId: "cart", BootId: "cart-boot", Queues: []*taskraftv1.QueueWeight{{Queue: "carts"}},
+			Max: 1, PollSeq: polls, Steps: true, Wait: durationpb.New(time.Minute),
 		})
+		check(resp, err)
+		a := resp.GetAssignments()[0]
+		for _, step := range a.GetSteps() {
+			if step.GetAnswered() {
+				outcomes = append(outcomes, fmt.Sprint(step.GetOutcome(), " ", step.GetOutcomeBinding()))
+			}
+		}
+		return a.GetFence(), outcomes
+	}
+	fail := func(fence uint64) {
+		failure := &taskraftv1.Failure{Task: id, Fence: fence, Error: "no", Permanent: true}
+		check(m.FailTask(ctx, &taskraftv1.FailTaskRequest{WorkerId: "cart", BootId: "cart-boot", Failure: failure}))
+	}
+
+	fence, _ := startAttempt()
+	check(m.RecordSteps(ctx, &taskraftv1.RecordStepsRequest{WorkerId: "cart", BootId: "cart-boot", Steps: []*taskraftv1.StepDone{
+		{Task: id, Fence: fence, Name: "add", Answers: "piano", Error: "not sold", Binding: true},
+		{Task: id, Fence: fence, Name: "reserve"},
+		{Task: id, Fence: fence, Name: "add", Answers: "tea", Binding: true},
+	}}))
+	for i, fromStep := range []string{"", "reserve"} {
+		fail(fence)
+		check(m.RetryTask(ctx, &taskraftv1.RetryTaskRequest{Id: id, FromStep: fromStep}))
+		var got []string
+		fence, got = startAttempt()
+		if !slices.Equal(got, want[i]) {
+			t.Errorf("after a retry from %q: got %q, want %q", fromStep, got, want[i])
+		}
 	}
 }

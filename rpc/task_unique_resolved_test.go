@@ -75,9 +75,3 @@ func TestDeletingDeadTaskFreesKey(t *testing.T) {
 		}
 	}
 }
-
-func TestUniqueUntilResolvedNeedsLevel7(t *testing.T) {
-	if _, err := deposit(t, startUpgraded(t, 6)); errorReason(err) != reason.LevelRefused {
-		t.Errorf("got %v, want LEVEL_REFUSED", err)
-	}
-}

@@ -28,9 +28,6 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.hasFeatureLevel(ctx, feature.Updates) {
-		return nil, featureLevelError(feature.Updates, "updating a task")
-	}
 	cmd.Kind = &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: []uint64{req.GetId()}, Change: change}}
 	_, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
@@ -52,9 +49,6 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.hasFeatureLevel(ctx, feature.Updates) {
-		return nil, featureLevelError(feature.Updates, "updating tasks")
-	}
 	r, err := s.startSweep(ctx, cmd, filter, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
@@ -71,9 +65,6 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.Updates) {
-		return nil, featureLevelError(feature.Updates, "a retry by filter")
 	}
 	unresolved := *filter
 	unresolved.TaskFilter = proto.CloneOf(filter.TaskFilter)
@@ -143,8 +134,6 @@ func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.
 		switch {
 		case !start.KeepStart:
 			out.Delay = new(int64(0))
-		case s.isBelowLevel(v, feature.KeptStarts):
-			v.add("changes.keep_start", "%s", featureLevelMessage(feature.KeptStarts, "keeping the start time"))
 		case s.isBelowLevel(v, feature.KeptTimes):
 			out.KeepStart = true
 		case proto.Size(out) == 0: // every retry keeps the start time, even that of a broadcast, which allows no change

@@ -16,7 +16,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -37,9 +36,6 @@ func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) 
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.hasFeatureLevel(ctx, feature.Values) {
-		return nil, featureLevelError(feature.Values, "a published value")
-	}
 	id := req.GetId()
 	if id == 0 {
 		var err error
@@ -56,9 +52,6 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	wait := v.parseWaitTimeout(req.GetTimeout(), defaultWait)
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.Values) {
-		return nil, featureLevelError(feature.Values, "asking a task")
 	}
 	req.RequestId = cmp.Or(req.GetRequestId(), newRequestID(req.GetCall()))
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}

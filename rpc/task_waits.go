@@ -37,12 +37,6 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.hasFeatureLevel(ctx, feature.Workflows) {
-		return nil, featureLevelError(feature.Workflows, "starting waits")
-	}
-	if slices.ContainsFunc(req.GetStart(), hasInputDigest) && !s.hasFeatureLevel(ctx, feature.InputDigests) {
-		clearChildInputDigests(start)
-	}
 	s.finalizeSpecs(fsmpb.ChildSpecs(start)...)
 	outcomes, pos, err := s.proposeCheckpoint(ctx, &fsmpb.Checkpoint{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(),
@@ -61,21 +55,10 @@ func isSuspension(f *taskraftv1.Failure) bool {
 }
 
 // parseAndAuthorizeSuspension validates and converts a report that suspends a task, for a worker
-// that has called this master (as opposed to a push worker, which the leader calls). It first finds
-// the feature level at which to parse the report. If the worker may not submit the report's child
-// tasks, it returns a permanent failure of the task instead.
+// that has called this master (as opposed to a push worker, which the leader calls). If the worker
+// may not submit the report's child tasks, it returns a permanent failure of the task instead.
 func (s *Server) parseAndAuthorizeSuspension(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
-	level := uint32(feature.Workflows)
-	if needsKeptHandlers(f) {
-		level = feature.KeptHandlers
-	}
-	if f.GetSuspend().GetHandler() != nil || hasInputDigest(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), hasInputDigest) {
-		level = max(feature.HandlerReports, feature.InputDigests)
-	}
-	for level > 1 && !s.hasFeatureLevel(ctx, uint16(level)) {
-		level--
-	}
-	item, err := s.parseSuspension(level, f)
+	item, err := s.parseSuspension(f)
 	if call := tokenCallFrom(ctx); call != nil && err == nil {
 		if err := checkSubmitRoles(call.Caller(), childSpecs(append(slices.Clip(f.GetSuspend().GetStart()), f.GetPark()))); err != nil {
 			return s.permanentFailure(f, s.toStatus(err))
@@ -87,18 +70,10 @@ func (s *Server) parseAndAuthorizeSuspension(ctx context.Context, f *taskraftv1.
 // parseSuspension validates and converts a report that suspends a task or restarts its handler.
 // Most invalid reports fail the attempt instead of returning an error, because on a stream an error
 // would make the worker reattach and send the same report forever.
-func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
+func (s *Server) parseSuspension(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	var v violations
 	item, p := new(fsmpb.Failure), f.GetPark()
 	switch {
-	case level < feature.Steps:
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.Steps, "a wait")})
-	case level < feature.Workflows && (f.GetSuspend() != nil || f.GetRestart() != nil || needsWorkflows(p)):
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
-	case level < feature.KeptHandlers && needsKeptHandlers(f):
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.KeptHandlers, "a kept handler, or a child task with a cancel signal,")})
-	case level < feature.HandlerReports && f.GetSuspend().GetHandler() != nil:
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.HandlerReports, "suspend.handler")})
 	case f.GetRestart() != nil:
 		item.Restart = s.parseRestart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:
@@ -115,9 +90,6 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	if err := v.err(); err != nil {
 		return s.permanentFailure(f, err)
 	}
-	if level < feature.InputDigests {
-		clearChildInputDigests(append(slices.Clip(item.GetSuspend().GetStart()), item.Park))
-	}
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
 	setCommandPrograms(item.Calls())
@@ -129,36 +101,11 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	return item, nil
 }
 
-// needsWorkflows reports whether p, a workflow's wait for a timer, signal or child task, uses an
-// option that requires feature level 4 (feature.Workflows).
-func needsWorkflows(p *taskraftv1.Park) bool {
-	return p.GetKind() > taskraftv1.StepKind_STEP_CALL || p.GetIndex()|p.GetLimit() != 0 || p.GetGroup() != "" || p.GetNoInherit() ||
-		p.GetCall().GetDeadline() != nil || p.GetCall().GetCompleteOutput()
-}
-
-// needsKeptHandlers reports whether a report that suspends a task requires feature level 5
-// (feature.KeptHandlers). It does if the worker keeps the task's handler alive during the
-// suspension, or if a child task is to get a signal instead of being cancelled.
-func needsKeptHandlers(f *taskraftv1.Failure) bool {
-	signals := func(p *taskraftv1.Park) bool { return p.GetCancelSignal() != "" }
-	return f.GetSuspend().GetKeep() != nil || signals(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), signals)
-}
-
-func hasInputDigest(p *taskraftv1.Park) bool { return p.GetInputDigest() != 0 }
-
-func clearChildInputDigests(waits []*fsmpb.Park) {
-	for _, p := range waits {
-		if p != nil {
-			p.InputDigest = 0
-		}
-	}
-}
-
 // suspensionDigest returns the digest of a report that suspends a task. The state machine stores it
 // for the attempt's fencing token, to tell a repeated report from a different one.
 //
-// For a report with a single wait, the digest must equal the one that masters below feature level 4
-// compute, because a worker may repeat its report to such a master.
+// For a report with a single wait, the digest must equal the one that the previous release computes,
+// because a worker may repeat its report during a rolling upgrade.
 func suspensionDigest(item *fsmpb.Failure, p *taskraftv1.Park) uint64 {
 	if out := item.Park; out != nil {
 		sum := digestParts([]byte("park"), []byte{byte(out.Kind)}, []byte(out.Name), strconv.AppendInt(nil, out.Patience, 10))

@@ -2,14 +2,12 @@ package rpc
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -170,9 +168,6 @@ func (s *Server) checkTokensSupported(ctx context.Context) error {
 		return statusError(codes.FailedPrecondition, reason.NoTokens,
 			"tokens require a cluster key, and the masters have none: create one with taskraft key new, and set --cluster-key-file", nil)
 	}
-	if !s.hasFeatureLevel(ctx, feature.Tokens) {
-		return statusError(codes.FailedPrecondition, reason.LevelRefused, "tokens require feature level 2: see taskraft cluster finalize", nil)
-	}
 	return nil
 }
 
@@ -192,11 +187,6 @@ func (s *Server) readToken(ctx context.Context, name string) (t *fsm.Token, err 
 
 // setToken proposes a new or changed token, and returns the token after the change.
 func (s *Server) setToken(ctx context.Context, set *fsmpb.SetToken) (*taskraftv1.Token, *taskraftv1.Position, error) {
-	may, _ := rights.Parse(set.GetRights())
-	newer := slices.IndexFunc(may, func(g rights.Grant) bool { return g.Role == rights.Signal || g.Role == rights.Backup })
-	if newer >= 0 && !s.hasFeatureLevel(ctx, feature.NarrowRoles) {
-		return nil, nil, featureLevelError(feature.NarrowRoles, "the role "+string(may[newer].Role))
-	}
 	return s.changeToken(ctx, set.GetName(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -91,7 +90,7 @@ func truncateToPage(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
 // CompleteTask reports that an attempt has succeeded.
 func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskRequest) (*taskraftv1.CompleteTaskResponse, error) {
 	item := new(fsmpb.Completion)
-	if err := s.parseCompletion(s.node.FeatureLevel, item, req.GetCompletion()); err != nil {
+	if err := s.parseCompletion(item, req.GetCompletion()); err != nil {
 		return nil, err
 	}
 	s.finalizeSpecs(item.FollowUp...)
@@ -106,18 +105,13 @@ func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskR
 
 // FailTask reports that an attempt has finished without success.
 func (s *Server) FailTask(ctx context.Context, req *taskraftv1.FailTaskRequest) (*taskraftv1.FailTaskResponse, error) {
-	end, err := s.parseFailureReport(ctx, req.GetFailure())
+	item, err := s.parseFailureReport(ctx, req.GetFailure())
 	if err != nil {
 		return nil, err
 	}
 	cmd := &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{
-		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Failure{end.failure},
+		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Failure{item},
 	}}}
-	if end.release != nil {
-		cmd.Kind = &fsmpb.Command_Release{Release: &fsmpb.Release{
-			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Handback{end.release},
-		}}
-	}
 	o, pos, err := s.proposeReport(ctx, req.GetWorkerId(), req.GetBootId(), cmd)
 	if err != nil {
 		return nil, err
@@ -190,7 +184,7 @@ var emptyResultDigest = digestParts(nil, nil)
 
 // parseCompletion validates a completion, and stores its log form and its digest in out, which must
 // be empty.
-func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *taskraftv1.Completion) error {
+func (s *Server) parseCompletion(out *fsmpb.Completion, c *taskraftv1.Completion) error {
 	if c == nil {
 		return invalidFieldError("completion", "missing")
 	}
@@ -218,7 +212,7 @@ func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *
 		out.ResultBlob, out.Attachments = c.GetResultBlob(), c.GetAttachments()
 		out.Digest ^= digestParts([]byte(out.ResultBlob), []byte(strings.Join(out.Attachments, " ")))
 	}
-	if len(c.GetSignals()) > 0 && level() >= feature.PendingSignals {
+	if len(c.GetSignals()) > 0 {
 		var v violations
 		out.Signals = v.parseReceivedSignals(c.GetSignals())
 		if v.err() != nil {

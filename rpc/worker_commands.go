@@ -4,27 +4,12 @@ import (
 	"encoding/json"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
 // maxProgramBytes limits the name of a program by which tasks are matched to workers.
 const maxProgramBytes = 4096
-
-// setProgramsIfSupported records in specs the programs that they run, if the feature level allows
-// it. A task is then assigned only to workers that can run its program.
-func (s *Server) setProgramsIfSupported(specs []*fsmpb.TaskSpec) {
-	for i, spec := range specs {
-		if spec.GetKind() != fsm.KindCommand && len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 {
-			continue
-		}
-		if s.node.FeatureLevel() >= feature.TaskMatching {
-			setCommandPrograms(specs[i:])
-		}
-		return
-	}
-}
 
 // checkNames validates the kinds or programs that a worker lists.
 func (v *violations) checkNames(field string, names []string, maxBytes int) []string {
@@ -38,9 +23,13 @@ func (v *violations) checkNames(field string, names []string, maxBytes int) []st
 	return names
 }
 
+// setCommandPrograms records in specs the programs that they run. A task is then assigned only to
+// workers that can run its program.
 func setCommandPrograms(specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
-		spec.Program = commandProgram(spec.GetKind(), spec.GetContentType(), spec.GetPayload())
+		if spec.GetKind() == fsm.KindCommand {
+			spec.Program = commandProgram(spec.GetKind(), spec.GetContentType(), spec.GetPayload())
+		}
 		setCommandPrograms(spec.GetOnSuccess())
 		setCommandPrograms(spec.GetOnDead())
 	}

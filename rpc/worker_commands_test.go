@@ -70,45 +70,6 @@ func TestCommandsGoOnlyToWorkersWithTheirProgram(t *testing.T) {
 	}
 }
 
-// A worker of an older version reports a failure for a task that it cannot run. That does not count
-// as a failure, and the task goes to another worker.
-func TestOldWorkerCannotRunFailureReleasesTask(t *testing.T) {
-	m := startMaster(t)
-	id := submit(t, m, &spec{Cmd: "ls", MaxAttempts: new(int32(1))})
-	a := pollWithKinds(t, m, "w1", 1, nil, nil)[0]
-	refuse := func() taskraftv1.Outcome {
-		t.Helper()
-		resp, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: "w1", BootId: "w1-boot", Failure: &taskraftv1.Failure{
-			Task: id, Fence: a.GetFence(), Error: `program "ls" is not allowed at this worker`, Permanent: true,
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return resp.GetOutcome()
-	}
-	if first, again := refuse(), refuse(); first != taskraftv1.Outcome_ACCEPTED || again != taskraftv1.Outcome_DUPLICATE {
-		t.Errorf("its report is answered %v, then %v", first, again)
-	}
-	resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id})
-	if err != nil {
-		t.Fatal(err)
-	}
-	x := resp.GetTask()
-	if x.GetState() != taskraftv1.TaskState_READY || x.GetFailures() != 0 || x.GetEnded()[0].GetCause() != "cannot_run" || x.GetWaitsForWorker() != "queue default, kind command, program ls" {
-		t.Errorf("the task is %v", x)
-	}
-	w, err := m.GetWorker(t.Context(), &taskraftv1.GetWorkerRequest{WorkerId: "w1"})
-	if err != nil || len(w.GetWorker().GetRefused()) != 1 || w.GetWorker().GetRefused()[0] != "command ls" {
-		t.Errorf("the worker is %v, %v", w, err)
-	}
-	if got := pollWithKinds(t, m, "w1", 2, nil, nil); len(got) != 0 {
-		t.Errorf("the same worker got it again: %v", got)
-	}
-	if got := pollWithKinds(t, m, "w2", 1, nil, nil); len(got) != 1 {
-		t.Errorf("another worker got %v", got)
-	}
-}
-
 // An unhealthy worker releases a task over a stream, and reports stuck slots.
 func TestUnwellReleaseAndStuckSlotsAreRecorded(t *testing.T) {
 	m := startMaster(t)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -29,9 +28,6 @@ func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandl
 	}
 	if err := v.err(); err != nil {
 		return nil, err
-	}
-	if !s.hasFeatureLevel(ctx, feature.HandlerReports) {
-		return nil, featureLevelError(feature.HandlerReports, "reporting handlers")
 	}
 	c := &fsmpb.Checkpoint{Worker: req.GetWorkerId(), Boot: req.GetBootId()}
 	for _, r := range req.GetReports() {

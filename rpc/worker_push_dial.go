@@ -19,7 +19,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
 	"github.com/taskraft/taskraft/internal/security/trust"
@@ -154,22 +153,16 @@ func (w *pushWorker) Do(ctx context.Context, from leader.PushCaller, boot string
 // parseReport converts a worker's report about t. An invalid report becomes a permanent failure,
 // because another attempt would report the same.
 func (w *pushWorker) parseReport(level uint32, t *fsm.Task, resp *taskraftv1.DoTaskResponse) (r leader.PushReport, err error) {
-	var end unsuccessfulReport
 	switch x := resp.GetReport().(type) {
 	case *taskraftv1.DoTaskResponse_Completion:
 		r.Done = new(fsmpb.Completion)
-		if err = w.converter.parseCompletion(func() uint32 { return level }, r.Done, x.Completion); err == nil {
-			err = checkFollowUpLevel(level, r.Done.FollowUp)
-		}
-		if err == nil && level >= feature.TaskMatching {
-			setCommandPrograms(r.Done.FollowUp)
-		}
+		err = w.converter.parseCompletion(r.Done, x.Completion)
+		setCommandPrograms(r.Done.FollowUp)
 	case *taskraftv1.DoTaskResponse_Failure:
-		end, err = w.converter.parseFailureAtFeatureLevel(level, t, x.Failure)
+		r.Failed, err = w.converter.parseFailureOrSuspension(x.Failure)
 	default:
-		end, err = w.converter.parseReleaseAtFeatureLevel(level, t, resp.GetRelease())
+		r.Back = parseRelease(t, resp.GetRelease())
 	}
-	r.Failed, r.Back = end.failure, end.release
 	if err == nil {
 		err = checkPushReportLevel(level, r)
 	}

@@ -61,7 +61,7 @@ func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRe
 	r := new(workerReports)
 	for _, c := range req.GetCompletions() {
 		item := new(fsmpb.Completion)
-		err := s.parseCompletion(s.node.FeatureLevel, item, c)
+		err := s.parseCompletion(item, c)
 		if err == nil {
 			err = s.authorizeFollowUps(ctx, c)
 		}
@@ -70,7 +70,7 @@ func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRe
 			if err != nil {
 				return nil, err
 			}
-			r.addUnsuccessful(c.GetTask(), c.GetFence(), unsuccessfulReport{failure: failed})
+			r.addFailure(c.GetTask(), c.GetFence(), failed)
 			continue
 		}
 		if err != nil {
@@ -81,18 +81,15 @@ func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRe
 		r.completions = append(r.completions, item)
 	}
 	for _, f := range req.GetFailures() {
-		end, err := s.parseFailureReport(ctx, f)
+		failed, err := s.parseFailureReport(ctx, f)
 		if err != nil {
 			return nil, err
 		}
-		r.addUnsuccessful(f.GetTask(), f.GetFence(), end)
+		r.addFailure(f.GetTask(), f.GetFence(), failed)
 	}
 	for _, h := range req.GetReleases() {
-		end, err := s.parseReleaseReport(ctx, h)
-		if err != nil {
-			return nil, err
-		}
-		r.addUnsuccessful(h.GetTask(), h.GetFence(), end)
+		r.addOutcomeSlot(2, h.GetTask(), h.GetFence())
+		r.releases = append(r.releases, s.parseReleaseReport(ctx, h))
 	}
 	return r, nil
 }
@@ -105,14 +102,9 @@ func (r *workerReports) addOutcomeSlot(list int, task, fence uint64) {
 	r.outcomes = append(r.outcomes, &taskraftv1.OutcomeReply{Task: task, Fence: fence})
 }
 
-func (r *workerReports) addUnsuccessful(task, fence uint64, end unsuccessfulReport) {
-	if end.release != nil {
-		r.addOutcomeSlot(2, task, fence)
-		r.releases = append(r.releases, end.release)
-		return
-	}
+func (r *workerReports) addFailure(task, fence uint64, failed *fsmpb.Failure) {
 	r.addOutcomeSlot(1, task, fence)
-	r.failures = append(r.failures, end.failure)
+	r.failures = append(r.failures, failed)
 }
 
 // commands returns up to three commands: one each for the completions, the failures and the

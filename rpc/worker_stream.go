@@ -165,7 +165,7 @@ func (s *Server) submitReports(ctx context.Context, m *taskraftv1.WorkerMessage,
 	completions := make([]*fsmpb.Completion, 0, len(all))
 	failures := make([]*fsmpb.Failure, 0, len(m.GetFailures()))
 	for i, c := range m.GetCompletions() {
-		err := s.parseCompletion(s.node.FeatureLevel, &all[i], c)
+		err := s.parseCompletion(&all[i], c)
 		if err == nil {
 			err = s.authorizeFollowUps(ctx, c)
 		}
@@ -183,24 +183,15 @@ func (s *Server) submitReports(ctx context.Context, m *taskraftv1.WorkerMessage,
 		completions = append(completions, &all[i])
 	}
 	releases := make([]*fsmpb.Handback, 0, len(m.GetReleases()))
-	add := func(end unsuccessfulReport, err error) error {
-		if end.failure != nil {
-			failures = append(failures, end.failure)
-		}
-		if end.release != nil {
-			releases = append(releases, end.release)
-		}
-		return err
-	}
 	for _, f := range m.GetFailures() {
-		if err := add(s.parseFailureReport(ctx, f)); err != nil {
+		failed, err := s.parseFailureReport(ctx, f)
+		if err != nil {
 			return err
 		}
+		failures = append(failures, failed)
 	}
 	for _, r := range m.GetReleases() {
-		if err := add(s.parseReleaseReport(ctx, r)); err != nil {
-			return err
-		}
+		releases = append(releases, s.parseReleaseReport(ctx, r))
 	}
 	if err := ws.Report(ctx, completions, failures, releases); err != nil {
 		return s.toStatus(err)

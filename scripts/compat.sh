@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # compat.sh proto|go|python|typescript|names: compares a public API with that of the newest release,
-# or with TIER=all of every release, and fails on a change that would break a program written against it,
+# and fails on a change that would break a program written against it,
 # unless scripts/api-breaks.txt lists that change.
 # It needs the tools of scripts/install-tools.sh lint.
 set -euo pipefail
@@ -19,7 +19,6 @@ proto() {
 	for entry in proto:PACKAGE fsm/fsmpb:WIRE; do
 		dir=${entry%:*}
 		released=$1/$dir
-		[[ -d $released ]] || released=$1/rpc/taskraftv1 # where the first releases have the API's files
 		config="{\"version\": \"v2\", \"breaking\": {\"use\": [\"${entry#*:}\"]}}"
 		buf build "$released" -o "$scratch/released.binpb" || return
 		(cd "$dir" && buf breaking --against "$scratch/released.binpb" --config "$config") || status=1
@@ -49,7 +48,7 @@ python() { [[ ! -d $1/sdk/python ]] || .tools/venv/bin/python -B tools/lint/comp
 typescript() { [[ ! -d $1/sdk/typescript ]] || node tools/lint/compat.mjs "$1/sdk/typescript" sdk/typescript; }
 
 # Routes, commands with their flags, settings, environment variables, metrics, and reasons with their codes.
-# The reference pages are generated from the code. The first two releases have only the routes.
+# The reference pages are generated from the code.
 names() {
 	local gone
 	gone=$(comm -23 <(names_in "$1" | sort -u) <(names_in . | sort -u))
@@ -61,9 +60,7 @@ names() {
 
 names_in() {
 	local pages=$1/docs/reference routes=$1/server/web/routes.yaml
-	[[ -e $routes ]] || routes=$1/web/routes.yaml # where the first six releases have it
 	awk '/selector:/ { rpc = $NF } /^[ -]*(get|post|put|patch|delete|body|response_body):/ { print rpc, $(NF - 1), $NF }' "$routes"
-	[[ -d $pages ]] || return 0
 	awk -F ' [|] ' '
 		/^#+ taskraft/ { sub(/^#+ /, ""); print command = $0 }
 		/^([|] `-|.Common flags)/ { for (s = $1; match(s, /`--?[a-zA-Z0-9-]+/); s = substr(s, RSTART + RLENGTH)) print command, substr(s, RSTART + 1, RLENGTH - 1) }
@@ -81,7 +78,7 @@ unintended() { grep -vFf <(sed -n "s/^$api: //p" scripts/api-breaks.txt) "$1"; }
 	exit 2
 }
 status=0
-for commit in $(scripts/released.sh --tier); do
+for commit in $(scripts/released.sh --previous); do
 	tree=$(scripts/released.sh --tree "$commit")
 	"$api" "$tree" >"$scratch/report" && continue
 	# A check that fails without a report has not run.

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# released.sh: the released versions, whose APIs, workers and data must keep working with every later
-# version. scripts/releases.txt lists them, and scripts/freeze.sh adds one. They come from this
+# released.sh: the released versions, whose data must open in every later version. The APIs and workers of
+# the newest must keep working too. scripts/releases.txt lists them, and scripts/freeze.sh adds one. They come from this
 # repository's history, which a shallow clone lacks.
 #
 #   released.sh --list         prints the released commits that this clone has, oldest first, and
 #                              reports the others as skipped
-#   released.sh --tier         prints the newest of those, or with TIER=all every one
+#   released.sh --previous     prints the newest of those
 #   released.sh --tree COMMIT  unpacks its files under .tools/released, and prints the directory
 #   released.sh FILE [COMMIT]  builds its binary into FILE (default: of the oldest release)
 set -euo pipefail
@@ -29,9 +29,9 @@ tree() {
 	echo "$dir"
 }
 
-case ${1:?give --list, --tier, --tree COMMIT, or the name of the binary to build} in
+case ${1:?give --list, --previous, --tree COMMIT, or the name of the binary to build} in
 --list) for commit in "${releases[@]}"; do ! present "$commit" || echo "$commit"; done ;;
---tier) scripts/released.sh --list | if [[ ${TIER:-} == all ]]; then cat; else tail -n 1; fi ;;
+--previous) scripts/released.sh --list | tail -n 1 ;;
 --tree) tree "$2" ;;
 *)
 	commit=${2:-${releases[0]}}

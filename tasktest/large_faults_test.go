@@ -3,8 +3,6 @@ package tasktest_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -32,27 +30,6 @@ func wantReason(t *testing.T, err error, want string) {
 	t.Helper()
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != want {
 		t.Errorf("got %v, want %s", err, want)
-	}
-}
-
-func TestLargeValuesFailBelowTheirFeatureLevel(t *testing.T) {
-	m := tasktest.Start(t)
-	older := observeUnaryCalls(func(reply any, _ error) {
-		if s, ok := reply.(*taskraftv1.GetStatusResponse); ok {
-			s.Blobs = nil
-		}
-	})
-	m.Work(worker.Config{DialOptions: older, Default: func(context.Context, *worker.Task) (worker.Result, error) {
-		return worker.Result{Data: patternBytes(minLargeBytes)}, nil
-	}})
-	c, err := client.New(client.Config{Masters: m.Addrs(), DialOptions: older})
-	noError(t, err)
-	defer c.Close()
-	for size, limit := range map[int]string{0: "65536", 5 << 20: "1048576"} {
-		_, err := c.SubmitAsync(t.Context(), client.Task{Payload: patternBytes(size)}).Result()
-		if want := limit + ": up to 16 MiB needs feature level 5"; !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
 	}
 }
 

@@ -24,7 +24,7 @@ func (t *attemptTable) logFailure(a *attempt, r report) {
 		t.warnAboutSnoozeLoop(a, f.GetRetryAfter().AsDuration())
 		return
 	}
-	suspended := f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
+	suspended := f.GetSuspend() != nil || f.GetRestart() != nil
 	stopCause := a.ctx.cancelCause()
 	if suspended || stopCause == ErrCancelled || errors.Is(stopCause, ErrLost) {
 		return

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -139,7 +137,7 @@ func (w *worker) writeOutput(ctx context.Context, chunks []*taskraftv1.OutputChu
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).WriteOutput(ctx, req)
 		return err
 	})
-	if err != nil && ctx.Err() == nil && status.Code(err) != codes.Unimplemented { // older masters store no output
+	if err != nil && ctx.Err() == nil {
 		w.log.Warn("output was rejected", "worker", w.cfg.ID, "err", leaderconn.WrapAuthError(err))
 	}
 	w.table.output.observeLeaderTerm(resp.GetPosition().GetClusterId(), resp.GetPosition().GetTerm())

@@ -43,8 +43,7 @@ func (e elsewhereError) Unwrap() error { return e.error }
 // Elsewhere wraps an error that may be caused by this worker's machine, such as a missing mount.
 // Retries of the task then avoid this worker as long as another worker could run them. If the error
 // is also [Permanent], the task moves to another worker without using an attempt, and becomes DEAD
-// only when no such worker remains. Elsewhere has no effect below feature level 5. The attempt fails
-// even if err is nil.
+// only when no such worker remains. The attempt fails even if err is nil.
 func Elsewhere(err error) error {
 	return elsewhereError{ensureError(err, "Elsewhere")}
 }
@@ -94,32 +93,4 @@ func releaseReason(err error) taskraftv1.HandbackReason {
 		return taskraftv1.HandbackReason_UNWELL
 	}
 	return taskraftv1.HandbackReason_HANDBACK_REASON_UNSPECIFIED
-}
-
-// maxCannotRunTasks bounds the size of attemptTable.cannotRun.
-const maxCannotRunTasks = 1000
-
-// recordCannotRun records that a task is being released because this worker cannot run it. It
-// returns false if the masters are known to ignore release reasons. The caller must then fail the
-// attempt, because the masters would reassign a released task to this worker in an endless loop.
-func (t *attemptTable) recordCannotRun(task uint64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.reasonsIgnored {
-		return false
-	}
-	if t.cannotRun == nil || len(t.cannotRun) == maxCannotRunTasks {
-		t.cannotRun = make(map[uint64]struct{})
-	}
-	t.cannotRun[task] = struct{}{}
-	return true
-}
-
-// detectIgnoredReasons is called for each assigned task. If this worker has released the task with
-// CANNOT_RUN before, it concludes that the masters are of an earlier version that ignores release
-// reasons. The caller must hold t.mu.
-func (t *attemptTable) detectIgnoredReasons(task uint64) {
-	if _, ok := t.cannotRun[task]; ok {
-		t.reasonsIgnored, t.cannotRun = true, nil
-	}
 }

@@ -14,6 +14,9 @@ import (
 // CannotRunUntil.
 const repairCheckInterval = time.Second
 
+// maxRepairChecks bounds the size of repairChecks.checks.
+const maxRepairChecks = 1000
+
 // repairChecks holds the functions that handlers have passed to CannotRunUntil, which report
 // whether the worker can run a task again. A function is held until the worker reconnects, because
 // the masters withhold similar tasks until then. repairChecks is guarded by attemptTable.mu.
@@ -39,7 +42,7 @@ func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	// There are too many functions to poll. Add one that always reports a repair, so that the
 	// worker reconnects, which clears the map. A cause that persists is reported again by the next
 	// task that hits it.
-	if len(t.repairs.checks) >= maxCannotRunTasks {
+	if len(t.repairs.checks) >= maxRepairChecks {
 		t.repairs.checks[fence] = func() bool { return true }
 		return
 	}

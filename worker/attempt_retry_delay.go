@@ -86,8 +86,7 @@ func SnoozeHeader(value string) error { return Snooze(headerDelay(value)) }
 
 // HoldQueue is like [Snooze], but no other task of the queue starts during d either, on any worker.
 // Return it when a provider that all tasks of the queue call responds with 429. Running tasks
-// continue. The hold lasts an hour at most, and never shortens an earlier one. In a cluster below
-// feature level 7, only the task itself waits.
+// continue. The hold lasts an hour at most, and never shortens an earlier one.
 func HoldQueue(d time.Duration) error {
 	return snoozeError{retryafter.Clamp(d), taskraftv1.HoldScope_HOLD_QUEUE}
 }

@@ -28,8 +28,8 @@ type blobStore interface {
 var errBlobStorageFull = errors.New("the cluster has no room for a large value")
 
 // HasLargeValues reports whether the handler that owns ctx can return results and step results of
-// up to 16 MiB. Large values require feature level 5, and a push worker must also be able to reach
-// the masters. HasLargeValues returns false outside a handler.
+// up to 16 MiB. A push worker needs to reach
+// the masters for that. HasLargeValues returns false outside a handler.
 func HasLargeValues(ctx context.Context) bool {
 	if attemptFrom(ctx) == nil {
 		return false

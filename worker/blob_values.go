@@ -9,16 +9,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// Once a history holds more than largeHistoryBytes inline, step results larger than
-// largeHistoryMaxInlineBytes are uploaded as blobs too. This applies only below feature level 6.
-// From that level on, the masters bundle small results themselves.
-const largeHistoryBytes, largeHistoryMaxInlineBytes = 1 << 20, 1 << 10
 
 // reserveTimeout is how long ReserveResult retries a rejected upload.
 const reserveTimeout = 5 * time.Second
@@ -89,7 +83,9 @@ func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (
 		if limits, err = blobLimits(ctx); limits != nil || err != nil {
 			return limits, err
 		}
-		err = blobcall.CheckInline(v.Data, maxInline)
+		if len(v.Data) > maxInline {
+			err = fmt.Errorf("got %d bytes, want at most %d: a push worker must reach the masters to send larger values", len(v.Data), maxInline)
+		}
 	}
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("%s: %w", name, err))
@@ -100,8 +96,7 @@ func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (
 // uploadStepIfLarge uploads a large step result as a blob, and replaces the result in step with the
 // reference.
 func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDone) error {
-	size := len(step.GetResult())
-	if size <= maxInlineStepBytes && (size <= largeHistoryMaxInlineBytes || !h.needsLowerInlineLimit(ctx)) {
+	if len(step.GetResult()) <= maxInlineStepBytes {
 		return nil
 	}
 	name := fmt.Sprintf("result of step %q", step.GetName())
@@ -111,15 +106,6 @@ func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDo
 		step.Result = nil
 	}
 	return err
-}
-
-// needsLowerInlineLimit reports whether the history is so large that medium-sized step results should
-// be blobs too. See largeHistoryBytes.
-func (h *history) needsLowerInlineLimit(ctx context.Context) bool {
-	h.mu.Lock()
-	bytes := h.size.bytes
-	h.mu.Unlock()
-	return bytes > largeHistoryBytes && recorderFrom(ctx).recentLevel() < feature.LongHistories
 }
 
 // checkCall validates the spec of a child task or a restart, and reports whether its payload has to

@@ -157,9 +157,8 @@ type Config struct {
 	Probe *Probe `json:"-"`
 
 	// MaxResult should match the masters' --max-result, and is at most 1 MiB. Zero means their
-	// default of 64 KiB. Below feature level 5, a larger result makes its task DEAD. From that
-	// level on, results can have up to 16 MiB, and you need to set MaxResult only if the masters'
-	// limit is below the default.
+	// default of 64 KiB. Results can have up to 16 MiB in any case, so you need to set MaxResult
+	// only if the masters' limit is below the default.
 	MaxResult int
 
 	// OnOutcome is called, one call at a time, for every report that a master has responded to. It

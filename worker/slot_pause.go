@@ -3,8 +3,6 @@ package worker
 import (
 	"math/rand/v2"
 	"time"
-
-	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // An unhealthy worker pauses, which means that it takes no tasks. The first pause lasts minPause,
@@ -80,10 +78,6 @@ func (w *worker) updateHealth(a *attempt, r report) report {
 			w.log.Warn("the worker is temporarily unhealthy and has stopped taking tasks", "worker", w.cfg.ID, "task", a.task.ID, "dur", d, "err", r.pauseReason)
 		} else if d > 0 {
 			w.log.Debug("the worker is still unhealthy", "worker", w.cfg.ID, "task", a.task.ID, "dur", d, "err", r.pauseReason)
-		}
-	case r.release.GetReason() == taskraftv1.HandbackReason_CANNOT_RUN:
-		if !w.table.recordCannotRun(a.task.ID) {
-			return report{fail: &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Error: r.release.GetDetail()}}
 		}
 	}
 	if r.complete != nil && w.table.nextPause.Load() != 0 {

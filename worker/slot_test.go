@@ -266,24 +266,3 @@ func TestUnwellWorkerPauses(t *testing.T) {
 		pause(time.Second)
 	})
 }
-
-// Masters that ignore the reason of a release reassign the task immediately. From then on,
-// CannotRun fails the attempt instead, until the worker attaches again.
-func TestCannotRunFailsIfMastersIgnoreReason(t *testing.T) {
-	withSlotFixture(t, 1, func(r *slotFixture) {
-		refused := func(id uint64) sentReport {
-			return sentReport{Task: id, Verb: VerbRelease, Text: "no such program", Hints: "CANNOT_RUN"}
-		}
-		for _, id := range []uint64{1, 2} {
-			r.assign(id, "cannot", time.Minute, 0)
-			r.wantReports(refused(id))
-		}
-		for _, id := range []uint64{1, 3} {
-			r.assign(id, "cannot", time.Minute, 0)
-			r.wantReports(sentReport{Task: id, Verb: VerbFail, Text: "no such program"})
-		}
-		r.table.prepareAttach()
-		r.assign(1, "cannot", time.Minute, 0)
-		r.wantReports(refused(1))
-	})
-}

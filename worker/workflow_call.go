@@ -2,11 +2,9 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -37,10 +35,10 @@ func StartTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) *Future
 // concurrently, and 0 means no limit. The calls are named name/0, name/1 and so on. The calling
 // task is woken only when all of the children have finished, so wait for the futures with [All].
 //
-// From feature level 6, a replay may pass the tasks in a different order, because results are
-// matched to tasks by kind and payload. Definition.FanOut in package task is the typed form.
+// A replay may pass the tasks in a different order, because results are matched to tasks by kind
+// and payload. Definition.FanOut in package task is the typed form.
 func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, limit int) []*Future[Result] {
-	err := requireWorkflows(ctx, "a fan-out")
+	_, err := ensureHistory(ctx)
 	if err == nil && limit < 0 {
 		err = Permanent(fmt.Errorf("the limit of fan-out %q is %d, want 0 or more", name, limit))
 	}
@@ -68,7 +66,7 @@ type cancelSignalKey struct{}
 
 // WithCancelSignal returns a copy of ctx that gives child tasks a chance to clean up. If the
 // calling task finishes first or cancels the call, a child that has already started receives the
-// signal called name instead of being cancelled. WithCancelSignal requires feature level 5.
+// signal called name instead of being cancelled.
 func WithCancelSignal(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, cancelSignalKey{}, name)
 }
@@ -130,7 +128,7 @@ func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	p.Kind, p.NoInherit = taskraftv1.StepKind_STEP_CALL, ctx.Value(noInheritKey{}) != nil
 	p.CancelSignal, _ = ctx.Value(cancelSignalKey{}).(string)
 	if p.CancelSignal != "" {
-		if err := errors.Join(checkStepName(p.CancelSignal), requireLevel(ctx, feature.PendingSignals, "a cancel signal")); err != nil {
+		if err := checkStepName(p.CancelSignal); err != nil {
 			return err
 		}
 	}

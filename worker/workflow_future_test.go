@@ -10,10 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/task"
 	"github.com/taskraft/taskraft/tasktest"
 	"github.com/taskraft/taskraft/worker"
@@ -94,27 +91,6 @@ func TestFutures(t *testing.T) {
 				t.Errorf("got %q, %v, want %q", got, err, c.want)
 			}
 		})
-	}
-}
-
-// Before an upgrade is finalized, a retry could continue a saga after its compensations.
-func TestSagaNeedsItsLevelBeforeAnyStep(t *testing.T) {
-	m := tasktest.Start(t)
-	unfinalized := grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		err := call(ctx, method, req, reply, cc, opts...)
-		if status, ok := reply.(*taskraftv1.GetStatusResponse); ok {
-			status.FeatureLevel = 3
-		}
-		return err
-	})
-	trip := task.Define[string, string]("trip")
-	m.Work(worker.Config{DialOptions: []grpc.DialOption{unfinalized}, Handlers: task.Handlers(task.Workflow(trip, func(ctx context.Context, _ string) (_ string, err error) {
-		ctx, saga := worker.NewSaga(ctx, "trip")
-		defer func() { err = saga.Finish(err) }()
-		return worker.Step(ctx, "charge", func(context.Context) (string, error) { t.Error("the card was charged"); return "", nil })
-	}))})
-	if _, err := trip.Run(t.Context(), m.Client(), "lisbon"); err == nil || !strings.Contains(err.Error(), "a saga needs feature level 4") {
-		t.Errorf("got %v, want the level", err)
 	}
 }
 

@@ -5,19 +5,15 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Limits on the number and size of the steps in a task's history. The first two apply below feature
-// level 4, and the others from that level on.
+// Limits on the number and size of the steps in a task's history.
 const (
-	maxStepsBelowLevel4     = 1000
-	maxStepBytesBelowLevel4 = 1 << 20
-	maxSteps                = 20_000
-	maxStepBytes            = 2 << 20
-	maxStepBlobBytes        = 64 << 20
+	maxSteps         = 20_000
+	maxStepBytes     = 2 << 20
+	maxStepBlobBytes = 64 << 20
 )
 
 // historySize measures the steps of a history for the history's limits.
@@ -51,30 +47,17 @@ func (z *historySize) add(s *taskraftv1.Step) {
 	}
 }
 
-// exceededLimit checks a history against the limits of the given feature level. z is the history's
-// size, and count is its number of steps. It returns a description of the limit that is exceeded,
-// or "" if there is none.
-func (z historySize) exceededLimit(count int, level uint32) string {
-	maxCount, maxBytes := maxSteps, maxStepBytes
-	bytes := z.bytes
-	results := z.blobBytes
-	counted := "results"
-	switch {
-	case level < feature.Workflows:
-		maxCount, maxBytes = maxStepsBelowLevel4, maxStepBytesBelowLevel4
-	case level >= feature.LongHistories:
-		count -= z.earlySignalCount
-		bytes -= z.earlySignalBytes + z.resultBytes
-		// As at lower feature levels, a task may have maxStepBytes of inline results in addition to
-		// its blobs. Only the excess counts against the limit for blobs.
-		results += max(z.resultBytes-maxStepBytes, 0)
-		counted = "names, errors and signals"
-	}
+// exceededLimit checks a history against the limits. z is the history's size, and count is its number of
+// steps. It returns a description of the limit that is exceeded, or "" if there is none.
+func (z historySize) exceededLimit(count int) string {
+	// A task may have maxStepBytes of inline results in addition to its blobs. Only the excess counts
+	// against the limit for blobs.
+	results := z.blobBytes + max(z.resultBytes-maxStepBytes, 0)
 	switch {
 	case results >= maxStepBlobBytes:
 		return fmt.Sprintf("%d MiB of results", maxStepBlobBytes>>20)
-	case count > maxCount || bytes >= maxBytes:
-		return fmt.Sprintf("%d steps and %d MiB of %s", maxCount, maxBytes>>20, counted)
+	case count-z.earlySignalCount > maxSteps || z.bytes-z.earlySignalBytes-z.resultBytes >= maxStepBytes:
+		return fmt.Sprintf("%d steps and %d MiB of names, errors and signals", maxSteps, maxStepBytes>>20)
 	}
 	return ""
 }
@@ -91,28 +74,12 @@ func (h *history) reserveSteps(ctx context.Context, name string, n int) error {
 		return nil
 	}
 	h.warnIfNearlyFull(ctx)
-	err := checkHistoryLimits(ctx, name, count, size)
-	if err != nil {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.stepCount -= n
-	}
-	return err
-}
-
-// checkHistoryLimits returns a permanent error if a history of count steps and this size exceeds
-// the limits. It queries the cluster's feature level only if the limits of the cached level are
-// exceeded.
-func checkHistoryLimits(ctx context.Context, name string, count int, size historySize) error {
-	r := recorderFrom(ctx)
-	if size.exceededLimit(count, r.level.Load()) == "" {
+	limit := size.exceededLimit(count)
+	if limit == "" {
 		return nil
 	}
-	if _, err := r.hasFeatureLevel(ctx, feature.LongHistories); err != nil {
-		return err
-	}
-	if limit := size.exceededLimit(count, r.level.Load()); limit != "" {
-		return Permanent(fmt.Errorf("step %q was not started: a task can have %s; continue with a restart", name, limit))
-	}
-	return nil
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.stepCount -= n
+	return Permanent(fmt.Errorf("step %q was not started: a task can have %s; continue with a restart", name, limit))
 }

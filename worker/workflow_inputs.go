@@ -33,8 +33,8 @@ type Input struct {
 // Definition.Inputs in package task is the typed form.
 func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
-		if err := requireWorkflows(ctx, "reading a task's inputs"); err != nil {
-			yield(Input{}, filterError(ctx, err))
+		if attemptFrom(ctx) == nil {
+			yield(Input{}, errNoHandler)
 			return
 		}
 		for raw, err := range listInputs(ctx, nil) {

@@ -33,8 +33,7 @@ type stepRecorder struct {
 	replay    *replayEnv // nil except in a Replay
 
 	level                 atomic.Uint32             // the highest feature level that the cluster is known to have
-	featureLevelFetchTime atomic.Pointer[time.Time] // when recentLevel last asked the masters for the feature level
-	warnedAboutHolds      atomic.Bool
+	featureLevelFetchTime atomic.Pointer[time.Time] // when hadFeatureLevel last asked the masters for the feature level
 
 	mu      sync.Mutex
 	queue   []*pendingStep

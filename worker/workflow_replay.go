@@ -74,7 +74,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	workerCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	recorder := &stepRecorder{w: w, workerCtx: workerCtx, graceCtx: workerCtx, masters: masters, replay: masters}
-	recorder.level.Store(feature.Verdicts)
+	recorder.level.Store(feature.Floor)
 	base := context.WithValue(workerCtx, stepRecorderKey{}, recorder)
 	w.table = newAttemptTable(base, w.cfg.ID, 1, w.execute)
 	a := w.table.newAttempt(assignment, time.Now())

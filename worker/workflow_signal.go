@@ -51,7 +51,7 @@ func NextSignal[T any](ctx context.Context, name string, timeout time.Duration) 
 func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejectInvalid bool) *Future[*taskraftv1.Step] {
 	h, err := ensureHistory(ctx)
 	if err == nil {
-		err = errors.Join(checkStepName(name), checkWaitDuration(ctx, name, timeout))
+		err = errors.Join(checkStepName(name), checkWaitDuration(name, timeout))
 	}
 	if err != nil {
 		return FailedFuture[*taskraftv1.Step](err)

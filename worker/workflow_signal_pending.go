@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -14,15 +13,11 @@ import (
 // returning, and wait for the signal if it returns false.
 //
 // After MayFinish has returned true, the task succeeds only if no further signal of that name
-// arrives first. If one does, the handler runs again, and MayFinish returns false. MayFinish
-// requires feature level 5.
+// arrives first. If one does, the handler runs again, and MayFinish returns false.
 func MayFinish(ctx context.Context, name string) (bool, error) {
 	h, err := ensureHistory(ctx)
 	if err == nil {
 		err = checkStepName(name)
-	}
-	if err == nil {
-		err = requireLevel(ctx, feature.PendingSignals, "MayFinish")
 	}
 	if err != nil {
 		return false, filterError(ctx, err)

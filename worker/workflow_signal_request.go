@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -31,11 +30,10 @@ func NextRequest[In, Out any](ctx context.Context, name string, timeout time.Dur
 
 // Answer sends value, encoded as JSON, to the sender of the request. Only the first answer or
 // rejection counts, so repeating the call in a replay has no effect. The handler must return any
-// error. Answer requires feature level 6.
+// error.
 //
-// A replay must not answer a request that was rejected, or the reverse. From feature level 7, that
-// makes the task DEAD unless another worker can run it. Use [Request.Validate] for rules that can
-// change.
+// A replay must not answer a request that was rejected, or the reverse. That makes the task DEAD
+// unless another worker can run it. Use [Request.Validate] for rules that can change.
 func (r Request[In, Out]) Answer(ctx context.Context, value Out) error {
 	return reply(ctx, r.step, requestAnswered, func(answer *taskraftv1.StepDone) error {
 		if err := encodeValue(ctx, answer, value); err != nil {
@@ -97,7 +95,7 @@ func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.Req
 			return cause
 		}
 		inStep := ctx.Value(stepNameKey{}) != nil // a replay skips such a reply
-		answer.Binding = !inStep && recorderFrom(ctx).hadFeatureLevel(feature.Verdicts)
+		answer.Binding = !inStep
 		return h.recordPublished(ctx, answer)
 	})
 }

@@ -10,10 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const (
-	maxSleepBelowLevel4 = 365 * 24 * time.Hour
-	maxSleep            = 100 * maxSleepBelowLevel4
-)
+const maxSleep = 100 * 365 * 24 * time.Hour
 
 // Sleep is a durable timer: it waits for d, up to 100 years, without occupying a slot.
 func Sleep(ctx context.Context, name string, d time.Duration) error {
@@ -27,7 +24,7 @@ func StartSleep(ctx context.Context, name string, d time.Duration) *Future[time.
 	p := &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SLEEP, Name: name, Patience: durationpb.New(max(d, 0))}
 	h, err := ensureHistory(ctx)
 	if err == nil {
-		err = checkWaitDuration(ctx, name, d)
+		err = checkWaitDuration(name, d)
 	}
 	if err == nil {
 		_, err = h.claimAndFind(parkID(p))
@@ -44,12 +41,9 @@ func StartSleep(ctx context.Context, name string, d time.Duration) *Future[time.
 }
 
 // checkWaitDuration returns an error for a duration that the masters would reject.
-func checkWaitDuration(ctx context.Context, name string, d time.Duration) error {
-	switch {
-	case d > maxSleep:
+func checkWaitDuration(name string, d time.Duration) error {
+	if d > maxSleep {
 		return Permanent(fmt.Errorf("wait %q lasts %d days, want at most 100 years", name, d/(24*time.Hour)))
-	case d > maxSleepBelowLevel4:
-		return requireWorkflows(ctx, "a wait of more than a year")
 	}
 	return nil
 }

@@ -7,8 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -138,16 +136,16 @@ func TestRejectedKindGoesToAnotherWorker(t *testing.T) {
 }
 
 // A worker that attached before the level was raised must attach again, so that the state records
-// its kinds.
+// its new capabilities.
 func TestRaisedLevelMakesWorkersReattach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		h := hello("w", "b", 1, "q")
-		h.Kinds = []string{"mail"}
+		h.Compensates = true
 		s, plain := r.attach(h), r.attach(hello("plain", "b", 1, "q"))
-		if rec := r.session("w"); len(rec.Kinds) != 0 {
-			t.Errorf("the log has %v at level 1", rec.Kinds)
+		if r.session("w").Compensates {
+			t.Error("the log has a field of the next level")
 		}
 		r.raiseFeatureLevel()
 		_, err := s.Next(t.Context())
@@ -155,8 +153,8 @@ func TestRaisedLevelMakesWorkersReattach(t *testing.T) {
 			t.Errorf("the stream ended with %v, want an error after which workers attach again", err)
 		}
 		s = r.attach(h)
-		if kinds := r.session("w").Kinds; len(kinds) != 1 {
-			t.Errorf("attached again, and the table has %v", kinds)
+		if !r.session("w").Compensates {
+			t.Error("attached again, and the session still lacks the capability")
 		}
 		r.apply(submitKind("q", "mail", 2))
 		if len(r.next(s).Assignments) != 1 || len(r.next(plain).Assignments) != 1 {
@@ -170,7 +168,7 @@ func TestRaisedLevelRenewsWaitingPoll(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		p := Poll{Hello: hello("w", "b", 1, "q"), Max: 1, Wait: time.Minute}
-		p.Blobs = true
+		p.Compensates = true
 		go func() {
 			for err := error(nil); err == nil; {
 				p.Seq++
@@ -180,8 +178,8 @@ func TestRaisedLevelRenewsWaitingPoll(t *testing.T) {
 		synctest.Wait()
 		r.raiseFeatureLevel()
 		time.Sleep(time.Second)
-		if !r.session("w").Blobs {
-			t.Error("the session still lacks blobs")
+		if !r.session("w").Compensates {
+			t.Error("the session still lacks the capability")
 		}
 	})
 }
@@ -206,63 +204,6 @@ func TestStuckHandlersOccupySlots(t *testing.T) {
 		}
 		r.checkNoIdleSlots()
 	})
-}
-
-// Below feature level 2, the log contains none of that level's fields, whatever the workers send
-// (C5).
-func TestLevel1LogHasNoNewerFields(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, nil)
-		defer r.close()
-		h := hello("w", "b", 2, "q")
-		h.Kinds = []string{"", "mail"}
-		h.Programs = []string{"ls"}
-		h.Stuck = []uint64{7}
-		s := r.attach(h)
-		r.submit("q", 3)
-		if got := r.next(s).Assignments; len(got) != 1 {
-			t.Errorf("with one slot stuck it got %v", got)
-		}
-		if err := errors.Join(s.Stuck(t.Context(), []uint64{8}), s.Drain(t.Context())); err != nil {
-			t.Fatal(err)
-		}
-		s.Close()
-		time.Sleep(time.Minute)
-		p := Poll{Hello: hello("puller", "b", 2, "q"), Seq: 1, Max: 2}
-		p.Kinds = []string{"", "mail"}
-		for range 2 {
-			if res, _, err := r.e.Poll(t.Context(), p); err != nil || len(res.Tasks) != 2 {
-				t.Errorf("a poll got %v, %v", res.Tasks, err)
-			}
-		}
-		entries, _ := r.raft.entriesSince(0)
-		for i, e := range entries {
-			for _, c := range e.Commands {
-				if name := findLevel2Field(c.ProtoReflect()); name != "" {
-					t.Errorf("entry %d has %s at level 1", i+1, name)
-				}
-			}
-		}
-	})
-}
-
-// findLevel2Field returns the name of a set field that feature level 2 added, or "" if there is
-// none.
-func findLevel2Field(m protoreflect.Message) (found protoreflect.FullName) {
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		added := map[protoreflect.FullName]bool{
-			"taskraft.fsm.OpenSession.kinds": true, "taskraft.fsm.OpenSession.programs": true, "taskraft.fsm.OpenSession.stuck": true,
-			"taskraft.fsm.UpdateSession.stuck": true, "taskraft.fsm.TaskSpec.program": true, "taskraft.fsm.Handback.reason": true,
-		}
-		switch {
-		case added[f.FullName()]:
-			found = f.FullName()
-		case f.Message() != nil && !f.IsList() && !f.IsMap():
-			found = findLevel2Field(v.Message())
-		}
-		return found == ""
-	})
-	return found
 }
 
 // A worker that serves several clusters uses each slot for one cluster at a time. The leader

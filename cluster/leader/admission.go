@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -57,7 +56,7 @@ func (e *Engine) setShortageFlag(flag *atomic.Bool, on bool) {
 // isDiskExhausted reports whether the disk is so full that even work that was already accepted must
 // wait. Tick commands pass this value to the state machine. The caller must hold l.mu.
 func (l *leadership) isDiskExhausted() bool {
-	return l.e.diskExhausted.Load() && l.e.diskLow.Load() && l.appliedFeatureLevel >= feature.Shares
+	return l.e.diskExhausted.Load() && l.e.diskLow.Load()
 }
 
 // shortageHeadroomBytes is how much a queue may still grow while the leader is low on disk or
@@ -69,7 +68,7 @@ const shortageHeadroomBytes = 16 << 20
 // work, is due. It returns 0 if none is due. A Tick also tells the state machine whether the leader
 // is low on disk or memory, so one is due immediately when that changes.
 func (l *leadership) nextTickTime() int64 {
-	if shortage, _ := l.e.shortage(); shortage != l.shortageInState && l.appliedFeatureLevel >= feature.Admission {
+	if shortage, _ := l.e.shortage(); shortage != l.shortageInState {
 		return 1
 	}
 	if l.isDiskExhausted() != l.diskExhaustedInState {
@@ -78,28 +77,27 @@ func (l *leadership) nextTickTime() int64 {
 	return l.nextDue
 }
 
-// admit applies admission control to cmd, and returns the command to propose. That is normally cmd
-// itself. The exception is a Checkpoint command that starts child tasks, which admitCheckpoint may
-// replace with a command that retries the workflow later.
-func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDemand) (*fsmpb.Command, error) {
+// admit applies admission control to cmd. It may remove child tasks from a worker's report.
+func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDemand) error {
 	switch d.class {
 	case upkeepWork:
-		return cmd, nil
+		return nil
 	case workerReport:
 		l.admitReports(cmd.Token, cmd.GetComplete().GetItems(), cmd.GetFail().GetItems())
-		return l.admitCheckpoint(cmd), nil
+		l.admitCheckpoint(cmd.Token, cmd.GetCheckpoint())
+		return nil
 	case ongoingUpload:
-		return cmd, l.admitUpload(cmd.GetOpenBlob())
+		return l.admitUpload(cmd.GetOpenBlob())
 	}
 	if _, shortageErr := l.e.shortage(); shortageErr != nil && !l.isAwaited(cmp.Or(cmd.GetSignal(), cmd.GetSubmit().GetSignal())) {
 		if duplicate, err := l.isDuplicateCall(ctx, cmd); !duplicate {
-			return nil, cmp.Or(err, shortageErr)
+			return cmp.Or(err, shortageErr)
 		}
 	}
 	if limited := l.chargeRateLimit(cmd.Token, d.tasks, d.alreadyAdmitted); limited != nil {
-		return nil, limited
+		return limited
 	}
-	return cmd, nil
+	return nil
 }
 
 // admitUpload applies admission control to one command of a blob upload that must be allowed to
@@ -113,9 +111,9 @@ func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 		return nil
 	}
 	l.mu.Lock()
-	hasShares, exhausted := l.appliedFeatureLevel >= feature.Shares, l.isDiskExhausted()
+	exhausted := l.isDiskExhausted()
 	l.mu.Unlock()
-	if !hasShares || (exhausted && open == nil) {
+	if exhausted && open == nil {
 		return ErrDiskLow
 	}
 	if exhausted {
@@ -176,62 +174,41 @@ func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed
 			l.chargeRateLimit(token, countWithCallbacks(c.FollowUp), true)
 		}
 	}
-	for i, f := range failed {
+	for _, f := range failed {
 		start := f.GetSuspend().GetStart()
 		if f.Park != nil {
 			start = []*fsmpb.Park{f.Park}
 		}
-		switch admitted, deferral, deferrable := l.admitChildTasks(token, f.Task, f.Fence, start); {
-		case deferral == nil:
-		case deferrable:
+		if admitted, deferral := l.admitChildTasks(token, f.Task, f.Fence, start); deferral != nil {
 			f.Park, f.Suspend = nil, &fsmpb.Suspend{Start: admitted, Cancel: f.GetSuspend().GetCancel(), Keep: f.GetSuspend().GetKeep(), Handler: f.GetSuspend().GetHandler(), Deferral: deferral}
-		default:
-			failed[i] = snoozeFailure(f.Task, f.Fence, f.Digest, deferral)
 		}
 	}
 }
 
 // admitCheckpoint applies admission control to a Checkpoint command, with which a running attempt
-// starts child tasks. It removes the child tasks that cannot be admitted yet, and records why. If
-// the feature level cannot record that, it returns a Fail command instead, which ends the attempt
-// and retries the task later.
-func (l *leadership) admitCheckpoint(cmd *fsmpb.Command) *fsmpb.Command {
-	c := cmd.GetCheckpoint()
+// starts child tasks. It removes the child tasks that cannot be admitted yet, and records why.
+func (l *leadership) admitCheckpoint(token uint64, c *fsmpb.Checkpoint) {
 	for _, s := range c.GetItems() {
-		switch admitted, deferral, deferrable := l.admitChildTasks(cmd.Token, s.Task, s.Fence, s.Start); {
-		case deferral == nil:
-		case deferrable:
+		if admitted, deferral := l.admitChildTasks(token, s.Task, s.Fence, s.Start); deferral != nil {
 			s.Start, s.Deferral = admitted, deferral
-		default:
-			fail := &fsmpb.Fail{Worker: c.Worker, Boot: c.Boot, Items: []*fsmpb.Failure{snoozeFailure(s.Task, s.Fence, 0, deferral)}}
-			return &fsmpb.Command{Principal: cmd.Principal, Token: cmd.Token, Kind: &fsmpb.Command_Fail{Fail: fail}}
 		}
 	}
-	return cmd
 }
 
 // admitChildTasks decides which child tasks a workflow may start now. start lists the timers,
 // signals and child tasks that the workflow wants to wait for. admitted is that list without the
 // child tasks that must be postponed. deferral gives the reason for postponing them, and is nil if
 // all are admitted.
-//
-// deferrable reports whether the state machine can postpone part of such a list, which requires
-// feature.Admission. If it cannot, the queue limits admit the whole list as long as one child task
-// fits.
-func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.Park) (admitted []*fsmpb.Park, deferral *fsmpb.Deferral, deferrable bool) {
+func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.Park) (admitted []*fsmpb.Park, deferral *fsmpb.Deferral) {
 	isCall := func(p *fsmpb.Park) bool { return p.Call != nil }
 	if !slices.ContainsFunc(start, isCall) {
-		return start, nil, false
+		return start, nil
 	}
 	shortage, _ := l.e.shortage()
 	l.e.state.mu.RLock()
 	defer l.e.state.mu.RUnlock()
 	admitted, deferral = l.e.state.machine.AdmissibleWaits(task, fence, start, shortage)
-	deferrable = l.e.state.machine.FeatureLevel() >= feature.Admission
 	if slices.ContainsFunc(admitted, isCall) {
-		if !deferrable {
-			admitted, deferral = start, nil
-		}
 		if limited := l.chargeRateLimit(token, countWithCallbacks(fsmpb.ChildSpecs(admitted)), false); limited != nil {
 			admitted = slices.DeleteFunc(slices.Clone(admitted), isCall)
 			deferral = &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
@@ -241,19 +218,5 @@ func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.P
 	if deferral != nil {
 		deferral = &fsmpb.Deferral{Reason: deferral.Reason, Queue: deferral.Queue, Bytes: deferral.Bytes, Wait: deferral.Wait, Calls: fsmpb.HashCalls(start) - fsmpb.HashCalls(admitted)}
 	}
-	return admitted, deferral, deferrable
-}
-
-// minSnoozeDelay is the minimum delay before a workflow is retried after its child tasks could not
-// be admitted.
-const minSnoozeDelay = 2 * fsm.Second
-
-// snoozeFailure returns a report that ends an attempt without counting a failure, and schedules a
-// retry. It is used when a workflow's child tasks cannot be admitted, and the cluster is below
-// feature.Admission, so that the state machine cannot postpone the child tasks alone.
-func snoozeFailure(task, fence, digest uint64, deferral *fsmpb.Deferral) *fsmpb.Failure {
-	return &fsmpb.Failure{
-		Task: task, Fence: fence, Digest: digest, Snooze: true, RetryAfter: max(deferral.Wait, minSnoozeDelay),
-		Error: "its child tasks wait for room: " + fsm.HoldReason(deferral.Reason).String(),
-	}
+	return admitted, deferral
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
@@ -77,7 +78,7 @@ func TestNewWorkIsRejected(t *testing.T) {
 // Child tasks that cannot be admitted stay out of the log, and their parent later resumes without a
 // failed attempt.
 func TestChildTasksAreDeferred(t *testing.T) {
-	for _, level := range []uint32{4, fsm.Level} {
+	for _, level := range []uint32{feature.Floor, fsm.Level} {
 		for _, reason := range []fsm.HoldReason{fsm.HeldByDisk, fsm.HeldByMemory, fsm.HeldByTokenRate} {
 			for _, inCheckpoint := range []bool{false, true} {
 				t.Run(fmt.Sprint(level, " ", reason, " ", inCheckpoint), func(t *testing.T) {
@@ -133,9 +134,7 @@ func checkChildTasksDeferred(t *testing.T, level uint32, reason fsm.HoldReason, 
 			t.Errorf("the log has a child without room: %s", text)
 		}
 	}
-	if level > 4 {
-		time.Sleep(6 * time.Second)
-	}
+	time.Sleep(6 * time.Second)
 	got := r.task(task.ID)
 	if message := got.Error + fsm.HoldReason(got.WaitsForRoom().GetReason()).String(); got.State != fsm.Scheduled || len(got.Steps().Calls) != 100 || !strings.Contains(message, reason.String()) {
 		t.Fatal(invariant.Violation("S35", "the caller is %v with %d children, and says %q", got.State, len(got.Steps().Calls), message))

@@ -50,13 +50,10 @@ type Hello struct {
 
 // declarationsAt returns the application and the schedules that a session records at a feature level.
 func (h *Hello) declarationsAt(level uint32) (app string, revisions map[string]string) {
-	switch {
-	case level >= feature.CodeOwners && h.Declarations != nil:
+	if level >= feature.CodeOwners && h.Declarations != nil {
 		return cmp.Or(h.App, fsm.CodeOwner), h.Declarations
-	case level >= feature.AppSchedules:
-		return h.App, h.Schedules
 	}
-	return "", nil
+	return h.App, h.Schedules
 }
 
 // Attached is the first message to the worker.
@@ -84,13 +81,7 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 		Worker: h.Worker, Boot: h.Boot, Queues: toProtoQueueWeights(h.Queues), Labels: h.Labels,
 		Slots: uint32(h.Slots), Ttl: int64(l.e.sessionTTL(h)), Held: h.Held, Takeover: takeover, Pull: pull,
 		Host: h.Host, Pid: h.PID, Version: h.Version, Push: h.Push,
-	}
-	if l.featureLevel() >= feature.TaskMatching {
-		open.Kinds = h.Kinds
-		open.Programs = h.Programs
-		open.Steps = h.Steps
-		open.Stuck = h.Stuck
-		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
+		Kinds: h.Kinds, Programs: h.Programs, Steps: h.Steps, Stuck: h.Stuck, Has: h.Has, Blobs: h.Blobs,
 	}
 	open.App, open.Schedules = h.declarationsAt(l.featureLevel())
 	open.Supervises = h.Supervises && l.featureLevel() >= feature.Supervision

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
@@ -38,6 +39,14 @@ func newIdleRig(t testing.TB, cfg *Config, src timeSource) *rig {
 		cfg = &Config{}
 	}
 	cfg.Name = "n1"
+	toFloor := []*fsmpb.Command{
+		{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: feature.Floor}}},
+		{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: feature.Floor}}},
+	}
+	cfg.MigrationCommands = func() ([]*fsmpb.Command, error) { return toFloor, nil }
+	if cfg.InitialCommands == nil {
+		cfg.InitialCommands = func() []*fsmpb.Command { return toFloor }
+	}
 	r := &rig{t: t, state: NewState(fsm.New()), follower: fsm.New()}
 	r.raft = &fakeRaft{rig: r, term: 1, queue: make(chan *fakeFuture, 1024), resumed: make(chan struct{})}
 	close(r.raft.resumed)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -222,7 +221,7 @@ func (l *leadership) addReports(d *entryDraft) {
 func (l *leadership) addTick(d *entryDraft) {
 	l.tickInFlight, d.tickTransitions = true, 1
 	cmd := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: l.postponeTimeoutsUpTo, Most: l.tickLimit(d)}}}
-	if shortage, _ := l.e.shortage(); shortage != fsm.NotHeld && l.appliedFeatureLevel >= feature.Admission {
+	if shortage, _ := l.e.shortage(); shortage != fsm.NotHeld {
 		cmd.GetTick().Shortage, cmd.GetTick().Headroom = uint32(shortage), shortageHeadroomBytes
 	}
 	cmd.GetTick().Exhausted = l.isDiskExhausted()
@@ -241,7 +240,7 @@ func (l *leadership) addSessionExpirations(d *entryDraft) {
 		}
 		// Record again that the worker is draining, because the entry that first recorded it may
 		// have failed.
-		if s.draining && l.appliedFeatureLevel >= feature.TaskMatching {
+		if s.draining {
 			cmd := updateSessionCommand(l.ctx, s.worker, &fsmpb.UpdateSession{Session: s.id, Draining: true})
 			l.commandsByPhase[phaseSession] = append(l.commandsByPhase[phaseSession], entryCommand{cmd: cmd})
 			d.add(len(cmd.GetPrincipal())+24, 1)

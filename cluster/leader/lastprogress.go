@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -19,7 +18,7 @@ import (
 // queueLastProgress queues the progress of a task for saveLastProgress, if the attempt that has
 // reported it has ended without success. The caller must hold State.mu.
 func (v *liveStore) queueLastProgress(m *fsm.Machine, t *fsm.Task) {
-	if v.taskCount.Load() == 0 || t.State == fsm.Succeeded || m.FeatureLevel() < feature.LastProgress {
+	if v.taskCount.Load() == 0 || t.State == fsm.Succeeded {
 		return
 	}
 	v.mu.Lock()

@@ -14,23 +14,19 @@ import (
 // as a crash (S7).
 func TestDrainingWorkerDisconnectIsNotCrash(t *testing.T) {
 	cases := map[string]struct {
-		level2, recorded, selfFence bool
-		after                       time.Duration // time until another worker gets the task
-		crashes                     uint32
+		recorded, selfFence bool
+		after               time.Duration // time until another worker gets the task
+		crashes             uint32
 	}{
-		"recorded":            {true, true, false, disconnectGracePeriod, 0},
-		"not in the log yet":  {true, false, false, disconnectGracePeriod, 0},
-		"fences itself":       {true, true, true, 10 * time.Second, 0},
-		"at the former level": {false, true, false, 10 * time.Second, 1},
+		"recorded":           {true, false, disconnectGracePeriod, 0},
+		"not in the log yet": {false, false, disconnectGracePeriod, 0},
+		"fences itself":      {true, true, 10 * time.Second, 0},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, &Config{SessionTTL: 10 * time.Second})
 				defer r.close()
-				if c.level2 {
-					r.raiseFeatureLevel()
-				}
 				r.apply(setQueueCommand("q", &fsmpb.QueueSettings{SelfFence: new(c.selfFence)}))
 				a := r.attach(hello("a", "b", 1, "q"))
 				r.submit("q", 1)

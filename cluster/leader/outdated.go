@@ -13,19 +13,11 @@ import (
 // lowest level that can store more of them, or math.MaxUint16 if rec has them all. Every capability
 // that openSessionCommand omits below some level needs a case here.
 func (h *Hello) reregistrationLevel(rec *fsm.Session) uint16 {
-	hasDeclarations := func(level uint32) bool {
-		app, revisions := h.declarationsAt(level)
-		return rec.App == app && maps.Equal(rec.Schedules, revisions)
-	}
-	isUpToDate := hasDeclarations(feature.CodeOwners)
+	app, revisions := h.declarationsAt(feature.CodeOwners)
 	switch {
-	case !rec.HasCapabilities(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
-		return feature.TaskMatching
-	case rec.Blobs != h.Blobs:
-		return feature.Blobs
-	case !isUpToDate && !hasDeclarations(feature.AppSchedules):
-		return feature.AppSchedules
-	case !isUpToDate:
+	case !rec.HasCapabilities(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has) || rec.Blobs != h.Blobs:
+		return feature.Floor // the session is from before the migration
+	case rec.App != app || !maps.Equal(rec.Schedules, revisions):
 		return feature.CodeOwners
 	case rec.Supervises != h.Supervises:
 		return feature.Supervision

@@ -125,8 +125,7 @@ func filterOwnOutput(m *fsm.Machine, worker string, chunks []Output, acknowledge
 	return own, rules
 }
 
-// outputLimit returns how many bytes of an attempt's output to store. It returns 0 below feature
-// level 4, which has neither complete output nor an archive.
+// outputLimit returns how many bytes of an attempt's output to store.
 func outputLimit(m *fsm.Machine, t *fsm.Task) uint64 {
 	switch {
 	case t.CompleteOutput:

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -52,9 +51,6 @@ func (l *leadership) findStuckHandlers(s *session, rec *fsm.Session, aborts []Ab
 // recordStuckHandlers writes a polling worker's stuck handlers to the log. If that fails, the
 // worker's next heartbeat causes another try.
 func (l *leadership) recordStuckHandlers(ctx context.Context, rec *fsm.Session, stuck *fsmpb.StuckSlots) {
-	if l.featureLevel() < feature.StuckTasks {
-		return
-	}
 	cmd := updateSessionCommand(ctx, rec.Worker, &fsmpb.UpdateSession{Session: rec.ID, Stuck: stuck})
 	if _, _, err := l.propose(ctx, cmd, applyHooks{}); err != nil {
 		l.e.log.Debug("failed to record stuck handlers", slog.String("worker", rec.Worker), slog.Any("err", err))

@@ -189,11 +189,10 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks applyHooks) (fsm.Result, Position, error) {
 	TokenFromContext(ctx).attachTo(cmd)
 	d := classifyDemand(cmd)
-	admitted, err := l.admit(ctx, cmd, d)
-	if err != nil {
+	if err := l.admit(ctx, cmd, d); err != nil {
 		return fsm.Result{}, Position{}, err
 	}
-	res, pos, err := l.commit(ctx, admitted, hooks)
+	res, pos, err := l.commit(ctx, cmd, hooks)
 	switch {
 	case d.chargeAfterApply:
 		l.chargeRateLimit(cmd.Token, int(res.Count), true)
@@ -201,10 +200,6 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks appl
 		l.chargeRateLimit(cmd.Token, -d.tasks, true)
 	case res.Outcome == fsm.BlobsFull && cmd.GetOpenBlob().GetNoDisk():
 		err = ErrDiskLow
-	// Admission control replaced a Checkpoint with a command that ends the attempt and retries it
-	// later. Tell the worker that the attempt is over.
-	case admitted != cmd && len(res.Outcomes) == 1:
-		res.Outcomes = []fsm.Outcome{fsm.StaleTimedOut}
 	}
 	return res, pos, err
 }

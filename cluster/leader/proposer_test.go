@@ -470,7 +470,7 @@ func TestUploadsDuringAShortage(t *testing.T) {
 		t.Errorf("with low memory a producer gets %v, and a worker %v", producer, worker)
 	}
 	r.e.SetDiskLow(true)
-	if producer, worker := open(0), open(1); !errors.Is(producer, ErrDiskLow) || !errors.Is(worker, ErrDiskLow) {
+	if producer, worker := open(0), open(1); !errors.Is(producer, ErrDiskLow) || worker != nil {
 		t.Errorf("with a low disk a producer gets %v, and a worker %v", producer, worker)
 	}
 }

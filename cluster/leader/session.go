@@ -8,7 +8,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/mutant"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // sessionTracker mirrors the sessions in the state, and tracks when each worker was last heard
@@ -260,7 +259,7 @@ const disconnectGracePeriod = time.Second
 //   - The worker is a push worker, because the leader's own calls soon detect that its process is
 //     dead.
 func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
-	if l.appliedFeatureLevel < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
+	if !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
 		return
 	}
 	for t := range m.HeldTasks(s.id) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 func (r *rig) session(worker string) *fsm.Session {
@@ -242,7 +243,7 @@ func TestStampsIncreaseAcrossTerms(t *testing.T) {
 		if !slices.IsSortedFunc(entries, func(a, b *fsm.Entry) int { return int(a.Now - b.Now) }) {
 			t.Error("the table's clock went back")
 		}
-		if last := entries[len(entries)-1]; last.Term != 2 || last.Level != 1 {
+		if last := entries[len(entries)-1]; last.Term != 2 || last.Level != feature.Floor {
 			t.Errorf("header %+v", last.Header)
 		}
 	})

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/notify"
 )
@@ -240,9 +239,6 @@ func (s *Stream) Drain(ctx context.Context) error {
 // slot.
 func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	s.setStuckHandlers(fences)
-	if s.l.featureLevel() < feature.TaskMatching {
-		return nil
-	}
 	err := s.proposeSessionChange(ctx, updateSessionCommand(ctx, s.session.worker, &fsmpb.UpdateSession{
 		Session: s.session.id, Stuck: &fsmpb.StuckSlots{Fences: fences},
 	}))

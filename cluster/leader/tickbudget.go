@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // A Tick is the command that runs background work, such as making due tasks ready. If a million
@@ -56,7 +55,7 @@ func (l *leadership) tickLimit(d *entryDraft) uint32 {
 	other := max(l.foregroundTransitions, l.transitionsWithoutReads)
 	l.foregroundTransitions, l.transitionsWithoutReads = 0, 0
 	idle := d.transitions == 0 && len(l.planned)+len(l.queuesToDistribute) == 0 && l.e.mono() >= l.foregroundActiveUntil
-	if l.appliedFeatureLevel < feature.TickLimits || (idle && !l.isArchiveBehind()) {
+	if idle && !l.isArchiveBehind() {
 		return 0
 	}
 	return uint32(min(max(2*other, minTickTransitions), fsm.MaxTransitions/2))

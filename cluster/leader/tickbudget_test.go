@@ -13,22 +13,17 @@ import (
 // Ticks are limited while other work is expected, and may otherwise use their whole entry.
 func TestTicksAreLimitedDuringOtherWork(t *testing.T) {
 	for _, tt := range []struct {
-		name   string
-		raised bool
-		delay  time.Duration
-		want   uint32
+		name  string
+		delay time.Duration
+		want  uint32
 	}{
-		{"soon after a submit", true, foregroundActivityWindow / 2, minTickTransitions},
-		{"idle", true, 2 * foregroundActivityWindow, 0},
-		{"older masters know no limit", false, foregroundActivityWindow / 2, 0},
+		{"soon after a submit", foregroundActivityWindow / 2, minTickTransitions},
+		{"idle", 2 * foregroundActivityWindow, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, nil)
 				defer r.close()
-				if tt.raised {
-					r.raiseFeatureLevel()
-				}
 				c := submitTo("reminders", 500)
 				for _, spec := range c.GetSubmit().Tasks {
 					spec.Delay = int64(tt.delay)

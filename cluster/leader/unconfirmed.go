@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -38,7 +37,7 @@ func (k *pushLink) requestAcknowledgement(ctx context.Context) {
 func (l *leadership) noteTimeout(s *session, t *fsm.Task) {
 	acknowledgedAt := s.acknowledgedAt.Load()
 	needsAcknowledgement := acknowledgedAt != 0 && hasShortTimeout(t, s.ttl)
-	if needsAcknowledgement && acknowledgedAt < t.StartedAt && l.appliedFeatureLevel >= feature.LostAssignments {
+	if needsAcknowledgement && acknowledgedAt < t.StartedAt {
 		s.unconfirmed = append(s.unconfirmed, t.Fence)
 		if len(s.unconfirmed) == 1 {
 			l.unconfirmedToRecord = append(l.unconfirmedToRecord, s)

@@ -29,24 +29,19 @@ func TestUnacknowledgedTimeoutIsNoFailure(t *testing.T) {
 		ttl          time.Duration
 		noPromise    bool // the worker acknowledges nothing
 		acknowledges bool // the worker acknowledges the assignment, and is silent from then on
-		oldLevel     bool
 		wantDead     bool
 	}{
-		"its session expires first":    {ttl: 10 * time.Second},
-		"the stop grace ends first":    {ttl: time.Minute},
-		"its session is short":         {ttl: 2 * time.Second},
-		"its handler blocks it":        {ttl: 10 * time.Second, acknowledges: true, wantDead: true},
-		"it has an earlier SDK":        {ttl: 10 * time.Second, noPromise: true, wantDead: true},
-		"the cluster is not finalized": {ttl: 10 * time.Second, oldLevel: true, wantDead: true},
+		"its session expires first": {ttl: 10 * time.Second},
+		"the stop grace ends first": {ttl: time.Minute},
+		"its session is short":      {ttl: 2 * time.Second},
+		"its handler blocks it":     {ttl: 10 * time.Second, acknowledges: true, wantDead: true},
+		"it has an earlier SDK":     {ttl: 10 * time.Second, noPromise: true, wantDead: true},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, &Config{SessionTTL: c.ttl})
 				defer r.close()
-				if !c.oldLevel {
-					r.raiseFeatureLevel()
-				}
 				s := r.attach(hello("w", "b", 1, "q"))
 				defer s.Close()
 				if !c.noPromise {

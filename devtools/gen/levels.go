@@ -2,10 +2,14 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/compiler/protogen"
+
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 var featureComment = regexp.MustCompile(`^ feature\.(\w+)`)
@@ -17,6 +21,24 @@ func featureConstant(f *protogen.Field) string {
 		return "feature." + m[1]
 	}
 	return ""
+}
+
+// isAboveFloor reports whether a leader can serve below the level of a result of featureConstant.
+func isAboveFloor(constant string) (bool, error) {
+	name, ok := strings.CutPrefix(constant, "feature.")
+	if !ok {
+		return false, nil
+	}
+	source, err := os.ReadFile("fsm/feature/feature.go")
+	if err != nil {
+		return false, err
+	}
+	m := regexp.MustCompile(`\t` + name + ` += (\d+)`).FindSubmatch(source)
+	if m == nil {
+		return false, fmt.Errorf("%s: no such constant", constant)
+	}
+	level, err := strconv.Atoi(string(m[1]))
+	return level > feature.Floor, err
 }
 
 func generateLevels(p *protogen.Plugin) error {

@@ -21,7 +21,7 @@ type plainOption struct {
 	Name, Field, Client string // the option's names in the .proto files, in their Go code, and in client.Task
 	Type                string // see taskOption.scalarType
 	Optional            bool   // the log's field is a pointer
-	Feature             string // the constant of the feature level that the option requires, or ""
+	Feature             string // the constant of the feature level that the option requires, if that is above the floor
 	Noun                string // names the option in the error for a cluster below that level
 	Want                string // the error text for an explicit zero, or "" if zero is valid
 }
@@ -40,9 +40,16 @@ func newPlainOption(o taskOption, logSpec *protogen.Message) (plainOption, error
 	}
 	x := plainOption{
 		Name: o.name, Field: o.GoName, Client: o.goName(), Type: o.scalarType(),
-		Optional: logSpec.Fields[i].Desc.HasPresence(), Feature: featureConstant(logSpec.Fields[i]), Noun: strings.ReplaceAll(o.name, "_", " "),
+		Optional: logSpec.Fields[i].Desc.HasPresence(), Noun: strings.ReplaceAll(o.name, "_", " "),
+	}
+	constant := featureConstant(logSpec.Fields[i])
+	needsCheck, err := isAboveFloor(constant)
+	if needsCheck {
+		x.Feature = constant
 	}
 	switch {
+	case err != nil:
+		return x, err
 	case x.Type == "int" && (!x.Optional || !o.Desc.HasPresence() || o.min < 1):
 		return x, fmt.Errorf("%s: want an optional int32 from 1, and an optional uint32 in the log, or list it in byHand", o.Desc.FullName())
 	case x.Type == "int":
@@ -84,16 +91,6 @@ func givenOptions(in *fsmpb.TaskSpec, out *taskraftv1.TaskSpec) {
 		out.{{.Field}} = {{if eq .Type "int"}}new(int32(*in.{{.Field}})){{else}}duration(in.Get{{.Field}}()){{end}}
 	}{{end}}
 {{- end}}
-}
-
-// earlyOption says which plain option needs a higher feature level, or returns "".
-func earlyOption(level uint32, in *fsmpb.TaskSpec) string {
-{{- range .}}{{if .Feature}}
-	if level < {{.Feature}} && {{.IsSet (printf "in.Get%s()" .Field)}} {
-		return featureLevelMessage({{.Feature}}, "{{.Noun}}")
-	}
-{{- end}}{{end}}
-	return ""
 }`,
 	"client/tasks.gen.go": `
 // fillPlain writes the options that need no conversion of their own.

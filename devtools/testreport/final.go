@@ -15,7 +15,7 @@ var rerunStages = []string{"chaos", "rollout", "sdk-failover"}
 
 // finalTests matches the ids of the tests whose failures are always final: those of the state
 // machine, which is deterministic, of the simulators and the checker, and of frozen data.
-var finalTests = regexp.MustCompile(`^(fsm|verify/(sim|model|checker|equivalence))[ /]| Test\w*(Golden|IsFrozen|FrozenDirectories|FrozenBackups)|test_values_released`)
+var finalTests = regexp.MustCompile(`^(fsm|verify/(sim|model|checker|equivalence))[ /]| Test\w*(Golden|IsFrozen|FrozenDirectories|FrozenBackups|FrozenBackupStores)|test_values_released`)
 
 // finalPatterns match the output of a final failure, and the lines after it that help to find the
 // cause.

@@ -1,14 +1,9 @@
 package tidy
 
 import (
-	"fmt"
 	"go/ast"
-	"os"
 	"slices"
-	"strings"
 	"testing"
-
-	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 var (
@@ -40,18 +35,6 @@ func TestFeatureLevelsAreNamedConstants(t *testing.T) {
 				}
 				return true
 			})
-		}
-	}
-}
-
-func TestSDKsRequireTheSameFeatureLevel(t *testing.T) {
-	for file, format := range map[string]string{
-		"sdk/python/taskraft/feature.py":     "WORKFLOWS: Final = %d ",
-		"sdk/typescript/src/core/feature.ts": "WORKFLOWS = %d;",
-	} {
-		text, err := os.ReadFile("../../" + file)
-		if want := fmt.Sprintf(format, feature.Workflows); err != nil || !strings.Contains(string(text), want) {
-			t.Errorf("%s lacks %q: %v", file, want, err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.binary, "taskraft", "bin/taskraft", "the taskraft binary")
 	flag.StringVar(&o.released, "released", "", "the released version's binary, for every third worker; empty: none")
-	flag.IntVar(&o.releasedLevel, "released-level", 1, "the released version's feature level")
+	flag.StringVar(&o.older, "migrate", "", "only migrate a cluster of this binary, which is older than the previous release")
 	flag.StringVar(&o.data, "data", ".data/rollout", "directory for the run's data, on a disk")
 	flag.IntVar(&o.rounds, "rounds", 10, "replace all workers so often")
 	flag.IntVar(&o.masterRounds, "master-rounds", 10, "restart all masters so often")
@@ -32,11 +32,17 @@ func main() {
 	defer stop()
 	ctx, cancel := context.WithTimeoutCause(ctx, *limit, fmt.Errorf("not done after %v", *limit))
 	defer cancel()
-	v, err := run(ctx, o)
+	var summary any
+	var err error
+	if o.older != "" {
+		summary, err = "rollout: migration from "+o.older, withCluster(o, func(c *localcluster.Cluster) error { return migrate(ctx, c, o) })
+	} else {
+		summary, err = run(ctx, o)
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "rollout: FAILED:", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
-	fmt.Println(v)
+	fmt.Println(summary)
 	if err != nil {
 		os.Exit(1)
 	}
@@ -45,7 +51,7 @@ func main() {
 type options struct {
 	binary, released, data string
 	rounds, workers        int
-	releasedLevel          int
+	older                  string
 	masterRounds           int
 	grace                  time.Duration
 }

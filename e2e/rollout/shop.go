@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
@@ -21,7 +20,6 @@ import (
 // upgrade is finalized.
 type shop struct {
 	client *client.Client
-	level  int // the feature level of the released version
 
 	stopOrders, stopWorker context.CancelFunc
 	ordering, working      sync.WaitGroup
@@ -34,7 +32,7 @@ type shop struct {
 	charges, reports, clocks atomic.Int64
 }
 
-func startShop(ctx context.Context, admin *client.Client, cfg client.Config, level int) (*shop, error) {
+func startShop(ctx context.Context, admin *client.Client, cfg client.Config) (*shop, error) {
 	if _, err := admin.UpdateQueue(ctx, "receipts", client.QueueSettings{RetainCount: new(uint64(3))}); err != nil {
 		return nil, err
 	}
@@ -42,7 +40,7 @@ func startShop(ctx context.Context, admin *client.Client, cfg client.Config, lev
 	if err != nil {
 		return nil, err
 	}
-	s := &shop{client: cl, level: level}
+	s := &shop{client: cl}
 	if _, err := admin.CreateSchedule(ctx, client.Schedule{Name: "clock", Cron: "@every 1s", Task: client.Task{Queue: "shop", Kind: "clock"}}); err != nil {
 		return nil, errors.Join(err, cl.Close())
 	}
@@ -86,7 +84,7 @@ func (s *shop) order(ctx context.Context) error {
 	}
 	s.tasks = append(s.tasks, b.First, b.First+1)
 	// Retention removes the tasks of this queue while they still have callbacks.
-	if _, err := s.client.Submit(ctx, client.Task{Queue: "receipts", Kind: "mail", RequestID: id, OnSuccess: []client.Task{mail}}); err != nil || s.level < feature.Steps {
+	if _, err := s.client.Submit(ctx, client.Task{Queue: "receipts", Kind: "mail", RequestID: id, OnSuccess: []client.Task{mail}}); err != nil {
 		return err
 	}
 	r, err := s.client.Submit(ctx, client.Task{Queue: "shop", Kind: "checkout", UniqueKey: id})

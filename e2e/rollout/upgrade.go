@@ -28,7 +28,7 @@ func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, admin.Close()) }()
-	app, err := startShop(ctx, admin, user, o.releasedLevel)
+	app, err := startShop(ctx, admin, user)
 	if err != nil {
 		return err
 	}
@@ -56,21 +56,19 @@ func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error
 	return nil
 }
 
-// startReleased starts the masters with the released binary. If that release supports tokens, it
-// also creates a cluster key and a token for the application.
+// startReleased starts the masters with the released binary, and creates a cluster key and a token for
+// the application.
 func startReleased(ctx context.Context, c *localcluster.Cluster, o options) (root, user client.Config, err error) {
 	root.Masters, user.Masters = c.Addrs(), c.Addrs()
 	for _, m := range c.Masters() {
 		m.Binary = o.released
 	}
-	if o.releasedLevel >= feature.Tokens {
-		root.ClusterKeyFile, user.TokenFile = filepath.Join(c.Dir(), "cluster.key"), filepath.Join(c.Dir(), "token")
-		_, err = trust.WriteKey(root.ClusterKeyFile)
-	}
+	root.ClusterKeyFile, user.TokenFile = filepath.Join(c.Dir(), "cluster.key"), filepath.Join(c.Dir(), "token")
+	_, err = trust.WriteKey(root.ClusterKeyFile)
 	if err := errors.Join(err, c.UseKey(root.ClusterKeyFile), c.Start()); err != nil {
 		return root, user, err
 	}
-	if _, err := c.Leader(ctx); err != nil || user.TokenFile == "" {
+	if _, err := c.Leader(ctx); err != nil {
 		return root, user, err
 	}
 	return root, user, runCLI(ctx, o.released, root, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)

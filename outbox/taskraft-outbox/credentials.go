@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"strings"
 	"time"
 
 	"github.com/taskraft/taskraft/client"
@@ -15,9 +13,8 @@ import (
 )
 
 // clientConfig returns the configuration of the relay's client, from its flags and the variables
-// in env. It modifies env.
+// in env.
 func (s *relaySettings) clientConfig(env map[string]string) (client.Config, error) {
-	dropIgnoredVariables(env, s.emptyFlags)
 	own := connenv.Settings{
 		Credentials: connenv.Credentials{TokenFile: s.tokenFile, ClusterKeyFile: s.keyFile},
 		Masters:     connenv.SplitMasters(s.masters), CAFile: s.caFile,
@@ -36,24 +33,6 @@ func (s *relaySettings) clientConfig(env map[string]string) (client.Config, erro
 	cfg.CAFile = resolved.CAFile
 	cfg.Logger = slog.Default()
 	return cfg, nil
-}
-
-// dropIgnoredVariables removes the variables that other programs reject, but with which released
-// relays run. A flag in emptyFlags turns its variable off.
-func dropIgnoredVariables(env map[string]string, emptyFlags []string) {
-	maps.DeleteFunc(env, func(_, value string) bool { return strings.TrimSpace(value) == "" })
-	for _, name := range emptyFlags {
-		delete(env, "TASKRAFT_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_")))
-	}
-	hasFile := env[connenv.TokenFileVariable] != "" || env[connenv.KeyFileVariable] != ""
-	if hasFile && env[connenv.TokenVariable] != "" {
-		slog.Warn("ignoring TASKRAFT_TOKEN, because another variable names a file with credentials")
-		delete(env, connenv.TokenVariable)
-	}
-	if env[connenv.ClustersVariable] != "" {
-		slog.Warn("ignoring TASKRAFT_CLUSTERS, because a relay submits to the one cluster of --masters")
-		delete(env, connenv.ClustersVariable)
-	}
 }
 
 const (

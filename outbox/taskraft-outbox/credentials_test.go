@@ -29,10 +29,6 @@ func TestPrecedenceOfCredentials(t *testing.T) {
 		{"token", relaySettings{}, env{"TASKRAFT_TOKEN": "t"}, [3]string{"t", "", ""}},
 		{"flag over token", relaySettings{keyFile: "k"}, env{"TASKRAFT_TOKEN": "t"}, [3]string{"", "", "k"}},
 		{"flag over its variable", relaySettings{tokenFile: "a"}, env{"TASKRAFT_TOKEN_FILE": "b"}, [3]string{"", "a", ""}},
-		{"file over token", relaySettings{}, env{"TASKRAFT_TOKEN": "t", "TASKRAFT_TOKEN_FILE": "f"}, [3]string{"", "f", ""}},
-		{"empty variables", relaySettings{}, env{"TASKRAFT_TOKEN": "", "TASKRAFT_MASTERS": ""}, [3]string{}},
-		{"empty flag", relaySettings{emptyFlags: []string{"token-file"}}, env{"TASKRAFT_TOKEN_FILE": "f"}, [3]string{}},
-		{"cluster map", relaySettings{}, env{"TASKRAFT_CLUSTERS": "map", "TASKRAFT_TOKEN_FILE": "f"}, [3]string{"", "f", ""}},
 	} {
 		cfg, err := tt.flags.clientConfig(tt.env)
 		if got := [3]string{cfg.Token, cfg.TokenFile, cfg.ClusterKeyFile}; err != nil || got != tt.want {

@@ -84,11 +84,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		if flags.NArg() > 0 {
 			return fmt.Errorf("run: got %q, want only flags, such as --database URL", redactArg(flags.Arg(0)))
 		}
-		flags.Visit(func(f *flag.Flag) {
-			if f.Value.String() == "" {
-				cfg.emptyFlags = append(cfg.emptyFlags, f.Name)
-			}
-		})
 		return runRelay(ctx, cfg)
 	}
 	return fmt.Errorf("got %q, want schema or run: see taskraft-outbox help", redactArg(args[0]))
@@ -114,7 +109,6 @@ func (w redactingWriter) Write(message []byte) (int, error) {
 type relaySettings struct {
 	database, masters, tokenFile, keyFile, caFile string
 	pollInterval, dedupWindow                     time.Duration
-	emptyFlags                                    []string // the names of the flags that were given an empty value
 }
 
 func relayFlags() (*relaySettings, *flag.FlagSet) {

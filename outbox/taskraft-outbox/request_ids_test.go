@@ -8,12 +8,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
-	"github.com/taskraft/taskraft/internal/calls/leaderconn/leaderconntest"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/outbox"
@@ -84,25 +82,5 @@ func TestLateSubmitCreatesNoDuplicate(t *testing.T) {
 	}
 	if n := countTasks(t, api); n != 1 {
 		t.Error(invariant.Violation("S3", "the row made %d tasks, want 1", n))
-	}
-}
-
-// TestOlderMastersKeepRequestIDs checks that a row becomes exactly one task on masters that cannot
-// free request ids, and that those masters keep its id.
-func TestOlderMastersKeepRequestIDs(t *testing.T) {
-	c, api := startCluster(t)
-	db, d := newOutboxWithOneRow(t)
-	startRelay(t, db, d, newInterceptedClient(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method == taskraftv1.TaskService_ForgetRequests_FullMethodName {
-			return leaderconntest.Status(codes.FailedPrecondition, reason.LevelRefused, nil)
-		}
-		if m, ok := req.(*taskraftv1.SubmitTasksRequest); ok && m.GetUntil() != nil {
-			t.Error("a submit has an end that older masters pass over")
-		}
-		return next(ctx, method, req, reply, conn, opts...)
-	}))
-	must(t, localcluster.Poll(timeoutContext(t, 30*time.Second), 50*time.Millisecond, "the outbox is empty", func() bool { return countRows(t, db, allRows) == 0 }))
-	if n, ids := countTasks(t, api), countRequestIDs(t, c); n != 1 || ids != 1 {
-		t.Errorf("%d tasks and %d request ids, want 1 of each", n, ids)
 	}
 }

@@ -127,9 +127,7 @@ const (
 	TokensFull = "TOKENS_FULL"
 	// IssuersFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of issuers. Remove one.
 	IssuersFull = "ISSUERS_FULL"
-	// RequestIDsFull: RESOURCE_EXHAUSTED. The cluster stores the maximum number of request ids, a
-	// limit that applies below feature level 6. Finalize the upgrade, submit without a request id,
-	// or retry later.
+	// RequestIDsFull: RESOURCE_EXHAUSTED. Current masters do not send it.
 	RequestIDsFull = "REQUEST_IDS_FULL"
 	// TooManyCalls: RESOURCE_EXHAUSTED. The client has too many unacknowledged calls. Make fewer
 	// concurrent calls.
@@ -140,8 +138,7 @@ const (
 	// StepsFull: RESOURCE_EXHAUSTED. The task has reached its limit on the number or size of steps or signals.
 	// Send the signal again when the workflow has restarted, or record fewer or smaller steps.
 	StepsFull = "STEPS_FULL"
-	// BatchesFull: RESOURCE_EXHAUSTED. Below feature level 6, the cluster has the maximum number of unfinished
-	// batches. Finalize the upgrade, or retry later.
+	// BatchesFull: RESOURCE_EXHAUSTED. Current masters do not send it.
 	BatchesFull = "BATCHES_FULL"
 	// StagingFull: RESOURCE_EXHAUSTED. Too much data is staged in batches that are still being
 	// submitted. Retry later.
@@ -219,8 +216,7 @@ const (
 	// TaskEnded: FAILED_PRECONDITION. The task has finished or is being cancelled, so it accepts no
 	// signals.
 	TaskEnded = "TASK_ENDED"
-	// SignalTaken: ALREADY_EXISTS. Below feature level 4, a task accepts one signal per name. It has
-	// already received a different one, or has stopped waiting for it.
+	// SignalTaken: ALREADY_EXISTS. Current masters do not send it.
 	SignalTaken = "SIGNAL_TAKEN"
 	// RequestRejected: FAILED_PRECONDITION. The task's handler has rejected the request. The metadata `error` has
 	// its explanation.

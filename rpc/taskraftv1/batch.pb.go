@@ -86,9 +86,9 @@ type BatchSpec struct {
 	// limits of TaskSpec.on_success apply.
 	FollowUp  []*TaskSpec `protobuf:"bytes,3,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
 	OnSuccess []*TaskSpec `protobuf:"bytes,4,rep,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"` // Like follow_up, but submitted only if all tasks SUCCEEDED.
-	// Keeps the records and results of the batch's tasks while it is unfinished, and for this long
-	// afterwards, whatever the retention limits of their queues. From 1 second to 30 days. It is not
-	// part of the content that request_id compares. Needs feature level 4.
+	// Keeps the records and results of the batch's tasks while it is unfinished, and for this long afterwards, whatever
+	// the retention limits of their queues. From 1 second to 30 days. It is not part of the content that request_id
+	// compares.
 	KeepResults   *durationpb.Duration `protobuf:"bytes,5,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

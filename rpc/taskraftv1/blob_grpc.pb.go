@@ -31,9 +31,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// BlobService transfers payloads, results and files of up to 16 MiB. Other messages name a blob by its reference: its
-// SHA-256 in lower-case hexadecimal, a hyphen, and its size in bytes. A client or worker that can download blobs sends
-// the header Taskraft-Blobs: 1. Only the leader serves these calls, and they need feature level 5.
+// BlobService transfers payloads, results and files of up to 16 MiB. Other messages name a blob by its reference:
+// its SHA-256 in lower-case hexadecimal, a hyphen, and its size in bytes. A client or worker that can download
+// blobs sends the header Taskraft-Blobs: 1. Only the leader serves these calls.
 type BlobServiceClient interface {
 	// UploadBlob stores a blob on a majority of the masters. Over HTTP, the body has the raw bytes, and the fields of
 	// Upload are query parameters. It is safe to retry.
@@ -112,9 +112,9 @@ func (c *blobServiceClient) ReleaseAttachments(ctx context.Context, in *ReleaseA
 // All implementations must embed UnimplementedBlobServiceServer
 // for forward compatibility.
 //
-// BlobService transfers payloads, results and files of up to 16 MiB. Other messages name a blob by its reference: its
-// SHA-256 in lower-case hexadecimal, a hyphen, and its size in bytes. A client or worker that can download blobs sends
-// the header Taskraft-Blobs: 1. Only the leader serves these calls, and they need feature level 5.
+// BlobService transfers payloads, results and files of up to 16 MiB. Other messages name a blob by its reference:
+// its SHA-256 in lower-case hexadecimal, a hyphen, and its size in bytes. A client or worker that can download
+// blobs sends the header Taskraft-Blobs: 1. Only the leader serves these calls.
 type BlobServiceServer interface {
 	// UploadBlob stores a blob on a majority of the masters. Over HTTP, the body has the raw bytes, and the fields of
 	// Upload are query parameters. It is safe to retry.

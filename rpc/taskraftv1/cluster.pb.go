@@ -233,11 +233,14 @@ type GetStatusResponse struct {
 	HistoryCopy       *HistoryCopy        `protobuf:"bytes,151,opt,name=history_copy,json=historyCopy,proto3" json:"history_copy,omitempty"`                     // Set while the master raises HISTORY_COPYING.
 	DifferingSettings []string            `protobuf:"bytes,152,rep,name=differing_settings,json=differingSettings,proto3" json:"differing_settings,omitempty"`   // Flags that must be equal on all masters, and differ on another one.
 	UnknownKeyIssuers []string            `protobuf:"bytes,153,rep,name=unknown_key_issuers,json=unknownKeyIssuers,proto3" json:"unknown_key_issuers,omitempty"` // The issuers for which it raises ISSUER_KEY_UNKNOWN.
-	Blobs             *BlobStatus         `protobuf:"bytes,160,opt,name=blobs,proto3" json:"blobs,omitempty"`                                                    // Unset below feature level 5.
-	Warnings          []string            `protobuf:"bytes,161,rep,name=warnings,proto3" json:"warnings,omitempty"`                                              // DISK_FILLING and MEMORY_FILLING: submits are still accepted.
-	TzdataVersion     string              `protobuf:"bytes,170,opt,name=tzdata_version,json=tzdataVersion,proto3" json:"tzdata_version,omitempty"`               // The version of the time zone database that it uses for schedules, such as 2026a.
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	Blobs             *BlobStatus         `protobuf:"bytes,160,opt,name=blobs,proto3" json:"blobs,omitempty"`
+	Warnings          []string            `protobuf:"bytes,161,rep,name=warnings,proto3" json:"warnings,omitempty"`                                // DISK_FILLING and MEMORY_FILLING: submits are still accepted.
+	TzdataVersion     string              `protobuf:"bytes,170,opt,name=tzdata_version,json=tzdataVersion,proto3" json:"tzdata_version,omitempty"` // The version of the time zone database that it uses for schedules, such as 2026a.
+	// When the leader will finalize the upgrade. Unset until all masters are upgraded, and while the upgrade is held.
+	FinalizeTime  *timestamppb.Timestamp `protobuf:"bytes,171,opt,name=finalize_time,json=finalizeTime,proto3" json:"finalize_time,omitempty"`
+	UpgradeHeld   bool                   `protobuf:"varint,172,opt,name=upgrade_held,json=upgradeHeld,proto3" json:"upgrade_held,omitempty"` // Only an operator finalizes the current upgrade.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -534,6 +537,20 @@ func (x *GetStatusResponse) GetTzdataVersion() string {
 		return x.TzdataVersion
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetFinalizeTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FinalizeTime
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetUpgradeHeld() bool {
+	if x != nil {
+		return x.UpgradeHeld
+	}
+	return false
 }
 
 // HistoryCopy is what a master is known to lack of the archive, the stored output and the event log.
@@ -1304,9 +1321,11 @@ func (x *RemoveMemberResponse) GetLeader() *LeaderInfo {
 }
 
 type FinalizeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Level         uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only check whether it could be raised.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Level        uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	ValidateOnly bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only check whether it could be raised.
+	// Instead of level. True keeps the leader from finalizing the current upgrade by itself, and false allows that again.
+	Hold          *bool `protobuf:"varint,3,opt,name=hold,proto3,oneof" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1351,6 +1370,13 @@ func (x *FinalizeRequest) GetLevel() uint32 {
 func (x *FinalizeRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *FinalizeRequest) GetHold() bool {
+	if x != nil && x.Hold != nil {
+		return *x.Hold
 	}
 	return false
 }
@@ -1491,8 +1517,8 @@ type SetRetentionRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	RetainCount  uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // 0 restores the default.
 	ValidateOnly bool                   `protobuf:"varint,130,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the dead letters that this would delete, and change nothing.
-	// Set the limit for all blobs, and leave retain_count as it is. It is at least 32 MiB, and 0 restores the default of
-	// 2 GiB. Needs feature level 5.
+	// Set the limit for all blobs, and leave retain_count as it is. It is at least 32 MiB, and 0 restores the default
+	// of 2 GiB.
 	BlobBytes     *uint64 `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3,oneof" json:"blob_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1934,7 +1960,7 @@ type RestoreSnapshotResponse struct {
 	// How many of the backup's dead letters have expired. Retention deletes them now or, if it is
 	// paused, when their queues are resumed.
 	ExpiredDeadLetters uint64 `protobuf:"varint,130,opt,name=expired_dead_letters,json=expiredDeadLetters,proto3" json:"expired_dead_letters,omitempty"`
-	RetentionPaused    bool   `protobuf:"varint,131,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // Set after a paused restore, from feature level 4.
+	RetentionPaused    bool   `protobuf:"varint,131,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // Set after a paused restore.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2389,7 +2415,7 @@ type BlobStatus struct {
 	MaxResult     uint32                 `protobuf:"varint,2,opt,name=max_result,json=maxResult,proto3" json:"max_result,omitempty"`    // A larger result has to be a blob.
 	Used          uint64                 `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`                               // A blob counts as at least 16 KiB.
 	Limit         uint64                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	Waiting       uint32                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                         // Attempts that wait for room within the limit, below feature level 6. Only the leader has it.
+	Waiting       uint32                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                         // Always 0.
 	HeldQueues    uint32                 `protobuf:"varint,6,opt,name=held_queues,json=heldQueues,proto3" json:"held_queues,omitempty"` // Queues that start new tasks one at a time, because their large values exceed their share.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2538,7 +2564,7 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12#\n" +
 	"\rfeature_level\x18\f \x01(\rR\ffeatureLevel\"\x12\n" +
-	"\x10GetStatusRequest\"\xdf\f\n" +
+	"\x10GetStatusRequest\"\xc5\r\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -2584,7 +2610,9 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x13unknown_key_issuers\x18\x99\x01 \x03(\tR\x11unknownKeyIssuers\x12.\n" +
 	"\x05blobs\x18\xa0\x01 \x01(\v2\x17.taskraft.v1.BlobStatusR\x05blobs\x12\x1b\n" +
 	"\bwarnings\x18\xa1\x01 \x03(\tR\bwarnings\x12&\n" +
-	"\x0etzdata_version\x18\xaa\x01 \x01(\tR\rtzdataVersion\x1a;\n" +
+	"\x0etzdata_version\x18\xaa\x01 \x01(\tR\rtzdataVersion\x12@\n" +
+	"\rfinalize_time\x18\xab\x01 \x01(\v2\x1a.google.protobuf.TimestampR\ffinalizeTime\x12\"\n" +
+	"\fupgrade_held\x18\xac\x01 \x01(\bR\vupgradeHeld\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x01\n" +
@@ -2642,10 +2670,12 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"G\n" +
 	"\x14RemoveMemberResponse\x12/\n" +
-	"\x06leader\x18\x01 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x06leader\"L\n" +
+	"\x06leader\x18\x01 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x06leader\"n\n" +
 	"\x0fFinalizeRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"7\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x17\n" +
+	"\x04hold\x18\x03 \x01(\bH\x00R\x04hold\x88\x01\x01B\a\n" +
+	"\x05_hold\"7\n" +
 	"\x10FinalizeResponse\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\"M\n" +
 	"\x0eSetLockRequest\x12\x16\n" +
@@ -2820,60 +2850,61 @@ var file_taskraft_v1_cluster_proto_depIdxs = []int32{
 	4,  // 10: taskraft.v1.GetStatusResponse.archive:type_name -> taskraft.v1.ArchiveStatus
 	3,  // 11: taskraft.v1.GetStatusResponse.history_copy:type_name -> taskraft.v1.HistoryCopy
 	35, // 12: taskraft.v1.GetStatusResponse.blobs:type_name -> taskraft.v1.BlobStatus
-	38, // 13: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
-	40, // 14: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
-	40, // 15: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
-	40, // 16: taskraft.v1.ArchiveStatus.tasks_removed_until:type_name -> google.protobuf.Timestamp
-	40, // 17: taskraft.v1.ArchiveStatus.values_removed_until:type_name -> google.protobuf.Timestamp
-	40, // 18: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
-	40, // 19: taskraft.v1.HandshakeFailure.last:type_name -> google.protobuf.Timestamp
-	0,  // 20: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
-	41, // 21: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
-	39, // 22: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	0,  // 23: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
-	39, // 24: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	38, // 25: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
-	41, // 26: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
-	41, // 27: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
-	1,  // 28: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
-	7,  // 29: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
-	9,  // 30: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
-	11, // 31: taskraft.v1.ClusterService.AddMember:input_type -> taskraft.v1.AddMemberRequest
-	13, // 32: taskraft.v1.ClusterService.RemoveMember:input_type -> taskraft.v1.RemoveMemberRequest
-	15, // 33: taskraft.v1.ClusterService.Finalize:input_type -> taskraft.v1.FinalizeRequest
-	17, // 34: taskraft.v1.ClusterService.SetLock:input_type -> taskraft.v1.SetLockRequest
-	19, // 35: taskraft.v1.ClusterService.SetRetention:input_type -> taskraft.v1.SetRetentionRequest
-	21, // 36: taskraft.v1.ClusterService.SetArchive:input_type -> taskraft.v1.SetArchiveRequest
-	23, // 37: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
-	25, // 38: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
-	26, // 39: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
-	28, // 40: taskraft.v1.ClusterService.ResumeCluster:input_type -> taskraft.v1.ResumeClusterRequest
-	30, // 41: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
-	36, // 42: taskraft.v1.ClusterService.Tunnel:input_type -> taskraft.v1.TunnelMessage
-	33, // 43: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
-	31, // 44: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
-	2,  // 45: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
-	8,  // 46: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
-	10, // 47: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
-	12, // 48: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
-	14, // 49: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
-	16, // 50: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
-	18, // 51: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
-	20, // 52: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
-	22, // 53: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
-	24, // 54: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
-	26, // 55: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
-	27, // 56: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
-	29, // 57: taskraft.v1.ClusterService.ResumeCluster:output_type -> taskraft.v1.ResumeClusterResponse
-	39, // 58: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
-	36, // 59: taskraft.v1.ClusterService.Tunnel:output_type -> taskraft.v1.TunnelMessage
-	34, // 60: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
-	32, // 61: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
-	45, // [45:62] is the sub-list for method output_type
-	28, // [28:45] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	40, // 13: taskraft.v1.GetStatusResponse.finalize_time:type_name -> google.protobuf.Timestamp
+	38, // 14: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
+	40, // 15: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
+	40, // 16: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
+	40, // 17: taskraft.v1.ArchiveStatus.tasks_removed_until:type_name -> google.protobuf.Timestamp
+	40, // 18: taskraft.v1.ArchiveStatus.values_removed_until:type_name -> google.protobuf.Timestamp
+	40, // 19: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
+	40, // 20: taskraft.v1.HandshakeFailure.last:type_name -> google.protobuf.Timestamp
+	0,  // 21: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
+	41, // 22: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
+	39, // 23: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	0,  // 24: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
+	39, // 25: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	38, // 26: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
+	41, // 27: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
+	41, // 28: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
+	1,  // 29: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
+	7,  // 30: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
+	9,  // 31: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
+	11, // 32: taskraft.v1.ClusterService.AddMember:input_type -> taskraft.v1.AddMemberRequest
+	13, // 33: taskraft.v1.ClusterService.RemoveMember:input_type -> taskraft.v1.RemoveMemberRequest
+	15, // 34: taskraft.v1.ClusterService.Finalize:input_type -> taskraft.v1.FinalizeRequest
+	17, // 35: taskraft.v1.ClusterService.SetLock:input_type -> taskraft.v1.SetLockRequest
+	19, // 36: taskraft.v1.ClusterService.SetRetention:input_type -> taskraft.v1.SetRetentionRequest
+	21, // 37: taskraft.v1.ClusterService.SetArchive:input_type -> taskraft.v1.SetArchiveRequest
+	23, // 38: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
+	25, // 39: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
+	26, // 40: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
+	28, // 41: taskraft.v1.ClusterService.ResumeCluster:input_type -> taskraft.v1.ResumeClusterRequest
+	30, // 42: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
+	36, // 43: taskraft.v1.ClusterService.Tunnel:input_type -> taskraft.v1.TunnelMessage
+	33, // 44: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
+	31, // 45: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
+	2,  // 46: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
+	8,  // 47: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
+	10, // 48: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
+	12, // 49: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
+	14, // 50: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
+	16, // 51: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
+	18, // 52: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
+	20, // 53: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
+	22, // 54: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
+	24, // 55: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
+	26, // 56: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
+	27, // 57: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
+	29, // 58: taskraft.v1.ClusterService.ResumeCluster:output_type -> taskraft.v1.ResumeClusterResponse
+	39, // 59: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
+	36, // 60: taskraft.v1.ClusterService.Tunnel:output_type -> taskraft.v1.TunnelMessage
+	34, // 61: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
+	32, // 62: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
+	46, // [46:63] is the sub-list for method output_type
+	29, // [29:46] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_cluster_proto_init() }
@@ -2883,6 +2914,7 @@ func file_taskraft_v1_cluster_proto_init() {
 	}
 	file_taskraft_v1_task_proto_init()
 	file_taskraft_v1_worker_proto_init()
+	file_taskraft_v1_cluster_proto_msgTypes[15].OneofWrappers = []any{}
 	file_taskraft_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -70,8 +70,7 @@ type ClusterServiceClient interface {
 	// SetRetention limits the number of finished task records across all queues. Above the limit,
 	// the oldest records are removed first, regardless of each queue's own limit.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
-	// SetArchive sets how long the archive keeps finished tasks. Archived tasks that are older are
-	// deleted. Needs feature level 4.
+	// SetArchive sets how long the archive keeps finished tasks. Archived tasks that are older are deleted.
 	SetArchive(ctx context.Context, in *SetArchiveRequest, opts ...grpc.CallOption) (*SetArchiveResponse, error)
 	// Compact frees the disk space that the master which receives the call no longer needs. The master
 	// takes a snapshot, and deletes the log and the files that the snapshot replaces. It keeps working
@@ -333,8 +332,7 @@ type ClusterServiceServer interface {
 	// SetRetention limits the number of finished task records across all queues. Above the limit,
 	// the oldest records are removed first, regardless of each queue's own limit.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
-	// SetArchive sets how long the archive keeps finished tasks. Archived tasks that are older are
-	// deleted. Needs feature level 4.
+	// SetArchive sets how long the archive keeps finished tasks. Archived tasks that are older are deleted.
 	SetArchive(context.Context, *SetArchiveRequest) (*SetArchiveResponse, error)
 	// Compact frees the disk space that the master which receives the call no longer needs. The master
 	// takes a snapshot, and deletes the log and the files that the snapshot replaces. It keeps working

@@ -85,9 +85,8 @@ func (x *DeadFilter) GetGroup() string {
 	return ""
 }
 
-// DeadGroup is the set of tasks of one queue and kind whose errors have the same cause: the same type
-// and the same stack frame of the application or, without a stack, the same message apart from ids,
-// paths and quoted text. Below feature level 4, only numbers and quoted text may differ.
+// DeadGroup is the set of tasks of one queue and kind whose errors have the same cause: the same type and the same
+// stack frame of the application or, without a stack, the same message apart from ids, paths and quoted text.
 type DeadGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 hexadecimal digits, the same on every master.

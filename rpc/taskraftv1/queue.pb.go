@@ -165,45 +165,41 @@ type QueueSettings struct {
 	Weights map[string]uint32 `protobuf:"bytes,71,rep,name=weights,proto3" json:"weights,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Concurrency limits of single keys, which take precedence over max_running_per_key and a limit in the key, except
 	// in an ordered queue. An update changes only the keys that it names, and 0 removes a limit. A queue has at most
-	// 1,000. Needs feature level 5.
+	// 1,000.
 	KeyLimits  map[string]uint32 `protobuf:"bytes,115,rep,name=key_limits,json=keyLimits,proto3" json:"key_limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	RatePerKey *RateLimit        `protobuf:"bytes,72,opt,name=rate_per_key,json=ratePerKey,proto3" json:"rate_per_key,omitempty"` // Rate limit for each concurrency key.
-	// How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a
-	// dependency did not succeed. The default is 14 days, or the queue's retain if that is
-	// longer. A retain that a task sets itself takes precedence. Needs feature level 3.
+	// How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a dependency did not succeed.
+	// The default is 14 days, or the queue's retain if that is longer. A retain that a task sets itself takes
+	// precedence.
 	RetainDead *durationpb.Duration `protobuf:"bytes,110,opt,name=retain_dead,json=retainDead,proto3" json:"retain_dead,omitempty"`
-	// How many dead letters are kept; the default is 100,000, or retain_count if that is higher.
-	// They do not count towards retain_count. Needs feature level 3.
+	// How many dead letters are kept; the default is 100,000, or retain_count if that is higher. They do not count
+	// towards retain_count.
 	RetainDeadCount *uint64 `protobuf:"varint,111,opt,name=retain_dead_count,json=retainDeadCount,proto3,oneof" json:"retain_dead_count,omitempty"`
-	// The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes if
-	// that is higher. If it is set, their large values count too. They do not count towards retain_bytes. Needs feature level 3.
+	// The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes if that is higher. If it
+	// is set, their large values count too. They do not count towards retain_bytes.
 	RetainDeadBytes *uint64 `protobuf:"varint,112,opt,name=retain_dead_bytes,json=retainDeadBytes,proto3,oneof" json:"retain_dead_bytes,omitempty"`
-	// Only tokens with the role signal or admin may signal the queue's tasks: neither their submitter
-	// nor an operator. Needs feature level 4.
+	// Only tokens with the role signal or admin may signal the queue's tasks: neither their submitter nor an operator.
 	RequireSignalRole *bool `protobuf:"varint,113,opt,name=require_signal_role,json=requireSignalRole,proto3,oneof" json:"require_signal_role,omitempty"`
-	// Keep the results of a workflow's steps after it has succeeded. Needs feature level 5.
+	// Keep the results of a workflow's steps after it has succeeded.
 	KeepSteps *bool `protobuf:"varint,114,opt,name=keep_steps,json=keepSteps,proto3,oneof" json:"keep_steps,omitempty"`
-	// Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also across
-	// retries. It cannot be combined with a max_running_per_key other than 1. Needs feature level 4.
+	// Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also across retries. It
+	// cannot be combined with a max_running_per_key other than 1.
 	Ordered *Ordering `protobuf:"varint,120,opt,name=ordered,proto3,enum=taskraft.v1.Ordering,oneof" json:"ordered,omitempty"`
-	// How many bytes from the beginning of each attempt's output are stored, in addition to its last
-	// 64 KiB. The default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies while the
-	// archive is on, to tasks without complete_output. Needs feature level 4.
+	// How many bytes from the beginning of each attempt's output are stored, in addition to its last 64 KiB. The
+	// default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies while the archive is on, to tasks without
+	// complete_output.
 	KeepOutput *uint64 `protobuf:"varint,130,opt,name=keep_output,json=keepOutput,proto3,oneof" json:"keep_output,omitempty"`
-	// Which tasks go to the archive when retention removes them. The default is all, except those for
-	// which the task or the queue sets a retention period of 24 hours or less. A longer period also ends
-	// their time in the archive, and below feature level 7 keeps them out of it. Needs feature level 4.
+	// Which tasks go to the archive when retention removes them. The default is all, except those for which the task or
+	// the queue sets a retention period of 24 hours or less. A longer period also ends their time in the archive.
 	Archive *Archiving `protobuf:"varint,150,opt,name=archive,proto3,enum=taskraft.v1.Archiving,oneof" json:"archive,omitempty"`
-	// Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature
-	// level 4.
+	// Whether archived tasks keep their payloads, results and steps. The default is true.
 	ArchivePayloads *bool `protobuf:"varint,151,opt,name=archive_payloads,json=archivePayloads,proto3,oneof" json:"archive_payloads,omitempty"`
-	// How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second to a year, and at least
-	// until their tasks have finished. The default is 24 hours. A change also applies to the stored keys. Needs feature
-	// level 6.
+	// How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second to a year, and at
+	// least until their tasks have finished. The default is 24 hours. A change also applies to the stored keys.
 	IdempotencyWindow *durationpb.Duration `protobuf:"bytes,160,opt,name=idempotency_window,json=idempotencyWindow,proto3" json:"idempotency_window,omitempty"`
-	// How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps running after a timeout or a
-	// cancellation. The retry does not start before then, unless the handler returns or its worker's session ends. The
-	// default is 10 seconds. Needs feature level 7.
+	// How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps running after a timeout
+	// or a cancellation. The retry does not start before then, unless the handler returns or its worker's session ends.
+	// The default is 10 seconds.
 	StopGrace     *durationpb.Duration `protobuf:"bytes,170,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1813,7 +1809,7 @@ type PauseQueueRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Call  *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
 	// When the queue resumes automatically. Without it, the pause lasts until ResumeQueue, even if an earlier pause had
-	// an end. Needs feature level 7.
+	// an end.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

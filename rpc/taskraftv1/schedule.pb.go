@@ -156,12 +156,12 @@ type ScheduleSpec struct {
 	Overlap     OverlapPolicy `protobuf:"varint,6,opt,name=overlap,proto3,enum=taskraft.v1.OverlapPolicy" json:"overlap,omitempty"`
 	// Delays the task of each fire time by a random duration below this one, at most 24 hours.
 	Jitter *durationpb.Duration `protobuf:"bytes,7,opt,name=jitter,proto3" json:"jitter,omitempty"`
-	// No fire time is earlier. The intervals of @every count from this time. Needs feature level 7.
+	// No fire time is earlier. The intervals of @every count from this time.
 	StartTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
-	// All fire times are earlier. The schedule still exists afterwards. Needs feature level 7.
+	// All fire times are earlier. The schedule still exists afterwards.
 	EndTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
 	// Also submit the task when the schedule is created, unless it is paused or outside its start and end. Updating the
-	// schedule submits nothing. Needs feature level 7.
+	// schedule submits nothing.
 	RunAtCreate   bool `protobuf:"varint,10,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -591,16 +591,16 @@ func (x *Schedule) GetDormantSince() *timestamppb.Timestamp {
 
 type CreateScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. Upper case and more than 64 characters need feature level 7.
+	// [A-Za-z0-9][A-Za-z0-9_.-]{0,127}.
 	Name    string        `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Spec    *ScheduleSpec `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
 	Replace bool          `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"` // Update the schedule if it already exists.
 	Paused  bool          `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`   // Create the schedule paused.
 	Call    *Call         `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
-	// Declares the schedule for an application, which then owns it: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}, or * for a worker that
-	// names none. Another application's schedule is never changed. Otherwise the definition is updated, unless replace is unset
-	// and a worker still declares the stored revision. A request without app and keep_owner leaves the schedule without an
-	// application. Needs feature level 7, and * needs level 8.
+	// Declares the schedule for an application, which then owns it: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}, or * for a worker
+	// that names none. Another application's schedule is never changed. Otherwise the definition is updated, unless
+	// replace is unset and a worker still declares the stored revision. A request without app and keep_owner leaves the
+	// schedule without an application. The value * needs feature level 8.
 	App string `protobuf:"bytes,6,opt,name=app,proto3" json:"app,omitempty"`
 	// A digest of a declaration in code, of up to 64 bytes. A declared schedule is stored under a longer name if another queue
 	// has its name. Repeat a request with app later if the response has another revision. Needs app below feature level 8.

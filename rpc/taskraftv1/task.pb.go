@@ -146,9 +146,8 @@ type OnExisting int32
 const (
 	OnExisting_ON_EXISTING_UNSPECIFIED OnExisting = 0 // Same as ON_EXISTING_KEEP.
 	OnExisting_ON_EXISTING_KEEP        OnExisting = 1 // Keep the existing task and return its id.
-	// Debounce: if the existing task has never started, it keeps its id and takes the payload,
-	// options and start time of this submit. Otherwise a new task is created, and no older task of the
-	// key runs after it. Below feature level 4, a task that has started is kept instead.
+	// Debounce: if the existing task has never started, it keeps its id and takes the payload, options and start time
+	// of this submit. Otherwise a new task is created, and no older task of the key runs after it.
 	OnExisting_ON_EXISTING_REPLACE OnExisting = 2
 )
 
@@ -200,8 +199,8 @@ const (
 	UniqueUntil_UNIQUE_UNTIL_UNSPECIFIED UniqueUntil = 0 // UNIQUE_UNTIL_RESOLVED for signal-with-start, and otherwise UNIQUE_UNTIL_TERMINAL.
 	UniqueUntil_UNIQUE_UNTIL_TERMINAL    UniqueUntil = 1 // When the task finishes, in any state.
 	UniqueUntil_UNIQUE_UNTIL_START       UniqueUntil = 2 // When the task first starts, or finishes without starting.
-	// When the task succeeds, is cancelled or is deleted. While it is DEAD, retention does not remove it, and submits and
-	// signals with its key are rejected. Needs feature level 7.
+	// When the task succeeds, is cancelled or is deleted. While it is DEAD, retention does not remove it, and submits
+	// and signals with its key are rejected.
 	UniqueUntil_UNIQUE_UNTIL_RESOLVED UniqueUntil = 3
 )
 
@@ -1452,8 +1451,8 @@ type EndedAttempt struct {
 	EndTime   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
 	Error     string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	StartTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
-	// How far the attempt got. Of the attempts that have reported progress and ended without success, only the latest has
-	// it. Below feature level 7, only the leader has it.
+	// How far the attempt got. Of the attempts that have reported progress and ended without success, only the latest
+	// has it.
 	Progress      *Progress `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
 	NotStopped    bool      `protobuf:"varint,8,opt,name=not_stopped,json=notStopped,proto3" json:"not_stopped,omitempty"` // The attempt timed out, and its handler was still running when the queue's stop grace ended.
 	Stuck         bool      `protobuf:"varint,9,opt,name=stuck,proto3" json:"stuck,omitempty"`                             // The handler is still running, and occupies a slot of its worker. Only GetTask sets it.
@@ -1704,7 +1703,7 @@ type Task struct {
 	Archived       bool   `protobuf:"varint,160,opt,name=archived,proto3" json:"archived,omitempty"`                                   // Retention has removed the task, and this record comes from the archive.
 	PayloadRemoved bool   `protobuf:"varint,161,opt,name=payload_removed,json=payloadRemoved,proto3" json:"payload_removed,omitempty"` // The task was archived without its payload, result and steps.
 	ResultBlob     string `protobuf:"bytes,170,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`              // Instead of result: the reference of a blob.
-	// Why the current attempt cannot upload a large value yet: DISK_LOW, or below feature level 6 BLOBS_FULL. Only the leader has it.
+	// Why the current attempt cannot upload a large value yet: DISK_LOW. Only the leader has it.
 	UploadHeldBy     string `protobuf:"bytes,171,opt,name=upload_held_by,json=uploadHeldBy,proto3" json:"upload_held_by,omitempty"`
 	ResultRestricted bool   `protobuf:"varint,172,opt,name=result_restricted,json=resultRestricted,proto3" json:"result_restricted,omitempty"` // The task has a result, which the caller may not read.
 	// The steps that the current attempt was running at its worker's last heartbeat, oldest first. Only the leader has them.
@@ -3222,9 +3221,8 @@ type SubmitTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tasks []*TaskSpec            `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	Call  *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
-	// A deadline on the masters' clock. If the call is applied later, it is rejected with TOO_LATE
-	// and nothing is submitted. The call's request ids are kept for 24 hours even if their queue has
-	// a shorter idempotency_window. Requires feature level 2.
+	// A deadline on the masters' clock. If the call is applied later, it is rejected with TOO_LATE and nothing is
+	// submitted. The call's request ids are kept for 24 hours even if their queue has a shorter idempotency_window.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3671,8 +3669,8 @@ type SignalTaskRequest struct {
 	UniqueKey   string                 `protobuf:"bytes,6,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
 	// An idempotency key of at most 128 bytes: a task takes one signal with this name and request id.
 	RequestId string `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Signal-with-start: if no task of its queue and kind holds unique_key, submit this task with that key and signal it, atomically.
-	// It cannot be a broadcast, or have dependencies or other settings for its unique key. Needs feature level 5.
+	// Signal-with-start: if no task of its queue and kind holds unique_key, submit this task with that key and signal
+	// it, atomically. It cannot be a broadcast, or have dependencies or other settings for its unique key.
 	Start         *TaskSpec `protobuf:"bytes,8,opt,name=start,proto3" json:"start,omitempty"`
 	Queue         string    `protobuf:"bytes,9,opt,name=queue,proto3" json:"queue,omitempty"`      // With unique_key: as in GetTaskRequest. With start, its queue applies.
 	Kind          *string   `protobuf:"bytes,10,opt,name=kind,proto3,oneof" json:"kind,omitempty"` // Like queue.
@@ -5240,8 +5238,8 @@ type RetryTaskRequest struct {
 	AtOnce bool `protobuf:"varint,81,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	// Redo the workflow step with this name, and all that the handler did after it, under new step keys.
 	FromStep string       `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"`
-	Changes  *TaskChanges `protobuf:"bytes,83,opt,name=changes,proto3" json:"changes,omitempty"` // Options for the new generation. Needs feature level 4.
-	// A new payload. The caller must be allowed to submit such a task. Needs feature level 4.
+	Changes  *TaskChanges `protobuf:"bytes,83,opt,name=changes,proto3" json:"changes,omitempty"` // Options for the new generation.
+	// A new payload. The caller must be allowed to submit such a task.
 	Payload     []byte  `protobuf:"bytes,84,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	ContentType *string `protobuf:"bytes,85,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"` // The media type of the new payload. Unset keeps the old one.
 	PayloadBlob string  `protobuf:"bytes,86,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`       // Instead of payload: the reference of a blob.
@@ -6048,10 +6046,10 @@ type ForgetRequestsRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	RequestIds []string               `protobuf:"bytes,1,rep,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"` // At most 1,000. Send none to read the masters' clock.
 	Call       *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
-	// Up to 1,000 of the caller's batches whose request ids are released. Needs feature level 4.
+	// Up to 1,000 of the caller's batches whose request ids are released.
 	BatchRequests []uint64 `protobuf:"varint,3,rep,packed,name=batch_requests,json=batchRequests,proto3" json:"batch_requests,omitempty"`
-	// Up to 1,000 of the caller's batches whose results have been collected: keep_results no longer
-	// protects them from retention. Needs feature level 4.
+	// Up to 1,000 of the caller's batches whose results have been collected: keep_results no longer protects them from
+	// retention.
 	BatchResults  []uint64 `protobuf:"varint,4,rep,packed,name=batch_results,json=batchResults,proto3" json:"batch_results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -76,20 +76,18 @@ type TaskServiceClient interface {
 	// KillTask moves a task to the dead-letter queue, from which it can be retried. If the task is running,
 	// its worker is asked to stop it. Neither the task nor its child tasks run compensations.
 	KillTask(ctx context.Context, in *KillTaskRequest, opts ...grpc.CallOption) (*KillTaskResponse, error)
-	// RetryTask starts a new generation of a DEAD or CANCELLED task. The task waits for any parents
-	// that have not finished. The call can also change its options and its payload. An archived task is
-	// loaded back under its id. Below feature level 6 it is copied instead, and the copy has a new id.
+	// RetryTask starts a new generation of a DEAD or CANCELLED task. The task waits for any parents that have not
+	// finished. The call can also change its options and its payload. An archived task is loaded back under its id.
 	RetryTask(ctx context.Context, in *RetryTaskRequest, opts ...grpc.CallOption) (*RetryTaskResponse, error)
-	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
-	// the order of their ids. It skips a task that has expired, or whose unique key a later task has had.
-	// It proceeds in the background, and GetSweep reports its progress. The call itself retries the matches that a limit on
-	// counts or bytes has archived within their retention period. Needs feature level 4.
+	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in the order of
+	// their ids. It skips a task that has expired, or whose unique key a later task has had. It proceeds in the
+	// background, and GetSweep reports its progress. The call itself retries the matches that a limit on counts or
+	// bytes has archived within their retention period.
 	RetryTasks(ctx context.Context, in *RetryTasksRequest, opts ...grpc.CallOption) (*RetryTasksResponse, error)
-	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
-	// task. Needs feature level 4.
+	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY task.
 	UpdateTask(ctx context.Context, in *UpdateTaskRequest, opts ...grpc.CallOption) (*UpdateTaskResponse, error)
-	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied.
-	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
+	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied. It proceeds in the
+	// background, and GetSweep reports its progress.
 	UpdateTasks(ctx context.Context, in *UpdateTasksRequest, opts ...grpc.CallOption) (*UpdateTasksResponse, error)
 	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
 	// stays until it expires.
@@ -117,8 +115,8 @@ type TaskServiceClient interface {
 	// SignalTask sends a signal that a task's handler is waiting for, or will wait for later. The
 	// handler receives the signals of one name in the order in which they were sent.
 	SignalTask(ctx context.Context, in *SignalTaskRequest, opts ...grpc.CallOption) (*SignalTaskResponse, error)
-	// AskTask sends a signal as a request, and waits until the task's handler answers it. A repeated
-	// request id gets the same answer. Errors: REQUEST_REJECTED and NO_ANSWER. Needs feature level 6.
+	// AskTask sends a signal as a request, and waits until the task's handler answers it. A repeated request id gets
+	// the same answer. Errors: REQUEST_REJECTED and NO_ANSWER.
 	AskTask(ctx context.Context, in *AskTaskRequest, opts ...grpc.CallOption) (*AskTaskResponse, error)
 	// GetValue returns the latest value that a task has published under a name, or its answer to a request.
 	// It can wait for one, needs no worker, and also works after the task has finished.
@@ -419,20 +417,18 @@ type TaskServiceServer interface {
 	// KillTask moves a task to the dead-letter queue, from which it can be retried. If the task is running,
 	// its worker is asked to stop it. Neither the task nor its child tasks run compensations.
 	KillTask(context.Context, *KillTaskRequest) (*KillTaskResponse, error)
-	// RetryTask starts a new generation of a DEAD or CANCELLED task. The task waits for any parents
-	// that have not finished. The call can also change its options and its payload. An archived task is
-	// loaded back under its id. Below feature level 6 it is copied instead, and the copy has a new id.
+	// RetryTask starts a new generation of a DEAD or CANCELLED task. The task waits for any parents that have not
+	// finished. The call can also change its options and its payload. An archived task is loaded back under its id.
 	RetryTask(context.Context, *RetryTaskRequest) (*RetryTaskResponse, error)
-	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
-	// the order of their ids. It skips a task that has expired, or whose unique key a later task has had.
-	// It proceeds in the background, and GetSweep reports its progress. The call itself retries the matches that a limit on
-	// counts or bytes has archived within their retention period. Needs feature level 4.
+	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in the order of
+	// their ids. It skips a task that has expired, or whose unique key a later task has had. It proceeds in the
+	// background, and GetSweep reports its progress. The call itself retries the matches that a limit on counts or
+	// bytes has archived within their retention period.
 	RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error)
-	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
-	// task. Needs feature level 4.
+	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY task.
 	UpdateTask(context.Context, *UpdateTaskRequest) (*UpdateTaskResponse, error)
-	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied.
-	// It proceeds in the background, and GetSweep reports its progress. Needs feature level 4.
+	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied. It proceeds in the
+	// background, and GetSweep reports its progress.
 	UpdateTasks(context.Context, *UpdateTasksRequest) (*UpdateTasksResponse, error)
 	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
 	// stays until it expires.
@@ -460,8 +456,8 @@ type TaskServiceServer interface {
 	// SignalTask sends a signal that a task's handler is waiting for, or will wait for later. The
 	// handler receives the signals of one name in the order in which they were sent.
 	SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error)
-	// AskTask sends a signal as a request, and waits until the task's handler answers it. A repeated
-	// request id gets the same answer. Errors: REQUEST_REJECTED and NO_ANSWER. Needs feature level 6.
+	// AskTask sends a signal as a request, and waits until the task's handler answers it. A repeated request id gets
+	// the same answer. Errors: REQUEST_REJECTED and NO_ANSWER.
 	AskTask(context.Context, *AskTaskRequest) (*AskTaskResponse, error)
 	// GetValue returns the latest value that a task has published under a name, or its answer to a request.
 	// It can wait for one, needs no worker, and also works after the task has finished.

@@ -45,8 +45,7 @@ type Token struct {
 	LoginTime       *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=login_time,json=loginTime,proto3" json:"login_time,omitempty"`                     // When a person last signed in; unset for other tokens.
 	Claims          []string               `protobuf:"bytes,14,rep,name=claims,proto3" json:"claims,omitempty"`                                            // The claims that grant a person's roles, as NAME=VALUE.
 	LoginExpireTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=login_expire_time,json=loginExpireTime,proto3" json:"login_expire_time,omitempty"` // When all logins of a person end; unset if there is none.
-	// The email addresses by which the provider has described a person, verified or not, in lower
-	// case. Sign-ins record them from feature level 6.
+	// The email addresses by which the provider has described a person, verified or not, in lower case.
 	Addresses        []string `protobuf:"bytes,16,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	SubjectIsPattern bool     `protobuf:"varint,17,opt,name=subject_is_pattern,json=subjectIsPattern,proto3" json:"subject_is_pattern,omitempty"` // Each * in the subject matches any text. Otherwise a * is literal.
 	unknownFields    protoimpl.UnknownFields
@@ -274,8 +273,8 @@ type CreateTokenRequest struct {
 	Rate       uint32                 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
 	// With an issuer, the token has no secret. A workload authenticates with a JWT of that issuer.
 	Issuer string `protobuf:"bytes,7,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	// The sub claim of that JWT. A * matches any text, and needs feature level 6. If several tokens
-	// match a JWT, the exact subject applies, or else the pattern with the most literal characters.
+	// The sub claim of that JWT. A * matches any text. If several tokens match a JWT, the exact subject applies, or
+	// else the pattern with the most literal characters.
 	Subject       string `protobuf:"bytes,8,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1220,8 +1219,8 @@ type SetIssuerRequest struct {
 	LoginFor    *durationpb.Duration   `protobuf:"bytes,7,opt,name=login_for,json=loginFor,proto3" json:"login_for,omitempty"`             // How long a login lasts, from 1 second to 30 days; 12 hours by default.
 	Keys        *string                `protobuf:"bytes,8,opt,name=keys,proto3,oneof" json:"keys,omitempty"`                               // A JSON Web Key Set to use instead of fetching the provider's keys.
 	ProviderCa  *string                `protobuf:"bytes,9,opt,name=provider_ca,json=providerCa,proto3,oneof" json:"provider_ca,omitempty"` // The PEM certificates that verify the provider, instead of the system's CAs.
-	// Let rules for the claim email match addresses that the provider has not verified. It needs
-	// feature level 6. Turning it off takes the roles of those rules until each person's next sign-in.
+	// Let rules for the claim email match addresses that the provider has not verified. Turning it off takes the roles
+	// of those rules until each person's next sign-in.
 	AllowUnverifiedEmail *bool `protobuf:"varint,10,opt,name=allow_unverified_email,json=allowUnverifiedEmail,proto3,oneof" json:"allow_unverified_email,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1382,8 +1381,7 @@ func (x *SetIssuerResponse) GetPosition() *Position {
 type SetIssuerRuleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // The issuer.
-	// As in IssuerRule. In a new rule, a * in VALUE is a wildcard, and needs feature level 6. An
-	// existing rule keeps its meaning.
+	// As in IssuerRule. In a new rule, a * in VALUE is a wildcard. An existing rule keeps its meaning.
 	Claim         string   `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	May           []string `protobuf:"bytes,3,rep,name=may,proto3" json:"may,omitempty"`  // Replaces the rule's roles. Empty removes the rule.
 	Add           bool     `protobuf:"varint,4,opt,name=add,proto3" json:"add,omitempty"` // Add the roles to those that the rule has, instead of replacing them.

@@ -323,7 +323,7 @@ type Attach struct {
 	// The worker's resources by name, at most 8. A task waits until enough of them are free.
 	Has   map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	Blobs bool              `protobuf:"varint,72,opt,name=blobs,proto3" json:"blobs,omitempty"` // Like the header Taskraft-Blobs, for a worker that cannot send it.
-	// The application that the worker belongs to: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. Ignored below feature level 7.
+	// The application that the worker belongs to: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}.
 	App string `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`
 	// With app: the revision of each schedule that the worker's code declares, by name; at most 10,000. The worker also
 	// calls CreateSchedule for each of them, once it has a session. See docs/guides/schedules.md.
@@ -657,7 +657,7 @@ type Completion struct {
 	// Tasks to submit atomically with the completion, if it is ACCEPTED. The limits of
 	// TaskSpec.on_success apply.
 	FollowUp []*TaskSpec `protobuf:"bytes,25,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
-	// One for each signal name in the history, and for each that must not be pending. Ignored below feature level 5.
+	// One for each signal name in the history, and for each that must not be pending.
 	Signals       []*ReceivedSignals `protobuf:"bytes,26,rep,name=signals,proto3" json:"signals,omitempty"`
 	ResultBlob    string             `protobuf:"bytes,27,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	Attachments   []string           `protobuf:"bytes,28,rep,name=attachments,proto3" json:"attachments,omitempty"`                 // At most 256 blobs that are added to the task's attachments.
@@ -826,18 +826,17 @@ type Failure struct {
 	ContentType string                 `protobuf:"bytes,8,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// Suspend the task instead of failing it. All fields except task and fence are then ignored.
 	Park    *Park    `protobuf:"bytes,9,opt,name=park,proto3" json:"park,omitempty"`
-	Suspend *Suspend `protobuf:"bytes,10,opt,name=suspend,proto3" json:"suspend,omitempty"` // Like park, for any number of waits. Needs feature level 4.
-	Restart *Restart `protobuf:"bytes,11,opt,name=restart,proto3" json:"restart,omitempty"` // Run the handler again without its steps. Needs feature level 4.
+	Suspend *Suspend `protobuf:"bytes,10,opt,name=suspend,proto3" json:"suspend,omitempty"` // Like park, for any number of waits.
+	Restart *Restart `protobuf:"bytes,11,opt,name=restart,proto3" json:"restart,omitempty"` // Run the handler again without its steps.
 	// The cause may be this worker, so the task avoids it while another one could run it. If there is such a worker, a
-	// permanent failure hands the task on to it without using an attempt. Ignored below feature level 5.
+	// permanent failure hands the task on to it without using an attempt.
 	Elsewhere  bool   `protobuf:"varint,12,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
 	ResultBlob string `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	// The step whose error has failed the attempt, or in which it has timed out. Only the attempt's event gets it.
-	// Ignored below feature level 6, or if it is no valid name.
+	// Ignored if it is no valid name.
 	Step        string               `protobuf:"bytes,14,opt,name=step,proto3" json:"step,omitempty"`
 	StepElapsed *durationpb.Duration `protobuf:"bytes,15,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // With step: since its function was called.
-	// With snooze: the other tasks that do not start for retry_after, and for an hour at most. Ignored below feature
-	// level 7.
+	// With snooze: the other tasks that do not start for retry_after, and for an hour at most.
 	Hold          HoldScope `protobuf:"varint,16,opt,name=hold,proto3,enum=taskraft.v1.HoldScope" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -992,10 +991,10 @@ type Suspend struct {
 	Start []*Park                `protobuf:"bytes,1,rep,name=start,proto3" json:"start,omitempty"` // At most 1,000 and 1 MiB; send more with StartWaits first.
 	// Waits that the handler has given up, by kind, name and index. Their child tasks are cancelled.
 	Cancel []*Park `protobuf:"bytes,2,rep,name=cancel,proto3" json:"cancel,omitempty"`
-	// The worker keeps the handler alive, and can resume it without a replay. The task wakes after this time at
-	// the latest, which is at most 10 minutes, and is offered to this worker first. Needs feature level 5.
+	// The worker keeps the handler alive, and can resume it without a replay. The task wakes after this time at the
+	// latest, which is at most 10 minutes, and is offered to this worker first.
 	Keep          *durationpb.Duration `protobuf:"bytes,3,opt,name=keep,proto3" json:"keep,omitempty"`
-	Handler       *SuspendedHandler    `protobuf:"bytes,4,opt,name=handler,proto3" json:"handler,omitempty"` // Instead of keep. Needs feature level 6.
+	Handler       *SuspendedHandler    `protobuf:"bytes,4,opt,name=handler,proto3" json:"handler,omitempty"` // Instead of keep.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,11 +1412,11 @@ type Park struct {
 	// How many calls of the group run at once; 0 means all. A group that has open calls keeps their limit.
 	Limit     uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	NoInherit bool   `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"` // The child task does not take the caller's priority, labels and trace.
-	// When the caller finishes or cancels the call, a child task that has started gets a signal of this name instead
-	// of being cancelled, so that it can clean up. Needs feature level 5.
+	// When the caller finishes or cancels the call, a child task that has started gets a signal of this name instead of
+	// being cancelled, so that it can clean up.
 	CancelSignal string `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
 	// For a call: any digest of its input. Later assignments return it, so that a replay can notice that it asks for
-	// another call under this name. Ignored below feature level 6.
+	// another call under this name.
 	InputDigest uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
 	// For a call in Suspend.cancel: its saga is about to compensate, and needs to know whether the child task has had its
 	// effect. A running child then finishes its attempt, unless it is a workflow or has a cancel signal. Its wait stays
@@ -1541,8 +1540,8 @@ type StartWaitsRequest struct {
 	Task     uint64                 `protobuf:"varint,3,opt,name=task,proto3" json:"task,omitempty"`
 	Fence    uint64                 `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"`
 	Start    []*Park                `protobuf:"bytes,5,rep,name=start,proto3" json:"start,omitempty"` // At most 1,000 and 1 MiB.
-	// Instead of start: the handler that this attempt has kept alive can continue, so wake its task.
-	// The call may overtake the suspension. Needs feature level 5.
+	// Instead of start: the handler that this attempt has kept alive can continue, so wake its task. The call may
+	// overtake the suspension.
 	Resume        bool `protobuf:"varint,6,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1691,7 +1690,7 @@ type StepDone struct {
 	Name        string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`     // 1 to 128 bytes.
 	Result      []byte                 `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"` // At most 64 KiB.
 	ContentType string                 `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	// If set, a STEP_FAILURE with this index is recorded instead of a STEP_RUN. Needs feature level 4.
+	// If set, a STEP_FAILURE with this index is recorded instead of a STEP_RUN.
 	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	Index uint32 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
 	// How many failed tries of other steps this attempt recorded while the step was running. The step is no
@@ -1699,17 +1698,17 @@ type StepDone struct {
 	ConcurrentFailures uint32 `protobuf:"varint,8,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"`
 	ResultBlob         string `protobuf:"bytes,9,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	// Publishes the result under this name instead. It counts how often this run of the handler has published the name,
-	// from 1, with the calls that a replay has skipped. See Published. Needs feature level 6.
+	// from 1, with the calls that a replay has skipped. See Published.
 	Publish uint32 `protobuf:"varint,10,opt,name=publish,proto3" json:"publish,omitempty"`
-	// Instead of a step, the answer to the signal with this name and request id: the result, or a rejection with
-	// error. Only the first answer counts. Needs feature level 6.
+	// Instead of a step, the answer to the signal with this name and request id: the result, or a rejection with error.
+	// Only the first answer counts.
 	Answers string `protobuf:"bytes,11,opt,name=answers,proto3" json:"answers,omitempty"`
 	// With publish: the call is inside a step's function. A replay does not reach it, so it does not count.
 	Nested bool `protobuf:"varint,12,opt,name=nested,proto3" json:"nested,omitempty"`
-	// For how long the step's function ran. Only the step's event gets it. Ignored below feature level 6.
+	// For how long the step's function ran. Only the step's event gets it.
 	Elapsed *durationpb.Duration `protobuf:"bytes,13,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
-	// With answers: every replay will repeat this outcome, or stop. Set it if the worker compares outcomes, and the reply is not
-	// inside a step, which a replay skips. See Step.outcome_binding. Ignored below feature level 7, but earlier versions reject it.
+	// With answers: every replay will repeat this outcome, or stop. Set it if the worker compares outcomes, and the
+	// reply is not inside a step, which a replay skips. See Step.outcome_binding.
 	Binding       bool `protobuf:"varint,14,opt,name=binding,proto3" json:"binding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2430,7 +2429,7 @@ func (x *StreamHeartbeat) GetHeldHash() uint64 {
 
 // WorkerMessage is a worker's message on its stream. An empty message directly after the attach promises
 // acknowledgements: the worker sends a message, which may be empty, whenever it has received an assignment whose
-// timeout is less than twice the TTL. From feature level 7, such an attempt that times out without one is no failure.
+// timeout is less than twice the TTL. Such an attempt that times out without one is no failure.
 type WorkerMessage struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Attach      *Attach                `protobuf:"bytes,1,opt,name=attach,proto3" json:"attach,omitempty"` // First message only.
@@ -2644,8 +2643,7 @@ type Assignment struct {
 	// The task asks for complete output. If the attempt writes any, send all of it and its end with
 	// WriteOutput before you report the result.
 	CompleteOutput bool `protobuf:"varint,69,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"`
-	// How often a retry has changed the task's payload, counted from feature level 5 on. It belongs into
-	// an idempotency key that stands for the payload.
+	// How often a retry has changed the task's payload. It belongs into an idempotency key that stands for the payload.
 	Revision uint32 `protobuf:"varint,70,opt,name=revision,proto3" json:"revision,omitempty"`
 	// How many attempts have failed since the last recorded step or new wait. If this attempt fails too, and that
 	// makes max_attempts, the task is DEAD.
@@ -3421,8 +3419,8 @@ type RequestTaskRequest struct {
 	// set when the session opens.
 	Ttl *durationpb.Duration `protobuf:"bytes,70,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Has map[string]uint64    `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // As in Attach.
-	// Promises a heartbeat after each response with an assignment whose timeout is less than twice the
-	// TTL. From feature level 7, such an attempt that times out without one is no failure.
+	// Promises a heartbeat after each response with an assignment whose timeout is less than twice the TTL. Such an
+	// attempt that times out without one is no failure.
 	Acknowledges  bool              `protobuf:"varint,79,opt,name=acknowledges,proto3" json:"acknowledges,omitempty"`
 	App           string            `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // As in Attach.
 	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // As in Attach.
@@ -4517,7 +4515,7 @@ func (x *Worker) GetSchedules() map[string]string {
 type StuckHandler struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Fence         uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
-	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"` // 0 if the task is not known, as below feature level 7.
+	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"` // 0 if the task is not known.
 	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	Kind          string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
 	Stopping      bool                   `protobuf:"varint,5,opt,name=stopping,proto3" json:"stopping,omitempty"` // The task is still STOPPING, so its retry has not started.

@@ -67,8 +67,8 @@ type WorkerServiceClient interface {
 	// StartWaits starts sleeps, timeouts of signals and child tasks while the attempt keeps running.
 	// It is safe to retry.
 	StartWaits(ctx context.Context, in *StartWaitsRequest, opts ...grpc.CallOption) (*StartWaitsResponse, error)
-	// ReportHandlers reports what has become of the handlers of suspended tasks, and returns the tasks
-	// whose handlers are no longer needed. It is safe to retry. Needs feature level 6.
+	// ReportHandlers reports what has become of the handlers of suspended tasks, and returns the tasks whose handlers
+	// are no longer needed. It is safe to retry.
 	ReportHandlers(ctx context.Context, in *ReportHandlersRequest, opts ...grpc.CallOption) (*ReportHandlersResponse, error)
 	// ReportTasks reports the results of many attempts in one call. With goodbye, it also closes the
 	// worker's session. It is safe to retry.
@@ -277,8 +277,8 @@ type WorkerServiceServer interface {
 	// StartWaits starts sleeps, timeouts of signals and child tasks while the attempt keeps running.
 	// It is safe to retry.
 	StartWaits(context.Context, *StartWaitsRequest) (*StartWaitsResponse, error)
-	// ReportHandlers reports what has become of the handlers of suspended tasks, and returns the tasks
-	// whose handlers are no longer needed. It is safe to retry. Needs feature level 6.
+	// ReportHandlers reports what has become of the handlers of suspended tasks, and returns the tasks whose handlers
+	// are no longer needed. It is safe to retry.
 	ReportHandlers(context.Context, *ReportHandlersRequest) (*ReportHandlersResponse, error)
 	// ReportTasks reports the results of many attempts in one call. With goodbye, it also closes the
 	// worker's session. It is safe to retry.

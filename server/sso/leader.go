@@ -20,7 +20,6 @@ const serviceName = "sso"
 // Node is the part of a master that this package uses. *cluster.Node implements it.
 type Node interface {
 	Tokens() (*fsm.Tokens, <-chan struct{})
-	FeatureLevel() uint32
 	ReportUnknownKeys(issuers func() []string)
 	Leader() (leader.Leader, <-chan struct{})
 	Propose(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
@@ -54,8 +53,7 @@ type leaderRequest struct {
 }
 
 // fetchFailed is the leader's response to a FetchKeys request if it could not get the keys from the
-// provider. A leader that runs an older version never sends it, and responds with fsm.Accepted even
-// after a failure.
+// provider.
 const fetchFailed = fsm.NoIssuer
 
 // callLeader sends a request to the leader, and returns once this master has applied the request's

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/auth"
@@ -155,11 +154,8 @@ func (s SignIn) logIn(ctx context.Context, user userClaims, token *trust.Token, 
 	key := token.Cluster()
 	login := &fsmpb.Login{
 		Issuer: user.issuer.Name, Url: user.issuer.Url, Subject: user.subject, Name: user.tokenName(), Claims: user.matchedRules(),
-		Secret: &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]},
-	}
-	if s.node.FeatureLevel() >= feature.Addresses {
-		login.Addresses = user.addresses()
-		login.UnverifiedEmail = user.issuer.AllowUnverifiedEmail
+		Secret:    &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]},
+		Addresses: user.addresses(), UnverifiedEmail: user.issuer.AllowUnverifiedEmail,
 	}
 	outcome, err := propose(ctx, s.node, &fsmpb.Command{Principal: "client:" + addr, Kind: &fsmpb.Command_Login{Login: login}})
 	switch {

@@ -11,9 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/server/sso/ssotest"
 )
 
 func TestFlowExpires(t *testing.T) {
@@ -75,16 +73,6 @@ func TestPatternsMatch(t *testing.T) {
 			t.Errorf("the literal rule %s matches %v", tt.rule, tt.claims)
 		}
 	}
-}
-
-func TestAddressesRequireFeatureLevel(t *testing.T) {
-	n := newNode(t)
-	n.allow(t, "sub=1")
-	ada := ssotest.Claims{"sub": "1", "email": "ada@example.com"}
-	n.level = feature.Addresses - 1
-	wantContains(t, n.signInAs(t, ada, nil), "1@corp [sub=1] []")
-	n.level = feature.Addresses
-	wantContains(t, n.signInAs(t, ada, nil), "1@corp [sub=1] [ada@example.com]")
 }
 
 func TestTokenNames(t *testing.T) {

@@ -35,11 +35,10 @@ func newRejection(code codes.Code, errReason string) error {
 	return st.Err()
 }
 
-// startEdge serves the API of m on another port, with a handler that sees the given leader and
-// feature level.
-func (m *testMaster) startEdge(t *testing.T, l leader.Leader, level uint32, around func(func() error) error) *testMaster {
+// startEdge serves the API of m on another port, with a handler that sees the given leader.
+func (m *testMaster) startEdge(t *testing.T, l leader.Leader, around func(func() error) error) *testMaster {
 	h := api.New(api.Config{
-		Conn: interceptedConn{m.conn.(api.Conn), around}, Name: "edge", FeatureLevel: func() uint32 { return level },
+		Conn: interceptedConn{m.conn.(api.Conn), around}, Name: "edge",
 		Leader: func() (leader.Leader, <-chan struct{}) { return l, nil },
 	})
 	server := httptest.NewServer(h)
@@ -62,25 +61,23 @@ func TestInterruptedSubmitIsRetried(t *testing.T) {
 	overloaded := func(func() error) error { return newRejection(codes.ResourceExhausted, reason.Overloaded) }
 	for name, tt := range map[string]struct {
 		forwarded bool
-		level     uint32
 		tries     []try
 		status    int
 	}{
-		"lost":                         {false, 2, []try{lost, passes}, 201},
-		"applied":                      {false, 2, []try{applied, applied, passes}, 201},
-		"repeat rejected":              {false, 2, []try{applied, overloaded}, 504},
-		"forwarded, lost":              {true, 2, []try{lost, passes}, 201},
-		"forwarded, applied":           {true, 2, []try{applied, passes}, 201},
-		"forwarded, connection closed": {true, 2, []try{hangsUp, passes}, 201},
-		"forwarded, repeat rejected":   {true, 2, []try{applied, overloaded}, 504},
-		"leader may ignore the number": {true, 1, []try{applied}, 504},
+		"lost":                         {false, []try{lost, passes}, 201},
+		"applied":                      {false, []try{applied, applied, passes}, 201},
+		"repeat rejected":              {false, []try{applied, overloaded}, 504},
+		"forwarded, lost":              {true, []try{lost, passes}, 201},
+		"forwarded, applied":           {true, []try{applied, passes}, 201},
+		"forwarded, connection closed": {true, []try{hangsUp, passes}, 201},
+		"forwarded, repeat rejected":   {true, []try{applied, overloaded}, 504},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var n atomic.Int32
 			tries := append([]try{overloaded}, tt.tries...) // the first call number never reaches the state machine
-			edge := m.startEdge(t, leader.Leader{Name: "n1", Self: true}, tt.level, func(call func() error) error { return tries[n.Add(1)-1](call) })
+			edge := m.startEdge(t, leader.Leader{Name: "n1", Self: true}, func(call func() error) error { return tries[n.Add(1)-1](call) })
 			if tt.forwarded {
-				edge = m.startEdge(t, leader.Leader{Name: "n1", HTTP: edge.addr}, tt.level, func(func() error) error {
+				edge = m.startEdge(t, leader.Leader{Name: "n1", HTTP: edge.addr}, func(func() error) error {
 					return newRejection(codes.FailedPrecondition, reason.NotLeader)
 				})
 			}

@@ -70,7 +70,7 @@ type Server struct {
 // NewServer returns a server. Call Serve to start it.
 func NewServer(cfg Config) *Server {
 	apiHandler := api.New(api.Config{
-		Conn: cfg.Conn, Leader: cfg.Node.Leader, FeatureLevel: cfg.Node.FeatureLevel, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Negotiator: cfg.Negotiator,
+		Conn: cfg.Conn, Leader: cfg.Node.Leader, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Negotiator: cfg.Negotiator,
 	})
 	mux := http.NewServeMux()
 	mux.Handle("/", apiHandler)

@@ -2,7 +2,6 @@ package peers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -12,21 +11,10 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// ReadIndex asks a leader for its applied index. If the leader runs a version that does not support
-// this call, ReadIndex pings the leader instead, and takes the index from the response.
+// ReadIndex asks a leader for its applied index.
 func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, err error) {
 	err = p.Call(ctx, to, MethodReadIndex, struct{}{}, &index)
-	if remote, ok := errors.AsType[*transport.RemoteError](err); !ok || !remote.Unknown {
-		return index, err
-	}
-	var pong Pong
-	if err := p.Call(ctx, to, MethodPing, struct{}{}, &pong); err != nil {
-		return 0, err
-	}
-	if pong.Serves == 0 || pong.Serves != pong.Term {
-		return 0, fmt.Errorf("%s is not the leader", to.ID)
-	}
-	return pong.Applied, nil
+	return index, err
 }
 
 // ConfirmTerm asks a voter for its current term, and returns nil if that equals term.

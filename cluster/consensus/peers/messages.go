@@ -51,6 +51,8 @@ type Info struct {
 	// Strict is set if the master refuses plaintext connections even when the cluster does not
 	// require TLS.
 	Strict bool `json:",omitempty"`
+	// Upgrade is the master's record of the latest upgrade. The other masters merge it into theirs.
+	Upgrade datadir.Upgrade `json:",omitzero"`
 }
 
 // Identity is the response to MethodIdentify, the only call that a master serves before it is part
@@ -84,17 +86,16 @@ type Pong struct {
 	// Serves is the term in which the master is serving as the leader, or 0 if it is not.
 	Serves  uint64
 	Applied uint64
-	// Log is the position of the last entry in the master's log. Older versions omit the field.
+	// Log is the position of the last entry in the master's log.
 	Log LogEnd
 	// State is the hash of the master's state after its last applied entry.
 	State    StateHash
 	FsyncP99 time.Duration
-	// FsyncNow is the median duration of the master's last few log writes. Older versions omit the
-	// field.
+	// FsyncNow is the median duration of the master's last few log writes.
 	FsyncNow      time.Duration
 	DiskLow       bool
 	CopiesHistory bool `json:",omitempty"`
-	// Severity is the master's worst problem. Older versions omit the field. See ReportedSeverity.
+	// Severity is the master's worst problem.
 	Severity Severity `json:",omitempty"`
 	// BacksUp is set if the master has a backup store.
 	BacksUp bool              `json:",omitempty"`
@@ -118,7 +119,7 @@ type TermQuery struct{ Term uint64 }
 // TermResponse is the response to a TermQuery.
 type TermResponse struct {
 	Term uint64
-	// Follows is set if the responding master is not the leader. Older versions omit the field.
+	// Follows is set if the responding master is not the leader.
 	Follows bool `json:",omitempty"`
 }
 

@@ -120,19 +120,6 @@ func TestPingReportsOnlyChanges(t *testing.T) {
 	})
 }
 
-func TestReadIndexOfAnOlderVersion(t *testing.T) {
-	withMembers(t, func(t *testing.T, n1, n2, _ *peerstest.Member) {
-		n2.Answer(peers.Pong{Term: 2, Serves: 2, Applied: 7})
-		if index, err := n1.ReadIndex(t.Context(), n1.Others()[0]); err != nil || index != 7 {
-			t.Errorf("got %d, %v; want 7", index, err)
-		}
-		n2.Answer(peers.Pong{Term: 3, Serves: 2, Applied: 7})
-		if _, err := n1.ReadIndex(t.Context(), n1.Others()[0]); err == nil {
-			t.Error("the index of a deposed leader was accepted")
-		}
-	})
-}
-
 func TestTermIsConfirmedOnlyIfEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := new(peerstest.Network)

@@ -20,16 +20,3 @@ const (
 	// OutOfQuorum means that the master is not a voter that has caught up with a current leader.
 	OutOfQuorum Severity = 50
 )
-
-// ReportedSeverity returns the Severity of the responding master. An older version reports none,
-// and is unready with a low disk whatever the state of the others. Such a master therefore counts
-// as a place for clients only if its pong shows no problem.
-func (p *Pong) ReportedSeverity() Severity {
-	switch {
-	case p.Severity != 0:
-		return p.Severity
-	case p.Running && !p.DiskLow && !p.CopiesHistory:
-		return Healthy
-	}
-	return OutOfQuorum
-}

@@ -63,9 +63,3 @@ func (p *Port) CallLarge(ctx context.Context, to Peer, method string, args any) 
 	}
 	return nil, fmt.Errorf("call %s of %s: %w", method, to, errResultChanged)
 }
-
-// IsUnknownMethod reports whether a call has failed because the peer's version lacks the method.
-func IsUnknownMethod(err error) bool {
-	remote, ok := errors.AsType[*RemoteError](err)
-	return ok && remote.Unknown
-}

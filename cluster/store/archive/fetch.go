@@ -27,8 +27,7 @@ type Peer interface {
 // peerOffer is a peer together with the records that it has.
 type peerOffer struct {
 	Peer
-	have        [fsm.SeriesCount]spans
-	hasNoLedger bool // the peer runs an older version that does not track expired or evicted records
+	have [fsm.SeriesCount]spans
 }
 
 // surveyPeers asks the other masters which records they have, and updates this master's ledger of
@@ -42,13 +41,13 @@ func (a *Archive) surveyPeers(ctx context.Context) (offers []peerOffer, worstErr
 		worstErr = backfill.WorseError(worstErr, err)
 		if err == nil {
 			all = append(all, v)
-			offers = append(offers, peerOffer{p, v.Have, v.Final[0] == unknownNumber})
+			offers = append(offers, peerOffer{p, v.Have})
 		}
 	}
 	a.mergeInventories(all, worstErr == nil && a.isStateCurrent())
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.offers = slices.DeleteFunc(slices.Clone(offers), func(o peerOffer) bool { return o.hasNoLedger })
+	a.offers = slices.Clone(offers)
 	return offers, worstErr
 }
 

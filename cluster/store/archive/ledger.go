@@ -52,12 +52,6 @@ type Inventory struct {
 	Final [fsm.SeriesCount]uint64
 }
 
-// LegacyInventory returns the inventory of a master that runs an older version, which reports only
-// the records that it has and not why it lacks the others.
-func LegacyInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
-	return Inventory{ledger{Partial: true}, have, [...]uint64{unknownNumber, unknownNumber, unknownNumber}}
-}
-
 // Inventory returns this master's inventory without reading the disk. It fails until the files are
 // loaded.
 func (a *Archive) Inventory(context.Context) (Inventory, error) {

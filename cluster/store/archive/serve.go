@@ -14,8 +14,7 @@ import (
 type ReadRequest struct {
 	Series fsm.Series
 	Span   Span
-	// First requests the block with the span's first record instead of its last. Masters that run
-	// an older version (see LegacyInventory) ignore it.
+	// First requests the block with the span's first record instead of its last.
 	First bool `json:",omitempty"`
 }
 

@@ -44,8 +44,6 @@ func (w *writer) updateLimit() {
 // hold mu.
 //
 // A file whose records were all deleted expires only together with the next file that has tasks.
-// Masters of an older version (see LegacyInventory) need the empty file to see that they are not
-// missing those records.
 func (w *writer) isOldestExpired(s *seriesState) bool {
 	i := slices.IndexFunc(s.files, func(f *archiveFile) bool { return f.count > 0 })
 	return (len(s.files) > 0 && w.state.Retain == 0) || (i >= 0 && s.files[i].finished.max <= w.expiryCutoff())

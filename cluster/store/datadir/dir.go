@@ -25,6 +25,7 @@ const (
 	archiveName   = "archive"
 	outputName    = "output"
 	securityName  = "security.json"
+	upgradeName   = "upgrade.json"
 	historyName   = "history"
 	deletionsName = "deletions"
 )

@@ -13,6 +13,7 @@
 //	DIR/rejoin.json    marker: the data was set aside, and the master has not rejoined yet
 //	DIR/damaged-ID/    the data that was set aside, by its incarnation
 //	DIR/security.json  whether the cluster is locked, once its masters have a key
+//	DIR/upgrade.json   when the latest upgrade was complete, and whether it is held
 //	DIR/*.json.copy    mirrors of identity.json and security.json
 //
 // A first start writes, in this order: identity.json without a cluster, raft.db, identity.json with

@@ -65,7 +65,7 @@ func (t *Transferrer) findFasterLeader(rf *raft.Raft, own time.Duration) (name s
 	end := peers.EndOfLog(rf)
 	for _, s := range voters {
 		status, ok := t.Peers.FreshState(s.ID)
-		if !ok || !status.Running || status.Fsync()*minSpeedup > own || logLag(end, t.Applier.Index(), status) > maxSuccessorLag {
+		if !ok || !status.Running || status.Fsync()*minSpeedup > own || logLag(end, status) > maxSuccessorLag {
 			continue
 		}
 		fast++

@@ -66,7 +66,7 @@ func (t *Transferrer) selectSuccessors(responses peers.Responses, end peers.LogE
 		}
 		named = true
 		status := responses[s.ID]
-		lag := logLag(end, t.Applier.Index(), status)
+		lag := logLag(end, status)
 		switch {
 		case !status.Running:
 			problems = append(problems, fmt.Errorf("%s does not respond", peers.NameOf(s.ID)))
@@ -101,12 +101,9 @@ func rankSuccessors(eligible []successor) []raft.Server {
 }
 
 // logLag returns how many of this master's log entries a peer is missing, according to the peer's
-// status. end is this master's last entry, and applied is its applied index. The result is at least
+// status. end is this master's last entry. The result is at least
 // 1 if the peer's log is less up to date.
-func logLag(end peers.LogEnd, applied uint64, status peers.State) uint64 {
-	if status.Log == (peers.LogEnd{}) { // older versions do not report their log, so compare the applied indexes
-		return applied - min(applied, status.Applied)
-	}
+func logLag(end peers.LogEnd, status peers.State) uint64 {
 	if status.Log.Compare(end) >= 0 {
 		return 0
 	}

@@ -110,7 +110,7 @@ func (t *Transferrer) awaitCatchUp(ctx context.Context, rf *raft.Raft, to raft.S
 	for {
 		if err := t.Peers.Ping(ctx, to); err == nil {
 			status, _ := t.Peers.LastState(to.ID)
-			lag := logLag(peers.EndOfLog(rf), t.Applier.Index(), status)
+			lag := logLag(peers.EndOfLog(rf), status)
 			if lag <= maxLag {
 				return nil
 			}

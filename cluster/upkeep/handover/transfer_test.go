@@ -199,10 +199,8 @@ func TestLogLag(t *testing.T) {
 		{"all", peers.Pong{Log: end}, 0},
 		{"fewer", peers.Pong{Log: peers.LogEnd{Term: 3, Index: 60}}, 40},
 		{"others of an older term", peers.Pong{Log: peers.LogEnd{Term: 2, Index: 120}}, 1},
-		{"an older version with all", peers.Pong{Applied: 90}, 0},
-		{"an older version with fewer", peers.Pong{Applied: 80}, 10},
 	} {
-		if got := logLag(end, 90, peers.State{Pong: c.seen}); got != c.want {
+		if got := logLag(end, peers.State{Pong: c.seen}); got != c.want {
 			t.Errorf("%s: lacks %d entries, want %d", c.name, got, c.want)
 		}
 	}

@@ -1,10 +1,8 @@
 package history_test
 
 import (
-	"context"
 	"crypto/rand"
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,8 +35,7 @@ func archiveTask(m *upkeeptest.Master, payload string) {
 	time.Sleep(settleTime)
 }
 
-// A record that is too large for a single call between masters is still transferred, in both the
-// current and the level 4 protocol.
+// A record that is too large for a single call between masters is still transferred.
 func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		masters := upkeeptest.NewMasters(t, 2)
@@ -49,12 +46,8 @@ func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
 		peer := masters[1].History.ArchivePeers()[0]
 		r := archive.ReadRequest{Series: fsm.SeriesFailed, Span: segment.Span{From: 1, To: 1}}
 		block, err := peer.Read(t.Context(), r)
-		type level4 interface {
-			ReleasedRead(context.Context, archive.ReadRequest) ([]byte, error)
-		}
-		released, failed := peer.(level4).ReleasedRead(t.Context(), r)
-		if err != nil || failed != nil || len(block) <= len(payload) || !slices.Equal(block, released) {
-			t.Errorf("%d bytes, %v; as in level 4: %d bytes, %v", len(block), err, len(released), failed)
+		if err != nil || len(block) <= len(payload) {
+			t.Errorf("got %d bytes, %v", len(block), err)
 		}
 	})
 }

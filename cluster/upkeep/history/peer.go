@@ -42,8 +42,6 @@ func (h *Stores) Register(p *transport.Port) {
 		return asJSON(r.Extents(ctx))
 	}))
 	transport.HandleLarge(p, methodEventBlocks, h.ringHandler((*events.Ring).Read))
-	transport.Handle(p, transport.Members, methodArchiveHoldings, h.handleArchiveHoldings)
-	transport.Handle(p, transport.Members, methodArchiveRead, h.handleArchiveRead)
 	transport.HandleBytes(p, transport.Members, methodOutput, h.handleOutput)
 }
 
@@ -128,18 +126,12 @@ func (p historyPeer) callJSON(ctx context.Context, method string, args, reply an
 type archivePeer struct{ historyPeer }
 
 func (p archivePeer) Inventory(ctx context.Context) (v archive.Inventory, err error) {
-	if err = p.callJSON(ctx, methodArchiveInventory, struct{}{}, &v); transport.IsUnknownMethod(err) {
-		return p.level4Inventory(ctx)
-	}
+	err = p.callJSON(ctx, methodArchiveInventory, struct{}{}, &v)
 	return v, err
 }
 
 func (p archivePeer) Read(ctx context.Context, r archive.ReadRequest) ([]byte, error) {
-	block, err := p.call(ctx, peerReadTimeout, methodArchiveBlock, r)
-	if transport.IsUnknownMethod(err) {
-		return p.ReleasedRead(ctx, r)
-	}
-	return block, err
+	return p.call(ctx, peerReadTimeout, methodArchiveBlock, r)
 }
 
 func (p archivePeer) Find(ctx context.Context, r archive.FindRequest) ([]byte, error) {
@@ -153,9 +145,7 @@ type ringPeer struct {
 }
 
 func (p ringPeer) Extents(ctx context.Context) (list []events.Extent, err error) {
-	if err = p.callJSON(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list); transport.IsUnknownMethod(err) {
-		return nil, nil // the peer's version does not share its events
-	}
+	err = p.callJSON(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list)
 	return list, err
 }
 

@@ -33,6 +33,7 @@ type Config struct {
 	Join, Admit                    JoinFunc
 	AutoJoin, Rejoin               bool
 	Heartbeat, RemoveReplacedAfter time.Duration
+	FinalizeAfter                  time.Duration
 	Negotiator                     *trust.Negotiator
 	Log                            *slog.Logger
 
@@ -66,11 +67,16 @@ type Coordinator struct {
 	recordsStale notify.Wakeup   // signals that the member records may be out of date
 	joining      atomic.Bool     // this master has started to ask a cluster to add it
 	hasLog       atomic.Bool
+
+	upgradeMu sync.Mutex                      // serializes changes of upgrade
+	upgrade   atomic.Pointer[datadir.Upgrade] // as on disk; never nil
 }
 
 // New returns a Coordinator. ctx must be cancelled when the master starts to shut down.
 func New(ctx context.Context, cfg Config) *Coordinator {
-	return &Coordinator{Config: cfg, ctx: ctx, changeMu: chanmutex.New(), recordsStale: notify.NewWakeup()}
+	mgr := &Coordinator{Config: cfg, ctx: ctx, changeMu: chanmutex.New(), recordsStale: notify.NewWakeup()}
+	mgr.loadUpgrade()
+	return mgr
 }
 
 // Register installs the handler that returns this master's identity to any caller.

@@ -227,7 +227,7 @@ func (mgr *Coordinator) identity() peers.Identity {
 func (mgr *Coordinator) Info() peers.Info {
 	m := peers.Info{
 		Name: mgr.Self.Name, Boot: mgr.Port.Boot(), Version: mgr.Version, Level: fsm.Level,
-		Raft: mgr.Self.Raft, GRPC: mgr.GRPC, HTTP: mgr.HTTP,
+		Raft: mgr.Self.Raft, GRPC: mgr.GRPC, HTTP: mgr.HTTP, Upgrade: *mgr.upgrade.Load(),
 	}
 	if g := mgr.Negotiator; g != nil {
 		m.Key = g.Pin().Short()

@@ -20,7 +20,6 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/internal/security/trust"
@@ -155,10 +154,10 @@ func (mgr *Coordinator) currentLock() fsm.Lock {
 }
 
 // recordLock copies the TLS-only setting into the replicated state if so far only the masters' data
-// directories have it. It does nothing until the feature level supports the setting.
+// directories have it.
 func (mgr *Coordinator) recordLock(ctx context.Context) {
 	due := func() bool {
-		return mgr.State.FeatureLevel() >= feature.Lock && mgr.State.ClusterLock().Changes == 0 && mgr.Lock.persisted.Load().Locked
+		return mgr.State.ClusterLock().Changes == 0 && mgr.Lock.persisted.Load().Locked
 	}
 	if !due() || !mgr.changeMu.TryLock() {
 		return
@@ -187,13 +186,10 @@ const lockPropagationTimeout = 10 * time.Second
 
 // SetLock makes all masters accept only TLS, or plaintext as well, and returns once all have
 // applied the change. With dryRun, it only checks whether that is possible. The errors are
-// *NotLeaderError, ErrUncertain, ErrChangeInProgress, ErrCannotChangeLock, ErrCannotRaiseLevel, and
+// *NotLeaderError, ErrUncertain, ErrChangeInProgress, ErrCannotChangeLock, and
 // those of Propose.
 func (mgr *Coordinator) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return mgr.withChangeLock(func(*raft.Raft) error {
-		if mgr.State.FeatureLevel() < feature.Lock {
-			return fmt.Errorf("%w: that needs feature level 2: see taskraft cluster finalize", fault.ErrCannotRaiseLevel)
-		}
 		findProblem := func(info peers.Info) string {
 			switch {
 			case info.Key == "":

@@ -83,13 +83,19 @@ func (mgr *Coordinator) Locate(id raft.ServerID) (grpc, http string) {
 const memberSyncInterval = 10 * time.Second
 
 // recordMembers keeps the member records in the state in sync with the Raft configuration and the
-// members' pongs, whenever this master is the leader.
+// members' pongs, whenever this master is the leader. It also finalizes an upgrade when that is due.
 func (mgr *Coordinator) recordMembers(ctx context.Context) {
 	tick := time.NewTicker(memberSyncInterval)
 	defer tick.Stop()
 	for {
+		if err := mgr.mergeUpgrades(); err != nil {
+			mgr.Log.Warn("failed to store the state of the upgrade", slog.Any("err", err))
+		}
 		if l, _ := mgr.Leader.Get(); l.Self {
 			mgr.recordAll(ctx)
+			if err := mgr.finalizeIfDue(ctx); err != nil {
+				mgr.Log.Debug("failed to finalize the upgrade", slog.Any("err", err))
+			}
 			mgr.recordLock(ctx)
 			mgr.recordLeadership(ctx)
 		}
@@ -117,6 +123,10 @@ func (mgr *Coordinator) recordAll(ctx context.Context) {
 		want, ok := mgr.desiredRecord(s)
 		if !ok || proto.Equal(want, mgr.State.Member(want.GetName())) {
 			continue
+		}
+		if err := mgr.noteUpgradedMember(want); err != nil {
+			mgr.Log.Warn("failed to store the state of the upgrade", slog.Any("err", err))
+			return
 		}
 		if !mgr.recordOne(ctx, want.GetName(), &fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: want}}) {
 			return

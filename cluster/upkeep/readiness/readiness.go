@@ -84,7 +84,7 @@ func (f Facts) Severity() peers.Severity {
 func (f Facts) Checks(others []peers.Pong) []Check {
 	best := peers.OutOfQuorum
 	for _, pong := range others {
-		best = min(best, pong.ReportedSeverity())
+		best = min(best, pong.Severity)
 	}
 	var checks []Check
 	for _, c := range f.conditions() {

@@ -95,19 +95,3 @@ func TestExcusedCheckHasAWarning(t *testing.T) {
 		}
 	}
 }
-
-func TestOlderMasterIsBetterOnlyWithoutAnyProblem(t *testing.T) {
-	for _, tt := range []struct {
-		older     peers.Pong
-		wantReady bool
-	}{
-		{peers.Pong{Running: true}, false},
-		{peers.Pong{Running: true, DiskLow: true}, true},
-		{peers.Pong{Running: true, CopiesHistory: true}, true},
-		{peers.Pong{}, true},
-	} {
-		if got := isReady(factsOf("history").Checks([]peers.Pong{tt.older})); got != tt.wantReady {
-			t.Errorf("beside %+v: ready is %t", tt.older, got)
-		}
-	}
-}

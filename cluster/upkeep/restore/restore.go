@@ -18,10 +18,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/cluster/store/spill"
-	"github.com/taskraft/taskraft/cluster/upkeep/membership"
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // This file implements the leader's side of a restore: it verifies the backup, and appends it to
@@ -100,7 +98,7 @@ func (s *Service) RestoreWith(ctx context.Context, r io.Reader, o Options) (Rest
 	if err != nil {
 		return restored, fmt.Errorf("restore a backup: %w", err)
 	}
-	restored.RetentionPaused = o.Paused && s.State.FeatureLevel() >= feature.PausedRetention
+	restored.RetentionPaused = o.Paused
 	return restored, nil
 }
 
@@ -129,8 +127,8 @@ func (s *Service) restore(ctx context.Context, r io.Reader, o Options) (Restored
 	if err != nil || retry {
 		return restored, err
 	}
-	if level := max(feature.LoggedRestore, restored.Level); s.State.FeatureLevel() < level {
-		if err := s.Finalize(ctx, level, false); err != nil {
+	if s.State.FeatureLevel() < restored.Level {
+		if err := s.Finalize(ctx, restored.Level, false); err != nil {
 			return restored, err
 		}
 	}
@@ -183,10 +181,7 @@ func (s *Service) checkBackup(ctx context.Context, file backup.File) (restored R
 	}
 	restored.Info = a.Info
 	restored.Level = uint32(machine.FeatureLevel())
-	level := max(feature.LoggedRestore, restored.Level, s.State.FeatureLevel())
-	if err := membership.CheckDeadLettersKept(machine, level); err != nil {
-		return restored, 0, err
-	}
+	level := max(restored.Level, s.State.FeatureLevel())
 	for _, lost := range machine.DeadLossAt(uint16(level), s.Now()) {
 		restored.ExpiredDead += lost
 	}

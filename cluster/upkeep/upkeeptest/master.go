@@ -104,7 +104,7 @@ func (m *Master) createComponents() {
 	m.Leader = notify.NewValue(leader.Leader{})
 	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.measureSpace, FsyncP99: fsync, SetLow: func(bool) {}, SetExhausted: func(bool) {}, Shed: func(bool) {}}
 	m.Replica = &replica.Replica{Peers: m.Peers.Roster, Leader: m.Leader, Isolated: notify.NewValue(false), Closing: m.ctx.Done(), Fsync: fsync, Fatal: m.fail}
-	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now}, m.State, m.Replica)
+	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now, InitialCommands: m.initialCommands}, m.State, m.Replica)
 	spills := &spill.Store{Spool: m.Dir.Spool, Space: m.Disk.Now, Log: m.Log}
 	m.Applier = apply.New(m.ctx, apply.Config{
 		Name: m.Peers.Name, Log: m.Log, State: m.State, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
@@ -153,9 +153,15 @@ func (m *Master) start(joined bool) {
 	})
 	<-r.LeaderCh()
 	Must(m.t, m.Engine.Begin(r.CurrentTerm()))
-	m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: own.Name, ServerId: own.ServerID(), Level: fsm.Level}}})
-	m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
 	Must(m.t, m.Peers.Port.Listen())
+}
+
+func (m *Master) initialCommands() []*fsmpb.Command {
+	own := m.Dir.Identity()
+	return []*fsmpb.Command{
+		{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: own.Name, ServerId: own.ServerID(), Level: fsm.Level}}},
+		{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}},
+	}
 }
 
 // Go runs a subsystem on a new goroutine until the master stops. The returned function stops the

@@ -31,7 +31,7 @@ const (
 // [leaderconn.Tracker.Do], and return the same errors.
 type Client struct {
 	tracker            *leaderconn.Tracker
-	status             atomic.Pointer[cachedStatus]
+	status             atomic.Pointer[taskraftv1.BlobStatus]
 	uploads, downloads chan struct{} // semaphores that limit concurrent transfers
 }
 

@@ -105,7 +105,11 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	unbind := context.AfterFunc(to.callScope, func() { cancel(errNewLeader) })
 	start, jwt := time.Now(), r.tracker.cfg.Credentials.JWT()
-	err = call(ctx, to.master)
+	err = r.tracker.checkVersion(ctx, to.master)
+	wasSent := err == nil
+	if wasSent {
+		err = call(ctx, to.master)
+	}
 	switch elapsed := time.Since(start); {
 	case elapsed > maxBackoff: // a long-lived stream broke, so this failure is unrelated to earlier ones
 		r.backoff.Reset()
@@ -121,6 +125,7 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	}
 	noLeader := r.noLeader
 	r.errorClass = classify(err)
+	r.maybeApplied = r.maybeApplied && wasSent
 	r.retryable = r.retryable || r.shouldRetryJWT(jwt, start, err)
 	if !r.retryable && (r.dropOutdatedConns(start, err) || r.mayBeUnreplicatedToken(to.master, err) || r.tracker.detectNonMaster(r.ctx, to.master, err)) {
 		r.errorClass = errorClass{retryable: true, noLeader: true}

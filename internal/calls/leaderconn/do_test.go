@@ -159,6 +159,7 @@ func TestTimeoutOnLeaderIsNotNoLeader(t *testing.T) {
 		{"on whoever", "", status.Error(codes.DeadlineExceeded, "late"), true},
 	} {
 		tracker := startTracker(t, leader, other)
+		tracker.isVersionSupported.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		tr := retryState{tracker: tracker, ctx: ctx}
 		if done, err := tr.tryOnce(tracker.leaderTarget(), refuse); done {

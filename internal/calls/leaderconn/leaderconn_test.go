@@ -288,6 +288,7 @@ func TestFailoversDoNotCountAsRedirects(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				tr := retryState{tracker: &Tracker{ctx: t.Context()}, ctx: t.Context()}
+				tr.tracker.isVersionSupported.Store(true)
 				for range 3 * maxRedirects {
 					done, err := tr.tryOnce(target{master: &master{}, callScope: t.Context()}, func(context.Context, grpc.ClientConnInterface) error {
 						<-time.After(tt.served)

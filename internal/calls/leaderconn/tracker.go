@@ -40,6 +40,9 @@ type Config struct {
 	// AwaitJWT makes a call whose JWT is rejected as expired (TOKEN_EXPIRED) keep retrying until
 	// its context is done. Workers must set it.
 	AwaitJWT bool
+	// RequireFinalized also rejects masters of the previous release whose cluster is still at a lower
+	// feature level. Workers must set it. Other clients must be able to finalize such a cluster.
+	RequireFinalized bool
 	// Dial holds additional options for every connection.
 	Dial   []grpc.DialOption
 	Logger *slog.Logger // nil discards the logs
@@ -54,6 +57,9 @@ type Tracker struct {
 	ctx       context.Context // cancelled by Close
 	stop      context.CancelFunc
 	wg        sync.WaitGroup
+
+	isVersionSupported atomic.Bool
+	versionCheckTurn   chan struct{} // holds a value while checkVersion asks a master
 
 	outerTLS *tls.Config // for the connection to a URL, which carries a tunnel
 	nextURL  atomic.Uint32
@@ -95,7 +101,7 @@ func New(cfg Config) (*Tracker, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	tracker := &Tracker{cfg: cfg, log: cfg.Logger, startTime: time.Now(), masters: map[string]*master{}, adHocMasters: map[string]*master{}, rotationIndex: rand.IntN(maxMasters)}
+	tracker := &Tracker{versionCheckTurn: make(chan struct{}, 1), cfg: cfg, log: cfg.Logger, startTime: time.Now(), masters: map[string]*master{}, adHocMasters: map[string]*master{}, rotationIndex: rand.IntN(maxMasters)}
 	tracker.outerTLS = outer
 	tracker.lastRoute.Store(rand.Uint32() / 2) // far from an overflow, which would repeat a route
 	tracker.ctx, tracker.stop = context.WithCancel(context.Background())

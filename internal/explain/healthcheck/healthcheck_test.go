@@ -102,16 +102,6 @@ func TestMastersWithOldAndNewAddressesCountOnce(t *testing.T) {
 	}
 }
 
-func TestTasksWaitingForBlobSpace(t *testing.T) {
-	c := newCluster("a", true, true, true)
-	c.Masters[0].Status.Blobs = &taskraftv1.BlobStatus{Waiting: 2}
-	var l healthcheck.List
-	l.CheckMasters(c)
-	if len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
-		t.Errorf("got %v", l.Findings)
-	}
-}
-
 func TestArchiveShortOfSpace(t *testing.T) {
 	const day = 24 * time.Hour
 	c := newCluster("a", true, true, true)

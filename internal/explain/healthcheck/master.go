@@ -38,9 +38,6 @@ func (l *List) checkMaster(m *Master) {
 	if until := s.GetArchive().GetValuesRemovedUntil(); until != nil {
 		l.addArchiveTruncated(s, "large values", until.AsTime())
 	}
-	if n := s.GetBlobs().GetWaiting(); n > 0 {
-		l.Add(Note, "blobs", subject, "see taskraft cluster retention; raise --blob-bytes, or cancel some workflows", "has no room for the large values of %s", plural(int(n), "running task"))
-	}
 	if n := s.GetBlobs().GetHeldQueues(); n > 0 && s.GetRole() == "leader" {
 		l.Add(Note, "blobs", subject, "see taskraft cluster retention; raise --blob-bytes, or delete dead letters", "starts new tasks one at a time in %s, for lack of room for large values", plural(int(n), "queue"))
 	}

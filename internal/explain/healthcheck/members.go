@@ -35,7 +35,8 @@ func (l *List) checkMembers(c *Cluster) {
 	if len(versions) > 1 {
 		l.Add(Note, "versions", "", "finish the upgrade", "masters run different versions: %s", formatVersions(versions))
 	} else if supported > current {
-		l.Add(Note, "level", "", "taskraft cluster finalize", "the cluster is at feature level %d, and every master supports level %d", current, supported)
+		l.Add(Note, "level", "", "taskraft cluster finalize", "the cluster is at feature level %d, and every master supports level %d%s",
+			current, supported, c.DescribePlannedFinalize())
 	}
 }
 
@@ -74,6 +75,28 @@ func (c *Cluster) Levels() (current, supported uint32) {
 	}
 	oldest := slices.MinFunc(c.Members, func(a, b *taskraftv1.Member) int { return int(a.GetFeatureLevel()) - int(b.GetFeatureLevel()) })
 	return current, max(oldest.GetFeatureLevel(), current)
+}
+
+// DescribePlannedFinalize returns what follows the feature levels in a note about an upgrade.
+func (c *Cluster) DescribePlannedFinalize() string {
+	for _, m := range c.Masters {
+		if plan := DescribeFinalizePlan(m.Status); m.Status.GetServing() && plan != "" {
+			return ": " + plan
+		}
+	}
+	return ""
+}
+
+// DescribeFinalizePlan says whether and when the leader with this status will finalize the upgrade. It
+// returns "" if the leader has no plan.
+func DescribeFinalizePlan(leader *taskraftv1.GetStatusResponse) string {
+	switch at := leader.GetFinalizeTime(); {
+	case leader.GetUpgradeHeld():
+		return "the upgrade is held"
+	case at != nil:
+		return "the upgrade will be finalized at " + at.AsTime().Format("2006-01-02 15:04 UTC") + ", if all masters respond"
+	}
+	return ""
 }
 
 // checkSecurity reports masters that lack the cluster key that others have, and a cluster that has

@@ -23,7 +23,7 @@ func Activities(t *taskraftv1.Task, children int) (out []Part) {
 		out = append(out, Part{Kind: Run, Open: true, What: "running step", Name: s.GetName(), From: s.GetStartTime().AsTime()})
 	}
 	var calls []Part
-	for _, w := range openWaits(t) {
+	for _, w := range t.GetWaits() {
 		p := Part{Kind: Wait, Open: true, Name: w.GetName(), From: w.GetSince().AsTime(), Until: toTime(w.GetUntil())}
 		switch w.GetKind() {
 		case taskraftv1.StepKind_STEP_CALL:

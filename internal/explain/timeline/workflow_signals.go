@@ -129,7 +129,7 @@ func newSignalReceipts(t *taskraftv1.Task) signalReceipts {
 	if ended := t.GetEnded(); t.GetAttempt() == nil && len(ended) > 0 {
 		r.lastStart = toTime(ended[len(ended)-1].GetStartTime())
 	}
-	for _, w := range openWaits(t) {
+	for _, w := range t.GetWaits() {
 		if IsSignal(w.GetKind()) {
 			r.receivedCountByName[w.GetName()] = max(r.receivedCountByName[w.GetName()], w.GetIndex())
 		}

@@ -236,7 +236,7 @@ func (wb *workflowBuilder) addValue(e Entry) {
 
 // addUnfinishedEntries adds the unfinished waits and the running steps.
 func (wb *workflowBuilder) addUnfinishedEntries() {
-	for _, w := range openWaits(wb.task) {
+	for _, w := range wb.task.GetWaits() {
 		e := Entry{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask(), State: "unfinished", Redo: w.GetTask() != 0}
 		if wb.Life.Live {
 			e.Open = true
@@ -271,15 +271,6 @@ func (wb *workflowBuilder) addUnfinishedEntries() {
 			wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To})
 		}
 	}
-}
-
-// openWaits returns the sleeps, signals, child tasks and backoffs that a workflow still waits for.
-// An older master reports only the first of them.
-func openWaits(t *taskraftv1.Task) []*taskraftv1.StepWait {
-	if len(t.GetWaits()) == 0 && t.GetParkedFor() != nil {
-		return []*taskraftv1.StepWait{t.GetParkedFor()}
-	}
-	return t.GetWaits()
 }
 
 // markRetrying marks a step as waiting for its next try.

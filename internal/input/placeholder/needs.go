@@ -14,8 +14,7 @@ type Needs struct {
 	Programs []string // the programs that the command calls
 	// Variables lists the variables that the command's scripts, including script files, read before
 	// setting them. It omits those read with ${NAME?}, which the shell checks itself.
-	Variables  []Variable
-	Background bool // the script starts processes for which it does not wait
+	Variables []Variable
 }
 
 // Variable is a variable that a script reads.
@@ -174,10 +173,6 @@ func (r *needsWalker) leaveNode(at nodePath) {
 		default:
 			r.seenVariables[n.Name.Value] = true
 		}
-	case *syntax.Stmt:
-		r.Background = r.Background || n.Background
-	case *syntax.ProcSubst:
-		r.Background = r.Background || n.Op == syntax.CmdOut
 	case *syntax.WordIter:
 		r.seenVariables[n.Name.Value] = true
 	case *syntax.CallExpr:
@@ -200,8 +195,6 @@ func (r *needsWalker) recordCall(program string, args []*syntax.Word) {
 		r.mayHaveExited = r.mayHaveExited || program != "exit" || len(args) == 0 || strings.Trim(args[0].Lit(), "0") == ""
 	case "exec":
 		r.mayHaveExited = r.mayHaveExited || len(args) > 0
-	case "wait":
-		r.Background = false
 	case "printf":
 		if len(args) > 1 && args[0].Lit() == "-v" {
 			r.seenVariables[args[1].Lit()] = true

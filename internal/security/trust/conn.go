@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -111,7 +110,7 @@ func (n *Negotiator) acceptAdmitted(service Service, raw *preauth.Conn, awaitTur
 		return nil, err
 	}
 	c.preauthConn = raw
-	if state := c.TLS(); state != nil && slices.Contains(relayProtocols(), state.NegotiatedProtocol) {
+	if state := c.TLS(); state != nil && state.NegotiatedProtocol == string(relayProtocol) {
 		return n.acceptRelayed(service, c)
 	}
 	if c.batcher != nil {

@@ -27,15 +27,11 @@ func requireClusterKey(peer Identity) error {
 // stores that identity in peer, which must be nil if the configuration is used for more than one
 // handshake.
 func (cr *Credentials) clientConfig(to Service, peer *Identity, accept func(Identity) error) *tls.Config {
-	protocols := []string{string(to)}
-	if to == relayProtocol {
-		protocols = relayProtocols()
-	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: protocols, ServerName: cr.Pin().String() + serverNameSuffix,
+		MinVersion: tls.VersionTLS13, NextProtos: []string{string(to)}, ServerName: cr.Pin().String() + serverNameSuffix,
 		InsecureSkipVerify: true, // VerifyConnection verifies the server instead, ignoring names and dates
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if !slices.Contains(protocols, s.NegotiatedProtocol) {
+			if s.NegotiatedProtocol != string(to) {
 				return fmt.Errorf("it does not support %s", to)
 			}
 			found, err := cr.secrets().identify(s)
@@ -103,7 +99,7 @@ func (cr *Credentials) serverConfig(service Service, mastersOnly bool, peer *Ide
 		c.ClientAuth = tls.RequestClientCert
 	}
 	if (service == GRPC || service == HTTP) && !mastersOnly {
-		c.NextProtos = append(c.NextProtos, relayProtocols()...)
+		c.NextProtos = append(c.NextProtos, string(relayProtocol))
 	}
 	return c
 }

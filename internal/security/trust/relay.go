@@ -20,32 +20,14 @@ import (
 // zero is the confirmation, and the bytes after it have no framing.
 const relayProtocol Service = "taskraft-relay/2"
 
-// unconfirmedRelayProtocol is the older version of relayProtocol, for masters that support only
-// feature level 6. In this version the target master does not confirm that the client has
-// authenticated, and so does not split its bytes into chunks.
-const unconfirmedRelayProtocol Service = "taskraft-relay/1"
-
-// relayProtocols returns the versions of the protocol, the preferred one first.
-func relayProtocols() []string {
-	return []string{string(relayProtocol), string(unconfirmedRelayProtocol)}
-}
-
-// confirmsAuthentication reports whether a relay uses the protocol version in which the target
-// master confirms that the client has authenticated. outer is the connection between the two
-// masters.
-func confirmsAuthentication(outer *Conn) bool {
-	return outer.TLS().NegotiatedProtocol == string(relayProtocol)
-}
-
 const chunkHeaderBytes = 4
 
 // Relay connects to a target master on behalf of a client. dial opens the connection to the
 // target's port, and client is the client's address.
 //
 // The callback authenticated runs once the target has authenticated the client. Normally the
-// returned connection's Read calls it. If the target has no cluster key, or does not support
-// confirming the authentication, Relay calls it immediately. Whichever of the two calls it also
-// returns its error.
+// returned connection's Read calls it. If the target has no cluster key, Relay calls it
+// immediately. Whichever of the two calls it also returns its error.
 func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
 	conn, err := n.Dial(ctx, relayProtocol, dial)
 	if err != nil {
@@ -59,7 +41,7 @@ func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func
 	}
 	switch {
 	case err != nil:
-	case secured && confirmsAuthentication(c):
+	case secured:
 		c.batcher.unbuffered.Store(true)
 		conn = &relayerConn{Conn: c, onAuthenticated: authenticated}
 	default:
@@ -118,7 +100,7 @@ func (n *Negotiator) acceptRelayed(service Service, outer *Conn) (*Conn, error) 
 		outer.Close()
 		return nil, err
 	}
-	inner := outer.preauthConn.Replace(&relayedConn{Conn: outer, client: net.TCPAddrFromAddrPort(client), authUnconfirmed: confirmsAuthentication(outer)})
+	inner := outer.preauthConn.Replace(&relayedConn{Conn: outer, client: net.TCPAddrFromAddrPort(client), authUnconfirmed: true})
 	c, err := n.acceptAdmitted(service, inner, nil)
 	if err != nil {
 		outer.Close()

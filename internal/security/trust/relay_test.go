@@ -2,7 +2,6 @@ package trust
 
 import (
 	"context"
-	"crypto/tls"
 	"io"
 	"net"
 	"net/netip"
@@ -91,67 +90,6 @@ func TestRelayedConnectionClosesWhenItsKeyIsRemoved(t *testing.T) {
 		master.secretsAfter(pollInterval + 2*settleDelay)
 		if _, err := r.client.Read(make([]byte, 1)); err == nil {
 			t.Error("a relayed connection outlives its key")
-		}
-	})
-}
-
-// During an upgrade, either master of a relay may know only the protocol without a confirmation.
-func TestRelayWithOlderMaster(t *testing.T) {
-	const text = "no framing"
-	address := netip.MustParseAddrPort("10.0.0.1:5")
-	header := append([]byte{byte(len(address.String()))}, address.String()...)
-	k := newTestKey(t)
-
-	t.Run("as the target", func(t *testing.T) {
-		near, far := net.Pipe()
-		defer near.Close()
-		cfg := newTestCreds(t, Master, k).serverConfig(HTTP, false, new(Identity))
-		cfg.NextProtos = []string{string(HTTP), string(unconfirmedRelayProtocol)}
-		go func() {
-			earlier := tls.Server(far, cfg)
-			if _, err := io.ReadFull(earlier, make([]byte, len(header))); err == nil {
-				_, _ = io.WriteString(earlier, text)
-			}
-			far.Close()
-		}()
-		counted := false
-		dial := func(context.Context) (net.Conn, error) { return near, nil }
-		conn, err := NewNegotiator(newTestCreds(t, Master, k), true).Relay(t.Context(), address, dial, func() error {
-			counted = true
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, _ := io.ReadAll(conn); string(got) != text || !counted {
-			t.Errorf("read %q; counted: %t", got, counted)
-		}
-	})
-
-	t.Run("as the relay", func(t *testing.T) {
-		near, far := net.Pipe()
-		defer near.Close()
-		negotiator := NewNegotiator(newTestCreds(t, Master, k), true)
-		go func() {
-			if c, err := negotiator.Accept(HTTP, far); err == nil {
-				c.MarkAuthenticated()
-				_, _ = io.WriteString(c, text)
-			}
-			far.Close()
-		}()
-		outer, err := newTestCreds(t, Master, k).Secure(t.Context(), unconfirmedRelayProtocol, near)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := outer.Write(header); err != nil {
-			t.Fatal(err)
-		}
-		client, err := newTokenCreds(t, newTestToken(t, k)).Secure(t.Context(), HTTP, outer)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, _ := io.ReadAll(client); string(got) != text {
-			t.Errorf("read %q", got)
 		}
 	})
 }

@@ -156,7 +156,7 @@ class EndedAttempt(Record):
     start_time: Field[datetime | None] = optional(read_time)
     progress: Field[Progress | None] = optional(Progress)
     """How far the attempt got. Of the attempts that have reported progress and ended without
-    success, only the latest has it. Below feature level 7, only the leader has it."""
+    success, only the latest has it."""
     not_stopped: Field[bool] = Field(bool, False)
     """The attempt timed out, and its handler was still running when the queue's stop grace
     ended."""
@@ -358,8 +358,7 @@ class TaskRecord(Record):
     result_blob: Field[str] = Field(str, "")
     """Instead of result: the reference of a blob."""
     upload_held_by: Field[str] = Field(str, "")
-    """Why the current attempt cannot upload a large value yet: DISK_LOW, or below feature level
-    6 BLOBS_FULL. Only the leader has it."""
+    """Why the current attempt cannot upload a large value yet: DISK_LOW. Only the leader has it."""
     result_restricted: Field[bool] = Field(bool, False)
     """The task has a result, which the caller may not read."""
     running_steps: Field[list[RunningStep]] = repeated(RunningStep)
@@ -502,50 +501,46 @@ class QueueSettings(Record):
     key_limits: Field[dict[str, int]] = mapping(int)
     """Concurrency limits of single keys, which take precedence over max_running_per_key and a
     limit in the key, except in an ordered queue. An update changes only the keys that it
-    names, and 0 removes a limit. A queue has at most 1,000. Needs feature level 5."""
+    names, and 0 removes a limit. A queue has at most 1,000."""
     rate_per_key: Field[RateLimit | None] = optional(RateLimit)
     """Rate limit for each concurrency key."""
     retain_dead: Field[timedelta | None] = optional(read_duration)
     """How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a
     dependency did not succeed. The default is 14 days, or the queue's retain if that is
-    longer. A retain that a task sets itself takes precedence. Needs feature level 3."""
+    longer. A retain that a task sets itself takes precedence."""
     retain_dead_count: Field[int | None] = optional(int)
     """How many dead letters are kept; the default is 100,000, or retain_count if that is higher.
-    They do not count towards retain_count. Needs feature level 3."""
+    They do not count towards retain_count."""
     retain_dead_bytes: Field[int | None] = optional(int)
     """The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes
     if that is higher. If it is set, their large values count too. They do not count towards
-    retain_bytes. Needs feature level 3."""
+    retain_bytes."""
     require_signal_role: Field[bool | None] = optional(bool)
     """Only tokens with the role signal or admin may signal the queue's tasks: neither their
-    submitter nor an operator. Needs feature level 4."""
+    submitter nor an operator."""
     keep_steps: Field[bool | None] = optional(bool)
-    """Keep the results of a workflow's steps after it has succeeded. Needs feature level 5."""
+    """Keep the results of a workflow's steps after it has succeeded."""
     ordered: Field[Ordering | None] = optional(unchanged)
     """Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also
-    across retries. It cannot be combined with a max_running_per_key other than 1. Needs
-    feature level 4."""
+    across retries. It cannot be combined with a max_running_per_key other than 1."""
     keep_output: Field[int | None] = optional(int)
     """How many bytes from the beginning of each attempt's output are stored, in addition to its
     last 64 KiB. The default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies
-    while the archive is on, to tasks without complete_output. Needs feature level 4."""
+    while the archive is on, to tasks without complete_output."""
     archive: Field[Archiving | None] = optional(unchanged)
     """Which tasks go to the archive when retention removes them. The default is all, except
     those for which the task or the queue sets a retention period of 24 hours or less. A
-    longer period also ends their time in the archive, and below feature level 7 keeps them
-    out of it. Needs feature level 4."""
+    longer period also ends their time in the archive."""
     archive_payloads: Field[bool | None] = optional(bool)
-    """Whether archived tasks keep their payloads, results and steps. The default is true. Needs
-    feature level 4."""
+    """Whether archived tasks keep their payloads, results and steps. The default is true."""
     idempotency_window: Field[timedelta | None] = optional(read_duration)
     """How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second
     to a year, and at least until their tasks have finished. The default is 24 hours. A change
-    also applies to the stored keys. Needs feature level 6."""
+    also applies to the stored keys."""
     stop_grace: Field[timedelta | None] = optional(read_duration)
     """How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps
     running after a timeout or a cancellation. The retry does not start before then, unless
-    the handler returns or its worker's session ends. The default is 10 seconds. Needs feature
-    level 7."""
+    the handler returns or its worker's session ends. The default is 10 seconds."""
 
 
 class Unserved(Record):
@@ -697,13 +692,12 @@ class ScheduleSpec(Record):
     jitter: Field[timedelta | None] = optional(read_duration)
     """Delays the task of each fire time by a random duration below this one, at most 24 hours."""
     start_time: Field[datetime | None] = optional(read_time)
-    """No fire time is earlier. The intervals of @every count from this time. Needs feature level
-    7."""
+    """No fire time is earlier. The intervals of @every count from this time."""
     end_time: Field[datetime | None] = optional(read_time)
-    """All fire times are earlier. The schedule still exists afterwards. Needs feature level 7."""
+    """All fire times are earlier. The schedule still exists afterwards."""
     run_at_create: Field[bool] = Field(bool, False)
     """Also submit the task when the schedule is created, unless it is paused or outside its
-    start and end. Updating the schedule submits nothing. Needs feature level 7."""
+    start and end. Updating the schedule submits nothing."""
 
 
 class ScheduleRun(Record):
@@ -860,7 +854,7 @@ class StuckHandler(Record):
 
     fence: Field[int] = Field(int, 0)
     task: Field[int] = Field(int, 0)
-    """0 if the task is not known, as below feature level 7."""
+    """0 if the task is not known."""
     queue: Field[str] = Field(str, "")
     kind: Field[str] = Field(str, "")
     stopping: Field[bool] = Field(bool, False)
@@ -1029,8 +1023,7 @@ class BlobStatus(Record):
     """A blob counts as at least 16 KiB."""
     limit: Field[int] = Field(int, 0)
     waiting: Field[int] = Field(int, 0)
-    """Attempts that wait for room within the limit, below feature level 6. Only the leader has
-    it."""
+    """Always 0."""
     held_queues: Field[int] = Field(int, 0)
     """Queues that start new tasks one at a time, because their large values exceed their share."""
 
@@ -1092,11 +1085,15 @@ class MasterStatus(Record):
     unknown_key_issuers: Field[list[str]] = repeated(str)
     """The issuers for which it raises ISSUER_KEY_UNKNOWN."""
     blobs: Field[BlobStatus | None] = optional(BlobStatus)
-    """Unset below feature level 5."""
     warnings: Field[list[str]] = repeated(str)
     """DISK_FILLING and MEMORY_FILLING: submits are still accepted."""
     tzdata_version: Field[str] = Field(str, "")
     """The version of the time zone database that it uses for schedules, such as 2026a."""
+    finalize_time: Field[datetime | None] = optional(read_time)
+    """When the leader will finalize the upgrade. Unset until all masters are upgraded, and while
+    the upgrade is held."""
+    upgrade_held: Field[bool] = Field(bool, False)
+    """Only an operator finalizes the current upgrade."""
 
 
 class Member(Record):

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -48,7 +47,7 @@ func BenchmarkPost64(b *testing.B) {
 
 func benchmarkPost(b *testing.B, path, body string) {
 	h := New(Config{
-		Conn: acceptingConn{}, Name: "n1", MaxPayload: 64 << 10, FeatureLevel: func() uint32 { return feature.CallHeader },
+		Conn: acceptingConn{}, Name: "n1", MaxPayload: 64 << 10,
 		Leader: func() (leader.Leader, <-chan struct{}) {
 			return leader.Leader{Name: "n1", HTTP: "127.0.0.1:7402", Self: true}, nil
 		},

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -35,13 +34,12 @@ func (c *interruptedConn) Invoke(_ context.Context, _ string, args, _ any, _ ...
 
 // submitWithKey submits a task with the idempotency key "k" to a leader with an interruptedConn,
 // and returns the messages of all tries.
-func submitWithKey(t *testing.T, level uint32, header http.Header) []*taskraftv1.SubmitTaskRequest {
+func submitWithKey(t *testing.T, header http.Header) []*taskraftv1.SubmitTaskRequest {
 	t.Helper()
 	conn := new(interruptedConn)
 	known := notify.NewValue(leader.Leader{Name: "n1", Self: true, Term: 1})
 	h := New(Config{
 		Conn: conn, Name: "n1", MaxPayload: 1 << 10, Leader: known.Get,
-		FeatureLevel: func() uint32 { return level },
 	})
 	defer h.Close()
 	r := httptest.NewRequest("POST", "/v1/tasks", strings.NewReader(`{"kind": "k"}`))
@@ -57,11 +55,11 @@ func submitWithKey(t *testing.T, level uint32, header http.Header) []*taskraftv1
 	return conn.submits
 }
 
-// From feature level 6 on, a key can expire during a failover. Only the call id then keeps the
+// A key can expire during a failover. Only the call id then keeps the
 // retry from creating a second task.
 func TestSubmitWithKeyIsRetriedWithItsCallID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tries := submitWithKey(t, feature.KeyWindows, http.Header{})
+		tries := submitWithKey(t, http.Header{})
 		if len(tries) != 2 || tries[0].GetCall() == nil {
 			t.Fatalf("got %v, want two tries with a call id", tries)
 		}
@@ -70,15 +68,11 @@ func TestSubmitWithKeyIsRetriedWithItsCallID(t *testing.T) {
 		if !proto.Equal(tries[1], want) {
 			t.Errorf("retried with %v, want %v", tries[1], want)
 		}
-		tries = submitWithKey(t, feature.KeyWindows-1, http.Header{})
-		if len(tries) != 2 || tries[1].GetCall() != nil {
-			t.Errorf("below the level: got %v, want two tries without a call id", tries)
-		}
 	})
 }
 
 func TestForwardedSubmitWithKeyKeepsItsCallID(t *testing.T) {
-	tries := submitWithKey(t, feature.KeyWindows, http.Header{
+	tries := submitWithKey(t, http.Header{
 		forwardedHeader: {"n2"},
 		callHeader:      {"0123456789abcdef0123456789abcdef 7 7"},
 	})

@@ -37,8 +37,6 @@ type Config struct {
 	Conn Conn
 	// Leader returns the current leader, and a channel that is closed at the next change.
 	Leader func() (leader.Leader, <-chan struct{})
-	// FeatureLevel returns the feature level of this master's state.
-	FeatureLevel func() uint32
 	// Name is this master's name.
 	Name string
 	// MaxPayload is the largest payload or result in bytes.

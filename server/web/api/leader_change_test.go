@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/callpool"
 	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -54,7 +53,7 @@ func (l *pipeListener) Close() error { return nil }
 // newFollowerHandler returns the API of a follower that forwards to fake leaders. leaders maps
 // their HTTP addresses to their handlers.
 func newFollowerHandler(known *notify.Value[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
-	h := New(Config{Conn: followerConn{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, FeatureLevel: func() uint32 { return feature.CallHeader }})
+	h := New(Config{Conn: followerConn{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get})
 	h.forwarder.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
 		_ = http.Serve(&pipeListener{conn: far}, leaders[addr])
@@ -85,7 +84,7 @@ func TestRequestAtSilentLeaderIsRetried(t *testing.T) {
 		body                  string
 		took                  time.Duration
 	}{
-		"with a key":           {"POST", "Idempotency-Key", "k", 0, elected, 201, "n2 ", 420 * ms},
+		"with a key":           {"POST", "Idempotency-Key", "k", 0, elected, 201, "n2 pooled 1 1 again", 420 * ms},
 		"with a call number":   {"POST", callHeader, call, 0, elected, 201, "n2 " + call + " again", 420 * ms},
 		"with neither":         {"POST", "", "", 0, elected, 201, "n2 pooled 1 1 again", 420 * ms},
 		"too late to repeat":   {"POST", "", "", 0, []leaderChange{{time.Hour, second}}, 504, reason.OutcomeUnknown, time.Hour + 100*ms},

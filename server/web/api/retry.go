@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -16,8 +15,7 @@ import (
 // retries the request at the next leader, if that is safe. To make it safe, the master assigns a
 // call id, by which the cluster recognizes duplicates, to a request that has none.
 //
-// Below feature level 6, a request with an Idempotency-Key needs no call id. From feature level 6
-// on it does, because idempotency keys can then expire during a failover.
+// That includes a request with an Idempotency-Key, because such a key can expire during a failover.
 
 // maxRetryAge limits how long this master retries a request to which it has assigned a call id. The
 // cluster recognizes a duplicate for an hour, so the limit is far below that. A request gets this
@@ -35,9 +33,8 @@ func (h *Handler) assignCallID(req *apiRequest, m any) {
 	case *taskraftv1.SubmitBatchRequest:
 		req.deduplicated = req.headers.idempotencyKey != "" || m.GetBatch().GetRequestId() != ""
 	case interface{ GetCall() *taskraftv1.Call }:
-		keySuffices := req.headers.idempotencyKey != "" && h.cfg.FeatureLevel() < feature.KeyWindows
-		needsID := !keySuffices && req.headers.call == nil && m.GetCall() == nil
-		if needsID && !req.forwarded && !req.maybeApplied && h.cfg.FeatureLevel() >= feature.CallHeader {
+		needsID := req.headers.call == nil && m.GetCall() == nil
+		if needsID && !req.forwarded && !req.maybeApplied {
 			req.headers.call, req.callIDAssignedAt = h.callIDs.Take(), time.Now()
 			req.headers.call.Nonce = rand.Uint64()
 		}

@@ -31,8 +31,6 @@ func (p *taskListPage) Bulk() (out []bulkAction) {
 		}
 	}
 	switch {
-	// Prefer the API's retry of dead tasks. The general bulk retry in the other cases needs feature
-	// level 4.
 	case f.DeadQuery() != "" && (p.counts == nil || p.counts["DEAD"] > 0):
 		out = append(out, bulkAction{"filter.retry", "Retry all that match", f.DeadQuery()})
 	case len(f.States) == 0:

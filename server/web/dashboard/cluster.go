@@ -20,6 +20,7 @@ type clusterPage struct {
 	Masters  []masterRow
 	Level    uint32
 	Possible uint32 // the highest feature level that every master supports
+	Plan     string // follows Possible, and says when the upgrade will be finalized
 	Security string // "tls", "mixed" or "plain"
 	Status   cluster.Status
 	Counters []explainedCounter
@@ -54,6 +55,7 @@ func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
 	members := s.cluster.Members
 	p.Spare = healthcheck.FailureTolerance(members)
 	p.Level, p.Possible = s.cluster.Levels()
+	p.Plan = s.cluster.DescribePlannedFinalize()
 	addresses := h.members.get(r.Context(), h.cfg.Node)
 	for _, m := range s.cluster.Masters {
 		row := newMasterRow(m, p.Leads.Name)

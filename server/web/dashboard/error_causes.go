@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
 	"github.com/taskraft/taskraft/rpc/stateview"
@@ -235,9 +234,7 @@ type deadGroupCache struct {
 	origins map[originKey]*errorOrigin // from the last read; a nil value means no origin
 }
 
-// allDeadGroups returns the groups of dead tasks in all queues, regardless of the viewer. Below
-// feature level 4, the state machine does not shorten a group's error with traceback.Title, so this
-// function does. The caller must not modify the result.
+// allDeadGroups returns the groups of dead tasks in all queues, regardless of the viewer. The caller must not modify the result.
 func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c := &h.deadCache
 	c.mu.Lock()
@@ -259,9 +256,6 @@ func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 		// Ignore the error, because a stale read fails only if the node has stopped.
 		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) {
 			for g := range takeFirst(m.DeadGroups(after), deadGroupsPerLock) {
-				if m.FeatureLevel() < feature.ErrorTitles {
-					g.Error = traceback.Title(g.Message)
-				}
 				g.Error = cmp.Or(g.Error, noMessageTitle)
 				key := originKey{g.ID, g.Example, g.Count}
 				origin, ok := cached[key]

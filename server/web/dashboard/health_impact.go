@@ -70,7 +70,7 @@ var impactByCheck = map[string]findingImpact{
 	"alarm":                 {rankDegraded, "That master runs a newer version.", clusterPath, clusterLinkText},
 	"membership":            {rankNoRedundancy, "It does not count towards the quorum yet.", clusterPath, clusterLinkText},
 	"versions":              {rankInformational, "The cluster works normally. New features may be unavailable until all masters are upgraded.", clusterPath, clusterLinkText},
-	"level":                 {rankInformational, "New features are unavailable until you finalize the upgrade. After that, you cannot roll back.", clusterPath, clusterLinkText},
+	"level":                 {rankInformational, "New features are unavailable until the upgrade is finalized. After that, you cannot roll back.", clusterPath, clusterLinkText},
 	"security":              {rankDegraded, "Plaintext clients bypass authentication until the cluster requires TLS.", clusterPath, clusterLinkText},
 	"handshake":             {rankInformational, "If the peer is your proxy, its clients get errors such as 502. A port scanner can cause this too.", clusterPath, clusterLinkText},
 	"workers":               {rankDegraded, "The worker gets no tasks meanwhile.", workersPath, "View worker"},
@@ -116,7 +116,7 @@ var plainWordingByCheck = map[string]plainWording{
 	"lag":         {"is behind the other masters", "Tasks still run. That master's dashboard shows old data."},
 	"disk_speed":  {"has a slow disk", "Submitting and completing tasks may be slower."},
 	"tables":      {"has data that differs from another master's", "The data of one master is corrupt. An operator must find out which."},
-	"level":       {"an upgrade is not finalized", "Tasks run normally. New features are unavailable until an operator finalizes it."},
+	"level":       {"an upgrade is not finalized", "Tasks run normally. New features are unavailable until it is finalized."},
 }
 
 // lookupPlainWording returns the plain wording of a finding, if it needs one.

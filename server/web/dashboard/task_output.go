@@ -24,8 +24,7 @@ func (h *Handler) leaderMayHaveOutput(t *taskraftv1.Task) bool {
 	return lead.Name != "" && (finishTime == nil || time.Since(finishTime.AsTime()) <= leaderOutputMaxAge)
 }
 
-// liveOutput asks the leader for the output of the last attempt. It is the fallback for a leader of
-// an earlier version, which has no ReadOutput.
+// liveOutput asks the leader for the output of the last attempt. It is for output that is not stored.
 func (h *Handler) liveOutput(r *http.Request, t *taskraftv1.Task) (out []byte) {
 	if t.GetAttempts() == 0 || !h.leaderMayHaveOutput(t) {
 		return nil

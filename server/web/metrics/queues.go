@@ -7,7 +7,6 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // perQueueMetrics lists the metrics that have one series for each queue.
@@ -46,27 +45,18 @@ func secondsSince(at, now int64) float64 {
 // moved to another series. The replicated state therefore records which queues have their own
 // series, and keeps the totals of the combined one.
 func (c *collector) collectQueues(s metricSink, now int64) {
-	stateNamesQueues, n := false, 0
 	other := &fsm.Queue{Name: leader.OverflowName}
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		stateNamesQueues = m.FeatureLevel() >= feature.NamedQueues
-		if stateNamesQueues {
-			other.SubmittedTotal, other.TrimmedTotal = m.UnnamedTotals()
-		}
+		other.SubmittedTotal, other.TrimmedTotal = m.UnnamedTotals()
 	})
 	hasOther := other.SubmittedTotal > 0
 	cluster.EachQueue(c.node, func(q *fsm.Queue) {
-		n++
-		if (stateNamesQueues && q.Named) || (!stateNamesQueues && n <= fsm.MaxNamedQueues) {
+		if q.Named {
 			s.emitQueueMetrics(q, now)
 			return
 		}
 		hasOther = true
 		addQueueGauges(other, q)
-		if !stateNamesQueues {
-			other.SubmittedTotal += q.SubmittedTotal
-			other.TrimmedTotal += q.TrimmedTotal
-		}
 	})
 	if hasOther {
 		s.emitQueueMetrics(other, now)

@@ -36,7 +36,7 @@ func (c *collector) collectState(s metricSink) {
 	s.gauge("queues", "Number of queues (table).", float64(queues))
 	s.gauge("sessions", "Number of worker sessions (table).", float64(sessions))
 	s.gauge("schedules", "Number of schedules (table).", float64(schedules))
-	s.gauge("request_ids", "Number of stored request ids (idempotency keys). Below feature level 6 there are at most 20,000,000, and below level 4 2,000,000 (table).", float64(requests))
+	s.gauge("request_ids", "Number of stored request ids (idempotency keys) (table).", float64(requests))
 	s.gauge("session_slots", "Total slots of all worker sessions (table).", float64(slots))
 	s.gauge("session_held", "Number of attempts currently assigned to workers (table).", float64(held))
 	s.gauge("session_stuck", "Number of worker slots whose handlers keep running after a timeout or a cancellation (table).", float64(stuck))

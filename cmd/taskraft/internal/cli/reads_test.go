@@ -45,8 +45,6 @@ func newLaggingCluster(t *testing.T) *leaderconntest.Cluster {
 			return &taskraftv1.GetTaskResponse{Task: tasks[0], Position: position}, nil
 		case *taskraftv1.ListQueuesRequest:
 			return &taskraftv1.ListQueuesResponse{Queues: queues, Position: position}, nil
-		case *taskraftv1.GetStatusRequest:
-			return &taskraftv1.GetStatusResponse{Leader: c.Info(), Position: position}, nil
 		}
 		return nil, status.Errorf(codes.Unimplemented, "the test expects no %T", req)
 	}

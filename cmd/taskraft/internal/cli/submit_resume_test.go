@@ -28,7 +28,6 @@ type fakeSubmitServer struct {
 	kinds            []string // the kinds of the accepted tasks, in id order
 	idsByRequestID   map[scopedKey]uint64
 	takenUniqueKey   string // a unique key that another task holds
-	requestIDsFull   bool   // no new request id can be stored
 	rejectKind       string // a task of this kind is rejected
 	loseResponseKind string // a call with a task of this kind loses its response; "" for none
 	applyLostCall    bool   // the call with the lost response still takes effect
@@ -93,7 +92,6 @@ func (srv *fakeSubmitServer) submit(tasks []*taskraftv1.TaskSpec) (resp *taskraf
 // check returns the error with which a real master would reject the tasks, or nil.
 func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
 	inCall := make(map[scopedKey]bool)
-	full := false
 	for i, t := range tasks {
 		item := map[string]string{"item": strconv.Itoa(i)}
 		if t.GetKind() == srv.rejectKind {
@@ -109,10 +107,6 @@ func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
 			return leaderconntest.Status(codes.AlreadyExists, reason.RequestIDConflict, item)
 		}
 		inCall[requestKey(t)] = true
-		full = full || (srv.requestIDsFull && !known)
-	}
-	if full {
-		return leaderconntest.Status(codes.ResourceExhausted, reason.RequestIDsFull, nil)
 	}
 	return nil
 }
@@ -213,22 +207,6 @@ func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 	r.wantCode(t, exit.Conflict, "tasks.jsonl:1: this task differs from the one submitted earlier", "  hint: run the command again with --continue 0+2@"+id)
 	if len(srv.kinds) != 1 {
 		t.Errorf("tasks %v, want no new one", srv.kinds)
-	}
-}
-
-// If the masters could not store a request id, the error does not offer that id in its resume
-// position.
-func TestSubmitResumeWhenRequestIDsAreFull(t *testing.T) {
-	srv := newFakeSubmitServer(t)
-	srv.requestIDsFull = true
-	srv.loseResponseKind = "k501"
-	srv.applyLostCall = true
-	file, _ := taskLines(600, func(int) string { return "" })
-	r := run(t, "submit", "-f", writeTempFile(t, "tasks.jsonl", file), "--masters", srv.cluster.Masters[0].Addr)
-	r.wantCode(t, exit.Error, "submitted up to", "it is unknown whether the next 100 tasks arrived",
-		"--continue 600; if not, resume with --continue 500")
-	if strings.Contains(r.errOut, "@") {
-		t.Errorf("stderr names an id:\n%s", r.errOut)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -220,7 +221,7 @@ func (m *tokenMaster) leader() *taskraftv1.LeaderInfo {
 }
 
 func (m *tokenMaster) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*taskraftv1.GetStatusResponse, error) {
-	return &taskraftv1.GetStatusResponse{Name: "n1", Leader: m.leader(), Security: "tls", ClusterKey: m.pin.Short()}, nil
+	return &taskraftv1.GetStatusResponse{Name: "n1", NewestFeatureLevel: feature.Newest, Leader: m.leader(), Security: "tls", ClusterKey: m.pin.Short()}, nil
 }
 
 func (m *tokenMaster) ListMembers(context.Context, *taskraftv1.ListMembersRequest) (*taskraftv1.ListMembersResponse, error) {

@@ -31,6 +31,9 @@ type Cluster struct {
 	Call func(ctx context.Context, m *Master, req proto.Message) (proto.Message, error)
 	// EveryMaster reports whether a follower serves a request itself instead of redirecting it.
 	EveryMaster func(req proto.Message) bool
+	// CallServesStatus makes GetStatus a call like any other. Otherwise every master answers it as the
+	// current version does.
+	CallServesStatus bool
 	// Work is the handler for each stream that a worker opens to the leader.
 	Work func(m *Master, s WorkStream) error
 	// Negotiator makes the masters that start afterwards use TLS. If it is nil, they use plaintext.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/internal/testing/testport"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -103,6 +104,9 @@ func (m *Master) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 		return next(ctx, req)
 	}
 	msg, c := req.(proto.Message), m.cluster
+	if _, isStatus := msg.(*taskraftv1.GetStatusRequest); isStatus && !c.CallServesStatus {
+		return &taskraftv1.GetStatusResponse{Name: m.Name, Leader: c.Info(), Position: c.Position(1), FeatureLevel: feature.Newest, NewestFeatureLevel: feature.Newest}, nil
+	}
 	if !c.Leads(m) && (c.EveryMaster == nil || !c.EveryMaster(msg)) {
 		return nil, c.redirectError()
 	}

@@ -104,10 +104,7 @@ export interface TaskRecord {
   payloadRemoved: boolean;
   /** Instead of result: the reference of a blob. */
   resultBlob: string;
-  /**
-   * Why the current attempt cannot upload a large value yet: DISK_LOW, or below feature level 6 BLOBS_FULL. Only
-   * the leader has it.
-   */
+  /** Why the current attempt cannot upload a large value yet: DISK_LOW. Only the leader has it. */
   uploadHeldBy: string;
   /** The task has a result, which the caller may not read. */
   resultRestricted: boolean;
@@ -366,7 +363,7 @@ export interface EndedAttemptRecord {
   startTime: Date | undefined;
   /**
    * How far the attempt got. Of the attempts that have reported progress and ended without success, only the
-   * latest has it. Below feature level 7, only the leader has it.
+   * latest has it.
    */
   progress: ProgressRecord | undefined;
   /** The attempt timed out, and its handler was still running when the queue's stop grace ended. */
@@ -550,7 +547,7 @@ export interface SweepRecord {
 /**
  * DeadGroup is the set of tasks of one queue and kind whose errors have the same cause: the same type and the
  * same stack frame of the application or, without a stack, the same message apart from ids, paths and quoted
- * text. Below feature level 4, only numbers and quoted text may differ.
+ * text.
  */
 export interface DeadGroupRecord {
   /** 16 hexadecimal digits, the same on every master. */
@@ -698,7 +695,7 @@ export interface QueueSettingsRecord {
   /**
    * Concurrency limits of single keys, which take precedence over max_running_per_key and a limit in the key,
    * except in an ordered queue. An update changes only the keys that it names, and 0 removes a limit. A queue has
-   * at most 1,000. Needs feature level 5.
+   * at most 1,000.
    */
   keyLimits: Record<string, number>;
   /** Rate limit for each concurrency key. */
@@ -706,55 +703,53 @@ export interface QueueSettingsRecord {
   /**
    * How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a dependency did not
    * succeed. The default is 14 days, or the queue's retain if that is longer. A retain that a task sets itself
-   * takes precedence. Needs feature level 3.
+   * takes precedence.
    */
   retainDead: number | undefined;
   /**
    * How many dead letters are kept; the default is 100,000, or retain_count if that is higher. They do not count
-   * towards retain_count. Needs feature level 3.
+   * towards retain_count.
    */
   retainDeadCount: number | undefined;
   /**
    * The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes if that is higher. If
-   * it is set, their large values count too. They do not count towards retain_bytes. Needs feature level 3.
+   * it is set, their large values count too. They do not count towards retain_bytes.
    */
   retainDeadBytes: number | undefined;
   /**
    * Only tokens with the role signal or admin may signal the queue's tasks: neither their submitter nor an
-   * operator. Needs feature level 4.
+   * operator.
    */
   requireSignalRole: boolean | undefined;
-  /** Keep the results of a workflow's steps after it has succeeded. Needs feature level 5. */
+  /** Keep the results of a workflow's steps after it has succeeded. */
   keepSteps: boolean | undefined;
   /**
    * Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also across retries. It
-   * cannot be combined with a max_running_per_key other than 1. Needs feature level 4.
+   * cannot be combined with a max_running_per_key other than 1.
    */
   ordered: "ORDERING_OFF" | "ORDERING_ON" | "ORDERING_STRICT" | undefined;
   /**
    * How many bytes from the beginning of each attempt's output are stored, in addition to its last 64 KiB. The
    * default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies while the archive is on, to tasks
-   * without complete_output. Needs feature level 4.
+   * without complete_output.
    */
   keepOutput: number | undefined;
   /**
    * Which tasks go to the archive when retention removes them. The default is all, except those for which the task
-   * or the queue sets a retention period of 24 hours or less. A longer period also ends their time in the archive,
-   * and below feature level 7 keeps them out of it. Needs feature level 4.
+   * or the queue sets a retention period of 24 hours or less. A longer period also ends their time in the archive.
    */
   archive: "ARCHIVING_ALL" | "ARCHIVING_FAILED" | "ARCHIVING_NONE" | undefined;
-  /** Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature level 4. */
+  /** Whether archived tasks keep their payloads, results and steps. The default is true. */
   archivePayloads: boolean | undefined;
   /**
    * How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second to a year, and at
    * least until their tasks have finished. The default is 24 hours. A change also applies to the stored keys.
-   * Needs feature level 6.
    */
   idempotencyWindow: number | undefined;
   /**
    * How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps running after a
    * timeout or a cancellation. The retry does not start before then, unless the handler returns or its worker's
-   * session ends. The default is 10 seconds. Needs feature level 7.
+   * session ends. The default is 10 seconds.
    */
   stopGrace: number | undefined;
 }
@@ -883,13 +878,13 @@ export interface ScheduleSpecRecord {
   overlap: "OVERLAP_ALLOW" | "OVERLAP_SKIP" | "OVERLAP_CANCEL_OLD" | "OVERLAP_QUEUE" | "OVERLAP_LATEST" | undefined;
   /** Delays the task of each fire time by a random duration below this one, at most 24 hours. */
   jitter: number | undefined;
-  /** No fire time is earlier. The intervals of @every count from this time. Needs feature level 7. */
+  /** No fire time is earlier. The intervals of @every count from this time. */
   startTime: Date | undefined;
-  /** All fire times are earlier. The schedule still exists afterwards. Needs feature level 7. */
+  /** All fire times are earlier. The schedule still exists afterwards. */
   endTime: Date | undefined;
   /**
    * Also submit the task when the schedule is created, unless it is paused or outside its start and end. Updating
-   * the schedule submits nothing. Needs feature level 7.
+   * the schedule submits nothing.
    */
   runAtCreate: boolean;
 }
@@ -1057,7 +1052,7 @@ export interface HeldTaskRecord {
 /** StuckHandler is a handler that keeps running, and occupying its slot, after a timeout or a cancellation. */
 export interface StuckHandlerRecord {
   fence: bigint;
-  /** 0 if the task is not known, as below feature level 7. */
+  /** 0 if the task is not known. */
   task: number;
   queue: string;
   kind: string;
@@ -1138,12 +1133,18 @@ export interface StatusRecord {
   differingSettings: Array<string>;
   /** The issuers for which it raises ISSUER_KEY_UNKNOWN. */
   unknownKeyIssuers: Array<string>;
-  /** Unset below feature level 5. */
   blobs: BlobStatusRecord | undefined;
   /** DISK_FILLING and MEMORY_FILLING: submits are still accepted. */
   warnings: Array<string>;
   /** The version of the time zone database that it uses for schedules, such as 2026a. */
   tzdataVersion: string;
+  /**
+   * When the leader will finalize the upgrade. Unset until all masters are upgraded, and while the upgrade is
+   * held.
+   */
+  finalizeTime: Date | undefined;
+  /** Only an operator finalizes the current upgrade. */
+  upgradeHeld: boolean;
 }
 
 /** LeaderInfo is the leader's name and addresses. */
@@ -1245,7 +1246,7 @@ export interface BlobStatusRecord {
   /** A blob counts as at least 16 KiB. */
   used: number;
   limit: number;
-  /** Attempts that wait for room within the limit, below feature level 6. Only the leader has it. */
+  /** Always 0. */
   waiting: number;
   /** Queues that start new tasks one at a time, because their large values exceed their share. */
   heldQueues: number;
@@ -1839,6 +1840,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     blobs: "BlobStatus?",
     warnings: "string[]",
     tzdata_version: "string",
+    finalize_time: "timestamp?",
+    upgrade_held: "boolean",
   },
   LeaderInfo: {
     name: "string",

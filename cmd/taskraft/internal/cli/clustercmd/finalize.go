@@ -7,14 +7,17 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/survey"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -22,24 +25,37 @@ const maxLevel = 1<<16 - 1
 
 func clusterFinalizeCommand(a *app.App) *cobra.Command {
 	var level uint32
-	var levelSet bool
+	var levelSet, hold, unhold bool
 	return a.Command(app.Spec{
 		Use: "finalize [flags]", Short: "Finalize an upgrade by raising the cluster's feature level",
 		Long: `Without --level, show the cluster's feature level, the level that each master supports, and
 the highest level that all masters support. With --level, raise the cluster's feature level.
 
-Until you finalize, old and new masters work together and you can roll any of them back. The
-feature level can never be lowered. Once it is raised, an older master exits with status 13
-and cannot start until it is upgraded. The request is rejected unless every master responds
-and supports the level.`,
-		Example: "  taskraft cluster finalize\n  taskraft cluster finalize --level 4",
+The leader finalizes an upgrade by itself seven days after the last master was upgraded. --hold
+prevents that for the current upgrade.
+
+Until the upgrade is finalized, old and new masters work together and you can roll any of them
+back. The feature level can never be lowered. Once it is raised, an older master exits with
+status 13 and cannot start until it is upgraded. The request is rejected unless every master
+responds and supports the level.`,
+		Example: "  taskraft cluster finalize\n  taskraft cluster finalize --level 8\n  taskraft cluster finalize --hold",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
 			{Flag: "level", Arg: "N", Value: settings.Int(&level, 1, maxLevel, &levelSet), Doc: "permanently raise the cluster's feature level to N"},
+			{Flag: "hold", Value: settings.Switch(&hold), Doc: "do not finalize the current upgrade automatically"},
+			{Flag: "unhold", Value: settings.Switch(&unhold), Doc: "undo --hold; an upgrade that is due is finalized within seconds"},
 		}),
 		Run: func(ctx context.Context, _ []string) error {
+			if (levelSet && (hold || unhold)) || (hold && unhold) {
+				return exit.With(exit.Usage, "", "give only one of --level, --hold and --unhold")
+			}
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
 				if levelSet {
 					return finalize(ctx, a, c, level)
+				}
+				if hold || unhold {
+					if err := c.HoldUpgrade(ctx, hold); err != nil {
+						return err
+					}
 				}
 				return printLevels(ctx, a, c)
 			})
@@ -53,6 +69,11 @@ type levelsView struct {
 	Possible uint32        `json:"possible"`      // the highest feature level that all members support
 	Masters  []masterLevel `json:"masters"`
 	Next     string        `json:"next,omitempty"`
+	// FinalizeTime is when the leader will finalize the upgrade by itself.
+	FinalizeTime time.Time `json:"finalize_time,omitzero"`
+	Held         bool      `json:"held,omitempty"`
+
+	plan string // describes the last two fields
 }
 
 type masterLevel struct {
@@ -79,11 +100,15 @@ func printLevels(ctx context.Context, a *app.App, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	level, err := survey.FeatureLevel(ctx, c)
+	leader, err := survey.LeaderStatus(ctx, c)
 	if err != nil {
 		return err
 	}
-	v := newLevelsView(level, members)
+	v := newLevelsView(leader.GetFeatureLevel(), members)
+	v.Held, v.plan = leader.GetUpgradeHeld(), healthcheck.DescribeFinalizePlan(leader)
+	if at := leader.GetFinalizeTime(); at != nil {
+		v.FinalizeTime = at.AsTime()
+	}
 	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
 }
 
@@ -129,6 +154,9 @@ func (v *levelsView) describe(w io.Writer) error {
 			text = "does not answer"
 		}
 		pairs = append(pairs, m.Name, text)
+	}
+	if v.plan != "" {
+		pairs = append(pairs, "plan", v.plan)
 	}
 	next := v.Next
 	if next == "" {

@@ -25,7 +25,7 @@ type retentionView struct {
 	Retain  uint64  `json:"retain_count"`
 	Archive int64   `json:"archive_seconds"` // 0 means that the archive is off
 
-	BlobLimit   uint64      `json:"blob_bytes,omitempty"` // 0 below feature level 5
+	BlobLimit   uint64      `json:"blob_bytes,omitempty"`
 	BlobsUsed   uint64      `json:"blob_bytes_used"`
 	BlobHolders []blobUsage `json:"blob_holders,omitempty"`
 }

@@ -211,11 +211,6 @@ func ExtractHint(code int, err error, hint string) *Failure {
 	return &Failure{code, err, hint}
 }
 
-// NeedsUpgrade reports whether a call, or one of its fields, was rejected for the cluster's feature level.
-func NeedsUpgrade(err error) bool {
-	return HasReason(err, reason.LevelRefused) || (HasReason(err, reason.InvalidField) && strings.Contains(err.Error(), "needs feature level"))
-}
-
 // HasReason reports whether the masters rejected a call for a reason of rpc/reason.
 func HasReason(err error, code string) bool {
 	e, ok := errors.AsType[*client.Error](err)

@@ -34,8 +34,7 @@ type runTask struct {
 	// identity is the encoded command before it was adapted to the caller's shell and file system.
 	// Every version of the CLI must compute the same bytes, or it would not find the runs that
 	// other versions have started.
-	identity   []byte
-	background bool // the script may leave processes running
+	identity []byte
 
 	files    []cmdpayload.File
 	returned []string

@@ -42,7 +42,6 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 		dir = b.cwd
 	}
 	needs := b.scanner.Scan(t.expanded.Argv, dir)
-	t.background = needs.Background
 	for _, program := range needs.Programs {
 		if !b.checkedPrograms[program] && len(b.checkedPrograms) < 1000 {
 			b.checkedPrograms[program] = true

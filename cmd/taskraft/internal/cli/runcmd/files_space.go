@@ -8,7 +8,6 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
@@ -47,8 +46,6 @@ func (f *fileRunSubmitter) readLimits(ctx context.Context) error {
 	status, err := f.client.Blobs(ctx)
 	if err != nil {
 		return err
-	} else if status == nil {
-		return exit.With(exit.Conflict, "taskraft cluster finalize", "transferring files needs a cluster at feature level %d", feature.Blobs)
 	}
 	// The token may not be allowed to read the queue. The queue's limit then shows only when the
 	// masters reject a submit.

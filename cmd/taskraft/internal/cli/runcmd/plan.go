@@ -49,8 +49,6 @@ type runPlan struct {
 	partSizes   []int // the number of tasks in each batch; unused if the run transfers files
 	noInputs    bool  // the command runs once, without inputs
 
-	background bool // a script may leave processes running
-
 	fileUsage        blobUsage         // the space that the files of all tasks need
 	sources          map[string]string // maps the real path of each transferred file to its name in the task
 	largestTaskBytes int64             // the size of the largest task, including its files
@@ -127,7 +125,6 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 			p.fileUsage.queueBytes += int64(len(t.payload))
 			p.largestTaskBytes = max(p.largestTaskBytes, p.fileUsage.queueBytes-before)
 		}
-		p.background = p.background || t.background
 		record = append(binary.AppendUvarint(record[:0], uint64(len(t.inputLabel))), t.inputLabel...)
 		digest.Write(append(binary.AppendUvarint(record, uint64(len(t.identity))), t.identity...))
 		record = append(binary.AppendUvarint(record, uint64(len(t.payload))), t.payload...)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
@@ -38,6 +36,7 @@ const (
 // submit creates or finds the batches of the run. r.batches lists those that exist, even after an
 // error.
 func (r *runner) submit(ctx context.Context) error {
+	r.plan.base.ContentType = cmdpayload.RunContentType
 	startTime, err := r.checkCluster(ctx)
 	r.checkedAt = time.Now()
 	next := r.submitPart
@@ -127,45 +126,16 @@ func (r *runner) rewind() {
 	}
 }
 
-// checkCluster verifies that the cluster's feature level and the token's permissions allow the run,
-// and returns the masters' current time.
+// checkCluster verifies that the token's permissions allow the run, and returns the masters' current time.
 func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
-	tooOld := exit.With(exit.Conflict, "taskraft cluster finalize\nuntil all masters are upgraded, use taskraft submit", "taskraft run needs a cluster at feature level %d", feature.Output)
-	// This call only tests the cluster's feature level. It has no effect, because batch 0 does not
-	// exist.
-	err := r.client.ReleaseBatches(ctx, []uint64{0}, nil)
-	if exit.HasReason(err, reason.LevelRefused) {
-		return time.Time{}, tooOld
-	} else if err != nil {
-		return time.Time{}, err
-	}
-	if err := r.chooseContentType(ctx); err != nil {
-		return time.Time{}, err
-	}
 	if r.flags.collect.Drain { // --drain needs a permission that other runs do not need
 		if _, err := r.client.CountLive(ctx, client.TaskFilter{Queue: r.plan.queue(), States: []string{"READY"}}.String()); errors.Is(err, client.ErrNotAllowed) {
 			return time.Time{}, err
 		}
 	}
 	return r.client.ForgetRequests(ctx)
-}
-
-// chooseContentType gives the tasks the content type cmdpayload.RunContentType, unless one of the
-// masters is too old for it. An old master would not route such tasks by the program that they run.
-// A worker that lacks one of the programs would then get none of the tasks.
-func (r *runner) chooseContentType(ctx context.Context) error {
-	members, err := r.client.Members(ctx)
-	isOld := func(m *taskraftv1.Member) bool {
-		return m.GetFeatureLevel() > 0 && m.GetFeatureLevel() < feature.Avoidance
-	}
-	if !slices.ContainsFunc(members, isOld) {
-		r.plan.base.ContentType = cmdpayload.RunContentType
-	} else if r.plan.background {
-		r.app.Warn("until the masters are upgraded, background processes are killed when their script exits: end it with wait")
-	}
-	return err
 }
 
 // partOrigin tells whether a submit has created a batch or found an existing one.

@@ -33,9 +33,6 @@ func loadCallerPermissions(ctx context.Context, a *app.App) (perms *callerPermis
 	}
 	err = a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 		identity, err := t.WhoAmI(ctx)
-		if hasCode(err, codes.Unimplemented) { // the master is too old to support tokens
-			return nil
-		}
 		// Roles from a newer version cannot be parsed, so the masters must check them.
 		if may, parseErr := rights.Parse(identity.GetMay()); parseErr == nil && !may.Everywhere(rights.Admin) {
 			perms = &callerPermissions{identity.GetToken(), may}

@@ -17,10 +17,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/survey"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -181,11 +179,6 @@ tasks.`,
 				s, err := c.Schedule(ctx, args[0], 1)
 				if err != nil {
 					return err
-				}
-				if len(s.GetHistory()) == 0 {
-					if level, err := survey.FeatureLevel(ctx, c); err == nil && level < feature.ScheduleRuns {
-						a.Warn("runs are not recorded below feature level %d: see taskraft cluster finalize", feature.ScheduleRuns)
-					}
 				}
 				return printHistory(a, s)
 			})

@@ -41,10 +41,6 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 	b.Tasks = tasks
 	callCtx, cancel := a.SubmitContext(ctx, tasks...)
 	r, err := c.SubmitBatch(callCtx, b)
-	if b.KeepResults != f.keepResults && exit.NeedsUpgrade(err) {
-		b.KeepResults = 0
-		r, err = c.SubmitBatch(callCtx, b)
-	}
 	cancel()
 	if err != nil {
 		return addLocationsToError(err, locations)

@@ -90,20 +90,12 @@ func (s *submitter) addFromFile(ctx context.Context, t fileTask) error {
 // sendGroup submits a group of tasks in one call. If the tasks come from files, it tags the group
 // by using id as a request id. Should the response be lost, a later submit can then find out
 // whether the group was accepted.
-//
-// If the masters cannot store more request ids, the group is sent again without that id, unless
-// they may already have accepted it from an earlier submit.
 func (s *submitter) sendGroup(ctx context.Context, group []client.Task, locations []Location, id string) ([]client.Receipt, error) {
 	if len(locations) == 0 {
 		return s.client.SubmitMany(ctx, group)
 	}
 	assignGroupID(group, id)
 	receipts, err := s.client.SubmitMany(ctx, group)
-	full, ok := errors.AsType[*client.Error](err)
-	if ok && full.Reason == reason.RequestIDsFull && s.progress.current.unconfirmedCount == 0 && removeGroupID(group, id) {
-		id = ""
-		receipts, err = s.client.SubmitMany(ctx, group)
-	}
 	if err == nil {
 		s.progress.current = resumePosition{done: s.progress.current.done + len(group)}
 		s.progress.lastSubmitted = locations[len(locations)-1]
@@ -138,16 +130,6 @@ func assignGroupID(group []client.Task, id string) {
 			group[i].RequestID = fmt.Sprintf("%s-%d", id, i)
 		}
 	}
-}
-
-// removeGroupID undoes assignGroupID, and reports whether any task has changed.
-func removeGroupID(group []client.Task, id string) (changed bool) {
-	for i := range group {
-		if strings.HasPrefix(group[i].RequestID, id) {
-			group[i].RequestID, changed = "", true
-		}
-	}
-	return changed
 }
 
 // resubmitUnconfirmedIfLost finds out whether the masters accepted the last call of an earlier

@@ -11,7 +11,6 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -359,15 +358,7 @@ func submitFromFlags(ctx context.Context, a *app.App, c *client.Client, f *Flags
 	}
 	s := newSubmitter(a, c, f)
 	if f.count == 1 {
-		err := s.submitOne(ctx, t)
-		// --wait or --follow has implied --complete-output, which the cluster's feature level does
-		// not support yet. Submit again without it, so that these flags work before an upgrade is
-		// finalized.
-		if t.CompleteOutput && !f.completeOutput && exit.NeedsUpgrade(err) {
-			t.CompleteOutput = false
-			err = s.submitOne(ctx, t)
-		}
-		if err != nil {
+		if err := s.submitOne(ctx, t); err != nil {
 			return err
 		}
 		return s.finish(ctx, f)

@@ -201,14 +201,13 @@ func compareNames(a, b string) int {
 // queryTimeout bounds how long one master may take to respond.
 const queryTimeout = 2 * time.Second
 
-// FeatureLevel asks the leader for the cluster's feature level.
-func FeatureLevel(ctx context.Context, c *client.Client) (uint32, error) {
+// LeaderStatus asks the leader for its status.
+func LeaderStatus(ctx context.Context, c *client.Client) (*taskraftv1.GetStatusResponse, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	status, err := c.Status(ctx, leader.Addr)
-	return status.GetFeatureLevel(), err
+	return c.Status(ctx, leader.Addr)
 }
 
 // CheckTrust tries to find the leader, and returns the error if that fails because this client and

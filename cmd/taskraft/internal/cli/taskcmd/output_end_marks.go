@@ -30,7 +30,7 @@ func (p *outputPrinter) warnOfTruncatedAttempts(ctx context.Context, c *client.C
 			continue
 		}
 		// Ask the masters whether the stored output is complete. The chunk that marks its end may
-		// have arrived in the meantime, and older masters do not keep that chunk for every attempt.
+		// have arrived in the meantime.
 		stored, err := getAttemptOutput(ctx, p.app, c, t.GetId(), printed.fence, opts...)
 		switch {
 		case isOutputUnavailable(err), stored.GetComplete() && stored.GetSize() == printed.size:

@@ -289,11 +289,11 @@ func getAttemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fen
 	return nil, nil
 }
 
-// isOutputUnavailable reports whether reading stored output failed because the masters are too old
-// to store output, or because the task's record no longer exists.
+// isOutputUnavailable reports whether reading stored output failed because the task's record no
+// longer exists.
 func isOutputUnavailable(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
-	return ok && (e.Code == codes.Unimplemented || e.Code == codes.NotFound)
+	return ok && e.Code == codes.NotFound
 }
 
 // printCommandOutput prints the output of a finished command's last attempt, and returns an error

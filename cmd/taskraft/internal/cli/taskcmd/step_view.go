@@ -32,9 +32,6 @@ const maxShownWaits = 10
 // for. For a finished task, they describe the waits that a retry would resume.
 func waitFields(t *taskraftv1.Task) (fields []string) {
 	waits := t.GetWaits()
-	if len(waits) == 0 && t.GetParkedFor() != nil { // an older master reports only one wait
-		waits = append(waits, t.GetParkedFor())
-	}
 	name := "waits for"
 	if t.GetHeld() && t.GetSchedule() != "" {
 		fields = append(fields, name, "its turn: an earlier run of its schedule has not finished")

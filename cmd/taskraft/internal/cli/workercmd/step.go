@@ -30,7 +30,7 @@ succeeded is not run again. Its saved standard output is printed instead.
 The command receives ` + stepport.KeyVariable + `, which is the same in every attempt. Pass it to external systems as an idempotency key,
 because the worker can crash after the command succeeds but before the step is recorded.
 
-Up to 12 MB of output is saved (45 KiB below feature level 5). If the command
+Up to 12 MB of output is saved. If the command
 writes more, the step fails in later attempts instead of silently losing output.
 Use --no-output if you do not need the output.`,
 		Example: "  receipt=$(taskraft step pay -- ./pay.sh 17) || exit\n  taskraft step ship -- ./ship.sh \"$receipt\"",
