@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # freeze.sh COMMIT: registers a commit as a release. The commit's own code writes the logs, snapshots, data
-# directories and simulator seeds that every later version must read. They are added as testdata/vN, N being its
+# directories, backup store and simulator seeds that every later version must read. They are added as testdata/vN, N being its
 # feature level. If an earlier release has that level, its data stays. Nothing changes unless all steps succeed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -40,6 +40,8 @@ if ((level > last_level)); then
 		mkdir -p "$package/testdata"
 		cp -R "$tree/$package/testdata/v$level" "$package/testdata/"
 	done
+	go -C "$tree" build -o taskraft ./cmd/taskraft
+	go test -count=1 ./e2e -run '^TestFrozenBackupStores$' -freeze-store "$tree/taskraft"
 fi
 echo "$commit $level" >>scripts/releases.txt
 echo "freeze: $commit is released, with feature level $level. Commit the changes, and see \"Registering a release\" in CONTRIBUTING.md."
