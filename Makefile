@@ -135,7 +135,7 @@ LOAD   ?= $(shell getconf _NPROCESSORS_ONLN)
 flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (STAGE=e2e, or PACKAGES=./rpc; IDLE=5 LOADED=5)
 	@scripts/flakes.sh '$(STAGE)' '$(IDLE)' '$(LOADED)' '$(LOAD)'
 
-LONG_STAGES := sdk-variants sdk-failover sso-providers chart-test package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
+LONG_STAGES := sdk-python-oldest sdk-variants sdk-failover sso-providers chart-test package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
 
 .PHONY: all-stages
 all-stages: test-stages
@@ -246,7 +246,7 @@ outbox: test-build ## the transactional outbox on PostgreSQL, PgBouncer, MariaDB
 # PGO=off is for the pages whose examples call make build.
 .PHONY: e2e
 e2e: test-build ## real masters and workers, real kills (TESTARGS='-run Failover' PARALLEL=1)
-	$(TOOLS) e2e
+	$(TOOLS) e2e python
 	$(RUN) e2e env PGO=off E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -v e2e -count=1 -parallel $(PARALLEL) ./e2e $(TESTARGS)
 
 .PHONY: chaos-build
@@ -278,6 +278,11 @@ sdk-workflows: test-build failover-build ## the same workflow cases in every SDK
 
 ##@ Stages that make test-all adds
 
+.PHONY: sdk-python-oldest
+sdk-python-oldest: test-build ## the Python SDK's transport with the oldest libraries that it accepts; needs a C compiler
+	$(TOOLS) python
+	$(RUN) sdk-python-oldest sdk/python/check-oldest.sh $(TESTARGS)
+
 .PHONY: sdk-variants
 sdk-variants: test-build failover-build ## the workflow cases bundled with esbuild, and under anyio and uvloop
 	$(TOOLS) gotestsum frameworks
@@ -296,7 +301,7 @@ sso-providers: test-build ## single sign-on with real Keycloak, and workloads wi
 
 .PHONY: chart-test
 chart-test: test-build ## the Helm chart with a real Kubernetes API server, Helm and Traefik (as root)
-	$(TOOLS) gotestsum chart
+	$(TOOLS) gotestsum chart python
 	$(RUN) chart-test env SLOW_TESTS= E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -v chart-test -count=1 ./e2e \
 		-run 'TestChartBehindTraefik|TestChartGrowsVolumes' $(TESTARGS)
 

@@ -130,6 +130,7 @@ func (k *controlPlane) checkClients(pods []*machine) {
 	const asAdmin = "export TASKRAFT_CLUSTER_KEY_FILE=/etc/taskraft/cluster.key\n"
 	pods[0].run(t, asAdmin+"taskraft token create outside --may admin | grep ^TASKRAFT_TOKEN= > /run/wire/token.env")
 	must(t, os.WriteFile(filepath.Join(k.network.sharedDir, "public.pem"), []byte(mustReadFile(t, k.path("public.pem"))), 0o644))
+	runInDir(t, ".", os.Environ(), sdkPython(t), "testdata/copy_python.py", filepath.Join(k.network.sharedDir, "python"))
 	outside := k.network.boot(t, "outside", "10.0.0.30")
 	outside.run(t, `
 install /run/wire/taskraft /usr/bin/taskraft
@@ -142,6 +143,7 @@ echo `+controlPlaneAddr+` tasks.example > /etc/hosts
 export $(cat /run/wire/token.env) TASKRAFT_MASTERS=https://tasks.example TASKRAFT_HTTP=https://tasks.example
 export TASKRAFT_TRUST_PROXY=tasks.example TASKRAFT_CA_FILE=/run/wire/public.pem CURL_CA_BUNDLE=/run/wire/public.pem
 export PYTHONPATH=/run/repository/sdk/python:/run/repository/e2e/testdata
+export PATH=/run/wire/python/bin:$PATH LD_LIBRARY_PATH=/run/wire/python/lib
 api() { curl -sS -H "Authorization: Bearer $TASKRAFT_TOKEN" "$@"; }
 `
 		if out := outside.run(t, settings+script); !strings.Contains(out, want) {

@@ -57,7 +57,7 @@ func (s *store) deploy(release string) {
 	path := filepath.Join(repoRoot, "sdk", "python") + ":" + filepath.Join(repoRoot, "e2e", "testdata", "shop")
 	python, err := localcluster.Start(localcluster.Spec{Name: "shop", Path: env, Log: filepath.Join(s.c.Dir(), "shop-"+release+".log"), Args: []string{
 		"RELEASE=" + release, "PYTHONPATH=" + path, "PYTHONDONTWRITEBYTECODE=1", "TASKRAFT_HTTP=" + strings.TrimPrefix(s.url, "http://"),
-		"python3", "-m", "taskraft", "shop", "--id", "shop-v" + release, "--slots", "8",
+		sdkPython(s.t), "-m", "taskraft", "shop", "--id", "shop-v" + release, "--slots", "8",
 	}})
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, python.Kill()) })

@@ -32,6 +32,7 @@ func TestInstallCommands(t *testing.T) {
 	// the other platform's binary.
 	dist := "mkdir dist\n" + shellquote.Join(root+"/.tools/venv/bin/python", root+"/scripts/sdk-packages.py", "v1.0.0", "dist",
 		"linux/amd64="+program, "darwin/arm64="+root+"/LICENSE") + "\n"
+	pythonExample := pythonReadmeExample(t)
 
 	for _, tt := range []struct {
 		name, page, block string
@@ -44,11 +45,11 @@ func TestInstallCommands(t *testing.T) {
 		{name: "go", page: quickStart, block: "go", after: "go run .", want: "sent 13 characters"},
 		{name: "python", page: quickStart, block: "python", after: "python3 -m taskraft tasks & python3 app.py", want: "sent 17 characters"},
 		{name: "node", page: quickStart, block: "node", after: "node worker.mjs & node app.mjs", want: "result: 15"},
-		{name: "python-readme", page: "sdk/python/README.md", block: "checkout", before: venv, after: "python3 -c 'import taskraft'"},
+		{name: "python-readme", page: "sdk/python/README.md", block: "checkout", before: venv, after: pythonExample, want: "2"},
 		{name: "node-readme", page: "sdk/typescript/README.md", block: "checkout", before: npmInit, after: "node mail.mjs", want: "sent to ada@example.org"},
-		{name: "python-git", page: "docs/sdks/python.md", block: "git", before: venv, after: "python3 -c 'import taskraft'"},
+		{name: "python-git", page: "docs/sdks/python.md", block: "git", before: venv, after: pythonExample, want: "2"},
 		{name: "node-git", page: "docs/sdks/typescript.md", block: "git", before: npmInit, after: `node -e 'require("taskraft")'`},
-		{name: "wheel", page: install, block: "wheel", before: dist + venv, after: "venv/bin/taskraft version"},
+		{name: "wheel", page: install, block: "wheel", before: dist + venv, after: "venv/bin/taskraft version\n" + pythonExample, want: "2"},
 		{name: "tarballs", page: install, block: "tarballs", before: dist + npmInit},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -64,6 +65,18 @@ func TestInstallCommands(t *testing.T) {
 			}
 		})
 	}
+}
+
+// pythonReadmeExample returns a script that runs the example of the Python SDK's README, with its
+// worker in the background. The script fails unless the example prints 2.
+func pythonReadmeExample(t *testing.T) string {
+	t.Helper()
+	blocks := regexp.MustCompile("(?s)```python\n(.*?)```\n\n```sh\n([^#]*)#[^\n]*\n(.*?)\n```").FindStringSubmatch(readRepoFile(t, "sdk/python/README.md"))
+	if blocks == nil {
+		t.Fatal("sdk/python/README.md has no example")
+	}
+	module, worker, producer := blocks[1], blocks[2], blocks[3]
+	return "mkdir app\ncat >app/tasks.py <<'END_OF_FILE'\n" + module + "END_OF_FILE\n" + worker + "&\n" + producer + " | grep -x 2\n"
 }
 
 // runInstallBlock writes a page's files into dir, and runs the page's block <!-- install: NAME -->

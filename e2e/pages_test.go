@@ -67,7 +67,7 @@ func runPageExamples(t *testing.T, root, page string) {
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
 	cmd.Env = append(os.Environ(),
 		"TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","), "TASKRAFT_HTTP="+first.HTTP,
-		"PATH="+filepath.Dir(c.Binary())+":"+os.Getenv("PATH"), "XDG_CONFIG_HOME="+dir,
+		"PATH="+filepath.Dir(c.Binary())+":"+filepath.Dir(sdkPython(t))+":"+os.Getenv("PATH"), "XDG_CONFIG_HOME="+dir,
 		"PYTHONPATH="+filepath.Join(root, "sdk", "python"), "PYTHONDONTWRITEBYTECODE=1")
 	if strings.Contains(page, "<!-- file: main.go -->") {
 		work := exec.CommandContext(t.Context(), "go", "work", "init", ".", root)
@@ -87,6 +87,15 @@ func runPageExamples(t *testing.T, root, page string) {
 		}
 		rest = "\n" + after
 	}
+}
+
+// sdkPython returns the interpreter that has the Python SDK's libraries. scripts/install-tools.sh
+// python installs it.
+func sdkPython(t testing.TB) string {
+	t.Helper()
+	python, err := filepath.Abs(filepath.Join(repoRoot, ".tools", "venv", "bin", "python"))
+	must(t, err)
+	return python
 }
 
 // pageScript returns the marked blocks of a page as a shell script, and the lines that the script

@@ -129,7 +129,7 @@ func (p *workloadPod) startWorkloads(languages ...string) {
 		}
 		argv := map[string][2][]string{
 			"cli":        {{binary, "worker", "run", "--queue", "cli", "--allow-command", "sh"}, {binary, "task", "logs", "--follow"}},
-			"python":     {{"python3", "-B", "-m", "taskraft", "pod"}, {"python3", "-B", "-m", "pod"}},
+			"python":     {{sdkPython(p.t), "-B", "-m", "taskraft", "pod"}, {sdkPython(p.t), "-B", "-m", "pod"}},
 			"typescript": {{"node", "testdata/workload/pod.mjs"}, {"node", "testdata/workload/pod.mjs"}},
 		}[language]
 		p.workers = append(p.workers, p.startProcess(language, argv[0]...))

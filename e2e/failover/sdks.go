@@ -68,7 +68,12 @@ type scriptSubmitter struct {
 }
 
 func newPythonSDK(s *testbed, sdkDir string) (*scriptSubmitter, error) {
-	return startScript(s, filepath.Join(sdkDir, "python"), "python3", "-B", "-c", pythonProgram)
+	// This interpreter has the SDK's libraries: see scripts/install-tools.sh python.
+	python, err := filepath.Abs(filepath.Join(".tools", "venv", "bin", "python"))
+	if err != nil {
+		return nil, err
+	}
+	return startScript(s, filepath.Join(sdkDir, "python"), python, "-B", "-c", pythonProgram)
 }
 
 func newTypeScriptSDK(s *testbed, sdkDir string) (*scriptSubmitter, error) {
@@ -91,7 +96,7 @@ func startScript(s *testbed, dir, program string, args ...string) (*scriptSubmit
 	}
 	defer stdout.Close()
 	spec := localcluster.Spec{
-		Name: program, Path: path, Args: args, Dir: dir, Env: []string{"TASKRAFT_TOKEN=" + s.token}, In: stdin, Out: stdout,
+		Name: filepath.Base(program), Path: path, Args: args, Dir: dir, Env: []string{"TASKRAFT_TOKEN=" + s.token}, In: stdin, Out: stdout,
 	}
 	if s.proxy != nil {
 		spec.Net = s.proxy.outside.Net

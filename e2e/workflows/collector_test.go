@@ -117,7 +117,7 @@ func collectorWorkers(t *testing.T, s *testEnv) map[string][]string {
 	}
 	return map[string][]string{
 		"go":         {goWorker},
-		"python":     {"python3", "-B", "-m", "taskraft", "collector", "--slots", "100", "--id", "python"},
+		"python":     {sdkPython, "-B", "-m", "taskraft", "collector", "--slots", "100", "--id", "python"},
 		"typescript": {"node", "testdata/collector.mjs"},
 	}
 }

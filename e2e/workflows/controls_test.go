@@ -33,7 +33,7 @@ func prepareControlsEnv(t *testing.T) *controlsEnv {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return &controlsEnv{s, map[string][]string{
-		"go": {goWorker}, "python": {"python3", "-B", "testdata/controls.py"}, "typescript": {"node", "testdata/controls.mjs"},
+		"go": {goWorker}, "python": {sdkPython, "-B", "testdata/controls.py"}, "typescript": {"node", "testdata/controls.mjs"},
 	}}
 }
 

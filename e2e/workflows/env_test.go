@@ -23,6 +23,10 @@ import (
 
 const repoRoot = "../.."
 
+// sdkPython is the interpreter that has the Python SDK's libraries. Python warns if the path of a
+// virtual environment has "..". Abs fails only without a working directory.
+var sdkPython, _ = filepath.Abs(repoRoot + "/.tools/venv/bin/python")
+
 var languages = []string{"go", "python", "typescript"}
 
 func init() {
@@ -117,7 +121,7 @@ func (s *testEnv) startWorkers(t testing.TB, languages []string) {
 // startWorker starts or restarts the worker of a queue. A Python worker uses the SDK in sourceTree.
 func (s *testEnv) startWorker(queue, sourceTree string) error {
 	python := func(module string) []string {
-		return []string{"python3", "-B", "-m", "taskraft", module, "--slots", "64", "--id", queue}
+		return []string{sdkPython, "-B", "-m", "taskraft", module, "--slots", "64", "--id", queue}
 	}
 	hosted := []string{repoRoot + "/.tools/frameworks/bin/python", "-B", "testdata/hosted.py", queue}
 	argv := map[string][]string{

@@ -91,7 +91,7 @@ func (s *testEnv) runExternalClients(t *testing.T, size int, env []string) []err
 	r := s.newCaseRun(t, "")
 	failures := make([]error, 2)
 	var wg sync.WaitGroup
-	for i, argv := range [][]string{{"python3", "-B", "testdata/outsider.py"}, {"node", "testdata/outsider.mjs"}} {
+	for i, argv := range [][]string{{sdkPython, "-B", "testdata/outsider.py"}, {"node", "testdata/outsider.mjs"}} {
 		wg.Go(func() {
 			var out bytes.Buffer
 			cmd := exec.CommandContext(r.ctx, argv[0], append(argv[1:], strconv.Itoa(size))...)

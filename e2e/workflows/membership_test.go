@@ -32,7 +32,7 @@ func TestEveryMasterIsReplaced(t *testing.T) {
 		jobs[language] = s.newCaseRun(t, language).start("limited", nil) // runs three child tasks, one at a time
 	}
 	s.useToken(t, key, "producers", "--may", "submit")
-	must(t, s.startProcess("patient.py", repoRoot, "python3", "-B", "testdata/patient.py", r.queue))
+	must(t, s.startProcess("patient.py", repoRoot, sdkPython, "-B", "testdata/patient.py", r.queue))
 	must(t, s.startProcess("patient.mjs", repoRoot, "node", "testdata/patient.mjs", r.queue))
 	awaitClientOutput := func(text string) { r.awaitOutput(map[string]string{"patient.py": text, "patient.mjs": text}) }
 	awaitClientOutput("ready")

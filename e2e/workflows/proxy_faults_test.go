@@ -162,7 +162,7 @@ func (row *proxyRow) startApps(ctx context.Context, t *testing.T, dir string) {
 				row.apps[queue] = row.startGoApp(ctx, t, queue)
 			}
 		case "python":
-			row.apps[queue] = row.startProcessApp(ctx, t, dir, queue, "python3", "-B", "testdata/proxied.py")
+			row.apps[queue] = row.startProcessApp(ctx, t, dir, queue, sdkPython, "-B", "testdata/proxied.py")
 		case "typescript":
 			row.apps[queue] = row.startProcessApp(ctx, t, dir, queue, "node", "testdata/proxied.mjs")
 		}

@@ -34,7 +34,7 @@ func TestClientsThroughRestore(t *testing.T) {
 
 	// The following task and clients start after the backup, so it does not contain them.
 	lost := r.start("gate", nil)
-	must(t, s.startProcess("producer.py", repoRoot, "python3", "-B", "testdata/producer.py", fmt.Sprint(kept)))
+	must(t, s.startProcess("producer.py", repoRoot, sdkPython, "-B", "testdata/producer.py", fmt.Sprint(kept)))
 	must(t, s.startProcess("producer.mjs", repoRoot, "node", "testdata/producer.mjs", fmt.Sprint(kept)))
 	for name, args := range map[string]string{
 		"push": "worker run -q push --allow-command true --push 127.0.0.1:0", "events": fmt.Sprint("events -f --since oldest --task ", lost),

@@ -37,7 +37,7 @@ func testLargeValueRelay(t *testing.T, size int) {
 	keys, err := sealed.ReadKeys(s.ledgerPath + ".keys")
 	must(t, err)
 	restartWorkers := func() {
-		must(t, s.startProcess("relay.py", repoRoot, repoRoot+"/.tools/venv/bin/python", "-B", "-m", "taskraft", "relay", "--queue", "relay.py", "--slots", "4", "--id", "relay.py"))
+		must(t, s.startProcess("relay.py", repoRoot, sdkPython, "-B", "-m", "taskraft", "relay", "--queue", "relay.py", "--slots", "4", "--id", "relay.py"))
 		must(t, s.startProcess("relay.mjs", repoRoot, "node", "testdata/relay.mjs"))
 	}
 	restartWorkers()

@@ -11,9 +11,9 @@ The modules form layers, from the bottom up. A module imports only from its own 
 before it, even for annotations. tests/test_layers.py reads this table and checks that.
 
     values        values/ errors records fields durations timeouts feature version tracebacks
-                  intentions twins unawaited waiting process notices convert
-    transport     settings token trust proof wire answers websocket liveness numbers roster refresher pool
-                  failover background masters streams pages limits blobs submits batch_submit watch
+                  intentions twins unawaited waiting process notices convert textfile
+    transport     settings token trust proof response wire answers websocket liveness numbers roster refresher
+                  pool failover background masters streams pages limits blobs submits batch_submit watch
                   results
     engine        workflow/
     tasks         call payloads options changes submitted output follow batch broadcast sealed

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .settings import Settings
+from .textfile import decode_text
 
 if TYPE_CHECKING:
     from .call import Call
@@ -30,9 +31,9 @@ class Clusters:
     @classmethod
     def read(cls, file: str) -> Clusters:
         """Reads a file. A ValueError names it, the key and what is wrong."""
-        data = Path(file).read_bytes()
+        text = decode_text(Path(file).read_bytes(), file)
         try:
-            return _parse(data, Path(file).parent)
+            return _parse(text, Path(file).parent)
         except ValueError as e:
             raise ValueError(f"{file}: {e}") from None
 
@@ -75,9 +76,9 @@ def _queue(options: Options) -> str:
     return options.get("queue") or "default"
 
 
-def _parse(data: bytes, directory: Path) -> Clusters:
+def _parse(text: str, directory: Path) -> Clusters:
     try:
-        top = json.loads(data)
+        top = json.loads(text)
     except ValueError as e:
         raise ValueError(f"is no JSON: {e}") from None
     if not isinstance(top, dict):

@@ -12,8 +12,9 @@ from collections.abc import Awaitable, Callable
 from .answers import BUSY, TOO_LARGE, UNAVAILABLE, is_backend_failure, proxy_error
 from .errors import CallTimeout, NoMaster, NotTrusted, Refused
 from .pool import LOST as LOST, Pool
+from .response import BadAnswer
 from .waiting import pause
-from .wire import Answer, BadAnswer, Connection, Interrupt
+from .wire import Answer, Connection, Interrupt
 
 log = logging.getLogger("taskraft")
 

@@ -14,6 +14,7 @@ from .proof import Proof
 from .refresher import refresher
 from .roster import Roster
 from .settings import Address
+from .websocket import WebSocket
 from .wire import Answer, Connection
 
 MAX_IDLE = 64  # connections that are kept for later calls
@@ -43,7 +44,7 @@ class Pool:
         self._in_outage = False
         self.passed_at = -math.inf  # when the latest request that a master has answered was sent
         self._places = {str(address): i for i, address in enumerate(addresses)}
-        self.streams: dict[str, tuple[int, Connection]] = {}  # idle WebSockets by their paths
+        self.streams: dict[str, tuple[int, WebSocket]] = {}  # idle WebSockets by their paths
         self.no_stream_until: dict[str, float] = {}  # by the paths that a master has not upgraded
 
     @property
@@ -156,7 +157,7 @@ class Pool:
             gone = [c for c in self._idle if only is None or c.address is only]
             self._idle = [c for c in self._idle if c not in gone]
         if only is None:
-            gone += [idle[1] for path in list(self.streams) if (idle := self.streams.pop(path, None))]
+            gone += [idle[1].connection for path in list(self.streams) if (idle := self.streams.pop(path, None))]
         for connection in gone:
             connection.close()
 

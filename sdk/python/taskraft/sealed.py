@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from .call import Call
 from .errors import Permanent, TaskraftError
+from .textfile import decode_text
 from .workflow.needs import Assigned
 
 R = TypeVar("R")
@@ -201,7 +202,7 @@ def _read(file: str) -> tuple[bytes, dict[bytes, AESSIV]]:
         if os.name == "posix" and stat.S_ISREG(mode) and mode & 0o006:
             may = f"every user may use the keys (mode {stat.S_IMODE(mode):04o})"
             raise ValueError(f"{file}: {may}: chmod 600 {file}")
-        text = f.read()
+        text = decode_text(f.read(), file)
     ciphers = {}
     try:
         keyset = json.loads(text)

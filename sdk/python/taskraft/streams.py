@@ -11,8 +11,9 @@ from . import websocket
 from .errors import Refused
 from .failover import LOST, Interrupted, Search
 from .masters import ANSWER_TIME, Masters, encode
+from .response import BadAnswer
 from .timeouts import deadline
-from .wire import Answer, BadAnswer, Connection, Interrupt
+from .wire import Answer, Connection, Interrupt
 
 # Seconds without a byte before a WebSocket is pinged, and again before it counts as lost. Behind a
 # proxy only the stream itself can show that its master has gone silent: other requests take other ways.
@@ -39,10 +40,11 @@ class Stream:
     ) -> None:
         self._masters, self._patience, self._interrupt = masters, patience, interrupt
         self._connection: Connection | None = None
+        self._socket: websocket.WebSocket | None = None  # on that connection, if it was upgraded
         self._search: Search | None = None  # since the last sign of health
         self._at = 0
         self._opened = 0.0
-        self._lines: bytearray | None = None  # of a response body; None: it is a WebSocket
+        self._lines = bytearray()  # of a response body
 
     @property
     def is_open(self) -> bool:
@@ -54,12 +56,12 @@ class Stream:
         pool = self._masters.pool
         if time.monotonic() < pool.no_stream_until.get(path, 0.0):
             raise NoStream
-        self._lines = None
         if (idle := pool.streams.pop(path, None)) is not None:
             if idle[0] == pool.liveness.preferred:
-                self._at, self._connection = idle
+                self._at, self._socket = idle
+                self._connection = self._socket.connection
                 return
-            idle[1].close()
+            idle[1].connection.close()
         try:
             status = await self._open(path, websocket.upgrade_headers(), HANDSHAKE_TIME, quiet)
             if status == 101 and pool.liveness.preferred != self._at:
@@ -77,12 +79,12 @@ class Stream:
 
     def release(self, path: str) -> None:
         """Keeps an idle WebSocket for the next open_socket in this process."""
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            connection.used = True  # if it is lost, the master may have closed it long ago
-            idle = self._at, connection
+        socket, self._socket, self._connection = self._socket, None, None
+        if socket is not None:
+            socket.connection.used = True  # if it is lost, the master may have closed it long ago
+            idle = self._at, socket
             if self._masters.pool.streams.setdefault(path, idle) is not idle:
-                connection.close()
+                socket.connection.close()
 
     async def open_lines(self, path: str) -> None:
         """Opens a response that has one message on each line."""
@@ -100,6 +102,8 @@ class Stream:
         assert answer.connection is not None  # a refusal was raised
         answer.connection.used = False  # its loss is no longer that of a stale idle connection
         answer.connection.step_time = quiet
+        if answer.status == 101:
+            self._socket = websocket.WebSocket(answer.connection)
         self._connection, self._at, self._opened = answer.connection, search.at, time.monotonic()
         return answer.status
 
@@ -110,7 +114,7 @@ class Stream:
 
     def close(self) -> None:
         """Closes the connection."""
-        connection, self._connection = self._connection, None
+        connection, self._connection, self._socket = self._connection, None, None
         if connection is not None:
             connection.shut_down()  # wakes a thread that sends
             connection.close()
@@ -122,10 +126,9 @@ class Stream:
 
     def post(self, message: dict[str, Any] | bytes) -> bool:
         """Sends a message without ever waiting. False: a part of it awaits the next flush."""
-        if (connection := self._connection) is not None:
+        if (socket := self._socket) is not None:
             with contextlib.suppress(OSError):
-                text = message if isinstance(message, bytes) else encode(message)
-                return connection.post(websocket.frame(websocket.TEXT, text))
+                return socket.post(message if isinstance(message, bytes) else encode(message))
         return True
 
     async def send(self, message: dict[str, Any] | bytes) -> None:
@@ -146,7 +149,7 @@ class Stream:
 
         Raises what a request would: Refused, NoMaster, CallTimeout and Interrupted.
         """
-        connection, interrupt = self._connection, self._interrupt
+        connection, socket, interrupt = self._connection, self._socket, self._interrupt
         liveness = self._masters.pool.liveness
         assert connection is not None
         if interrupt is not None and not interrupt.watch(connection):
@@ -155,7 +158,7 @@ class Stream:
         connection.waiting, connection.end = liveness.begin(self._at, connection, True), deadline()
         message: dict[str, Any] | Exception | None = None
         try:
-            message = await self._read(connection)
+            message = await self._read(connection, socket)
         except LOST as e:
             message = e
         finally:
@@ -164,14 +167,14 @@ class Stream:
                 self.close()
         if isinstance(message, dict) and "error" not in message:
             return message
-        await self._fail_over(connection, message)
+        await self._fail_over(connection, message, has_pings=socket is not None)
         return None
 
-    async def _read(self, connection: Connection) -> dict[str, Any]:
-        lines = self._lines
-        if lines is None:
-            data = await websocket.read_message(connection)
+    async def _read(self, connection: Connection, socket: websocket.WebSocket | None) -> dict[str, Any]:
+        if socket is not None:
+            data = await socket.read_message()
         else:
+            lines = self._lines
             while (end := lines.find(b"\n")) < 0:
                 if not (part := await connection.body_part()):
                     raise BadAnswer("the stream was closed")
@@ -183,7 +186,7 @@ class Stream:
                 return message
         raise BadAnswer("a message is no JSON object")
 
-    async def _fail_over(self, connection: Connection, why: dict[str, Any] | Exception) -> None:
+    async def _fail_over(self, connection: Connection, why: dict[str, Any] | Exception, has_pings: bool) -> None:
         if time.monotonic() - self._opened > _HEALTHY:
             self._search = None
         search = self._searching()
@@ -197,7 +200,7 @@ class Stream:
                 await search.refused(Answer(int(problem.get("status", 503)), {}, encode(problem)))
             else:
                 # A response without keep-alives is merely quiet: ask the same master again.
-                quiet = self._lines is not None and isinstance(why, TimeoutError)
+                quiet = not has_pings and isinstance(why, TimeoutError)
                 if not quiet or time.monotonic() >= connection.end:
                     await search.lost(connection, why)
         except BaseException:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import base64
 import binascii
-import json
 import os
 import re
 import stat
+
+from .textfile import decode_text
 
 PREFIX = "tktok1_"
 KEY_PREFIX = "tkkey1_"  # of what only masters need
@@ -32,14 +33,16 @@ def read_token(path: str) -> str:
     with open(path, "rb") as f:
         mode = os.fstat(f.fileno()).st_mode
         data = f.read(MAX_FILE + 1)
-    text = data.decode(json.detect_encoding(data), errors="replace")  # PowerShell writes UTF-16
+    if len(data) > MAX_FILE:  # the limit may have cut a character in two
+        raise ValueError(f"{path} has more than {MAX_FILE} bytes: want the line that taskraft token create prints")
+    text = decode_text(data, path)
     lines = [line.strip() for line in text.splitlines()]
     found = [line for line in lines if line and not line.startswith("#")]
     forbidden = 0o002 if len(found) == 1 and _JWT.fullmatch(found[0]) else 0o006
     if os.name == "posix" and stat.S_ISREG(mode) and mode & forbidden:
         may = f"every user may use the token (mode {stat.S_IMODE(mode):04o})"
         raise ValueError(f"{path}: {may}: chmod 600 {path}")
-    if len(found) != 1 or len(data) > MAX_FILE:
+    if len(found) != 1:
         has = "more than one line" if found else "no token"
         raise ValueError(f"{path} has {has}: want the line that taskraft token create prints")
     try:

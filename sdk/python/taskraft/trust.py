@@ -12,14 +12,17 @@ proxy's, also signs for other sites, and gets ordinary TLS with the real host na
 from __future__ import annotations
 
 import hashlib
-import json
 import re
 import ssl
 from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+lazy import tempfile
 
 from .errors import NotTrusted
 from .process import this_process
 from .settings import Address, Settings
+from .textfile import decode_text
 from .token import pin_text
 
 ZONE = ".taskraft.internal"  # PIN.taskraft.internal asks for the certificate of that key
@@ -52,7 +55,7 @@ class Trust:
     def _read_cas(self, file: str) -> None:
         with open(file, "rb") as f:
             data = f.read()
-        text = data.decode(json.detect_encoding(data), errors="replace")
+        text = decode_text(data, file)
         authorities = [ssl.PEM_cert_to_DER_cert(pem) for pem in _PEM.findall(text)]
         if not authorities:
             raise ValueError(f"{file} has no certificate")
@@ -140,8 +143,21 @@ def _context(cert_file: str) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     if cert_file:
-        context.load_cert_chain(cert_file)
+        _load_certificate(context, cert_file)
     return context
+
+
+def _load_certificate(context: ssl.SSLContext, file: str) -> None:
+    """Loads a client's certificate and key. OpenSSL reads them only from a file, and not as UTF-16."""
+    data = Path(file).read_bytes()
+    pem = decode_text(data, file).encode()
+    if pem == data:
+        context.load_cert_chain(file)
+        return
+    with tempfile.TemporaryDirectory() as directory:  # which only this user can read
+        copy = Path(directory, "client.pem")
+        copy.write_bytes(pem)
+        context.load_cert_chain(copy)
 
 
 def _is_cluster_ca(certificate: bytes) -> bool:

@@ -1,14 +1,24 @@
-"""The client's side of WebSocket framing (RFC 6455)."""
+"""The client's side of a WebSocket: the sans-I/O protocol of websockets, on one of our connections."""
 
 from __future__ import annotations
 
 import base64
+import collections
+import contextlib
+import logging
 import os
+import threading
 
-from .wire import BadAnswer, Connection
+# Lazy, because the import takes longer than a short-lived producer needs for its submits.
+lazy from websockets.frames import Frame, Opcode
+lazy from websockets.protocol import Protocol, Side, State
 
-TEXT, CLOSE, PING, PONG = 1, 8, 9, 10
-_FINAL = 0x80
+from .response import BadAnswer
+from .wire import Connection
+
+# At the level DEBUG the library would log every frame, with payloads and results. This logger
+# is outside the application's hierarchy, so that no configuration turns that on.
+_silent = logging.Logger("taskraft.websocket", logging.CRITICAL)
 
 
 def upgrade_headers() -> dict[str, str]:
@@ -21,59 +31,69 @@ def upgrade_headers() -> dict[str, str]:
     }
 
 
-def frame(opcode: int, data: bytes = b"") -> bytes:
-    """Returns one masked frame."""
-    size, mask = len(data), os.urandom(4)
-    if size < 126:
-        length = bytes([0x80 | size])
-    elif size < 1 << 16:
-        length = b"\xfe" + size.to_bytes(2, "big")
-    else:
-        length = b"\xff" + size.to_bytes(8, "big")
-    masks = (mask * (size // 4 + 1))[:size]
-    masked = int.from_bytes(data, "little") ^ int.from_bytes(masks, "little")
-    return b"".join((bytes([_FINAL | opcode]), length, mask, masked.to_bytes(size, "little")))
+class WebSocket:
+    """The messages on a connection whose upgrade a master has accepted. One caller may read while others post."""
 
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self._protocol = Protocol(Side.CLIENT, max_size=None, logger=_silent)
+        self._lock = threading.Lock()  # guards the protocol, and keeps its output in order
+        self._fragments: list[bytes | bytearray | memoryview] = []  # of the message that is arriving
+        self._messages: collections.deque[bytes] = collections.deque()
+        self._feed(connection.take_upgraded_bytes())
 
-async def read_message(connection: Connection) -> bytes:
-    """Returns the next message. A quiet connection is pinged, and a silent one times out."""
-    parts: list[bytes] = []
-    pinged = False
-    while True:
-        if (found := _take_frame(connection)) is None:
+    def post(self, text: bytes) -> bool:
+        """Sends a text message without waiting, as Connection.post does. Raises OSError after a close."""
+        with self._lock:
+            self._check_open()
+            self._protocol.send_text(text)
+            return self._post_output()
+
+    async def read_message(self) -> bytes:
+        """Returns the next message. A quiet connection is pinged, and a silent one times out."""
+        pinged = False
+        while not self._messages:
+            self._check_open()
             try:
-                await connection.receive()
-                pinged = False
+                data = await self.connection.receive()
             except TimeoutError:
                 if pinged:
                     raise
                 pinged = True
-                connection.post(frame(PING))
-            continue
-        head, data = found
-        opcode = head & 0x0F
-        if opcode == CLOSE:
-            raise BadAnswer("the stream was closed")
-        if opcode == PING:
-            connection.post(frame(PONG, data))
-        elif opcode != PONG:
-            parts.append(data)
-            if head & _FINAL:
-                return b"".join(parts)
+                self._ping()
+                continue
+            if not data:
+                raise BadAnswer("the connection was closed")
+            pinged = False
+            self._feed(data)
+        return self._messages.popleft()
 
+    def _feed(self, data: bytes) -> None:
+        with self._lock:
+            self._protocol.receive_data(data)
+            for frame in self._protocol.events_received():
+                assert isinstance(frame, Frame)  # the handshake is not the protocol's job here
+                if frame.opcode < Opcode.CLOSE:  # a data frame
+                    self._fragments.append(frame.data)
+                    if frame.fin:
+                        self._messages.append(b"".join(self._fragments))
+                        self._fragments.clear()
+                elif frame.opcode is Opcode.PING:
+                    self._post_pong()
 
-def _take_frame(connection: Connection) -> tuple[int, bytes] | None:
-    """Returns the first byte and the data of a frame that has arrived whole."""
-    buffer = connection.buffer
-    if len(buffer) < 2:
-        return None
-    head, size, begin = buffer[0], buffer[1], 2
-    if size > 127:
-        raise BadAnswer("a server's frame is masked")
-    if size >= 126:
-        begin = 4 if size == 126 else 10
-        size = int.from_bytes(buffer[2:begin], "big")
-    if len(buffer) < begin + size:
-        return None
-    del buffer[:begin]
-    return head, connection.take(size)
+    def _ping(self) -> None:
+        with self._lock:
+            self._protocol.send_ping(b"")
+            self._post_output()
+
+    def _post_pong(self) -> None:
+        """Sends the protocol's reply to a ping. A failure must not hide the messages that have arrived with the ping."""
+        with contextlib.suppress(OSError):
+            self._post_output()
+
+    def _post_output(self) -> bool:
+        return self.connection.post(b"".join(self._protocol.data_to_send()))
+
+    def _check_open(self) -> None:
+        if self._protocol.state is not State.OPEN:
+            raise BadAnswer(f"the stream was closed: {error}" if (error := self._protocol.parser_exc) else "the stream was closed")

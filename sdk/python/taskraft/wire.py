@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from .errors import Refused
+from .response import Response
 from .settings import Address
 from .trust import Trust
 from .twins import block
@@ -27,14 +28,8 @@ from .waiting import ready, resolve
 
 CONNECT_TIME = 5.0  # seconds for a connection, which nobody may answer
 _CONNECT_LOOK = 0.05  # seconds between checks for an abort while there is no socket to shut down
-_MAX_LINE = 64 << 10  # bytes of a response's head, or of a chunk's
-_STATUS = re.compile(r"HTTP/1\.([01]) (\d{3})")
 _NOT_IN_PATH = re.compile(r"[^!-~]")
 _LATER = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
-
-
-class BadAnswer(OSError):
-    """The other end has closed the connection early, or does not speak the protocol."""
 
 
 class NotJson(Refused, ValueError):
@@ -77,15 +72,13 @@ class Connection:
         self.waiting: Callable[[], float] | None = None
         self.step_time = CONNECT_TIME  # seconds for each wait
         self.end = math.inf  # the deadline of all waits
-        self.buffer = bytearray()  # received and not consumed
         self.trust = trust
         self._host = address.authority
         self._lock = threading.Lock()  # TLS allows one operation at a time
         self._unsent: collections.deque[memoryview] = collections.deque()
         self._flushing = threading.Lock()
         self._before_close: set[Callable[[], None]] = set()
-        self._left: float = 0  # bytes of the body; infinite: until the connection closes
-        self._chunked = False
+        self._streaming: Response | None = None  # the response whose body is still to be read
 
     def close(self) -> None:
         """Closes the socket."""
@@ -141,7 +134,6 @@ class Connection:
         self.sent, self.moved = False, -math.inf
         if self.sock is None:
             self.step_time = min(timeout, CONNECT_TIME)
-            self.buffer.clear()
             self._cluster = ""
             await self._connect()
         self.step_time = timeout
@@ -173,85 +165,43 @@ class Connection:
             lines.append(f"Content-Length: {len(body or b'')}")
         with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):  # a rejection may have come first
             await self.send("\r\n".join([*lines, "\r\n"]).encode() + (body or b""))
-        answer, keep = await self._head()
-        if stream and answer.status < 300:
-            answer.connection = self
-            return answer
-        parts = []
-        while part := await self.body_part():
-            parts.append(part)
+        response = Response()
+        while not response.status:
+            response.feed(await self.receive())
+        if stream and response.status < 300:
+            self._streaming = response
+            return Answer(response.status, response.headers, connection=self)
+        while not response.is_complete:
+            response.feed(await self.receive())
             self.moved = time.monotonic()
-        answer.data = b"".join(parts)
-        if not keep or self.buffer or self._unsent:
+        if not response.keeps_connection or self._unsent:
             self.close()
-        return answer
-
-    async def _head(self) -> tuple[Answer, bool]:
-        """Reads a response up to its body, and reports whether the connection stays open."""
-        first, *lines = (await self._until(b"\r\n\r\n")).decode("latin-1").split("\r\n")
-        if (found := _STATUS.match(first)) is None:
-            raise BadAnswer("the answer is not HTTP")
-        status, headers = int(found[2]), {}
-        if status < 200 and status != 101:
-            return await self._head()
-        for line in lines:
-            name, _, value = line.partition(":")
-            headers[name.title()] = value.strip()
-        self._chunked = "chunked" in headers.get("Transfer-Encoding", "").lower()
-        if self._chunked or status in (101, 204, 304):
-            self._left = 0
-        elif "Content-Length" in headers:
-            self._left = _size(headers["Content-Length"], 10)
-        else:
-            self._left = math.inf
-        keep = found[1] == "1" and self._left < math.inf
-        return Answer(status, headers), keep and headers.get("Connection", "").lower() != "close"
+        return Answer(response.status, response.headers, response.take_body())
 
     async def body_part(self) -> bytes:
-        """Returns the next bytes of the body, and nothing at its end."""
-        if self._left == 0 and self._chunked:
-            line = await self._until(b"\r\n") or await self._until(b"\r\n")  # after a chunk's end
-            self._left = _size(line.partition(b";")[0].decode("latin-1"), 16)
-            self._chunked = self._left > 0
-            while not self._chunked and await self._until(b"\r\n"):
-                pass  # trailers
-        if self._left == 0:
-            return b""
-        if not self.buffer and not await self.receive(may_end=self._left == math.inf):
-            return b""
-        part = self.take(int(min(self._left, len(self.buffer))))
-        self._left -= len(part)
+        """Returns the next bytes of a stream's body, and nothing at its end."""
+        response = self._streaming
+        assert response is not None
+        while not (part := response.take_body()) and not response.is_complete:
+            response.feed(await self.receive())
         return part
 
-    def take(self, count: int) -> bytes:
-        """Removes bytes from the front of the buffer."""
-        data = bytes(self.buffer[:count])
-        del self.buffer[:count]
-        return data
+    def take_upgraded_bytes(self) -> bytes:
+        """Returns the bytes that have arrived behind a response with status 101. receive returns all later ones."""
+        assert self._streaming is not None
+        return self._streaming.take_body()
 
-    async def _until(self, mark: bytes) -> bytes:
-        while (at := self.buffer.find(mark)) < 0:
-            if len(self.buffer) > _MAX_LINE:
-                raise BadAnswer("the answer is not HTTP")
-            await self.receive()
-        return self.take(at + len(mark))[:at]
-
-    async def receive(self, may_end: bool = False) -> bool:
-        """Adds what arrives next to the buffer. False: the other end has closed the connection."""
+    async def receive(self) -> bytes:
+        """Returns the bytes that arrive next, and nothing if the other end has closed the connection."""
         write, until = False, time.monotonic() + self.step_time
         while True:
             sock = self._open()
             await self._wait(sock, write, until)
             try:
                 with self._lock:
-                    data = sock.recv(1 << 16)  # more than a TLS record, so none stays half read
+                    return sock.recv(1 << 16)  # more than a TLS record, so none stays half read
             except _LATER as e:
                 write = isinstance(e, ssl.SSLWantWriteError)
-                continue
-            if not data and not may_end:
-                raise BadAnswer("the connection was closed")
-            self.buffer += data
-            return bool(data)
 
     def post(self, data: bytes = b"") -> bool:
         """Sends what the socket takes without waiting, and keeps the rest. True: all is sent."""
@@ -340,13 +290,6 @@ class Connection:
         except BaseException:
             tls.close()
             raise
-
-
-def _size(text: str, base: int) -> int:
-    with contextlib.suppress(ValueError):
-        if (size := int(text, base)) >= 0:
-            return size
-    raise BadAnswer("the answer is not HTTP")
 
 
 class Interrupt:

@@ -1,11 +1,14 @@
 """The distribution, as pip builds and installs it."""
 
 import email
+import re
 import subprocess
 import sys
 import tarfile
 import zipfile
+from pathlib import Path
 
+import httptools
 from places import ROOT
 
 import taskraft
@@ -28,7 +31,9 @@ def test_wheel_has_the_package_and_its_metadata(tmp_path):
     sources = {str(path.relative_to(ROOT)) for path in ROOT.glob("taskraft/**/*.py")}
     assert files == sources | {"taskraft/py.typed"}
     assert metadata["License-Expression"] == "MIT"
-    assert all("extra ==" in requirement for requirement in metadata.get_all("Requires-Dist"))
+    required = [requirement for requirement in metadata.get_all("Requires-Dist") if "extra ==" not in requirement]
+    oldest = re.findall(r"(?m)^(httptools|websockets)==(\S+)", (ROOT.parent.parent / "tools/oldest/requirements.txt").read_text())
+    assert required == [f"{name}>={version}" for name, version in oldest]
 
 
 def test_source_archive_builds_the_same_wheel(tmp_path):
@@ -39,6 +44,8 @@ def test_source_archive_builds_the_same_wheel(tmp_path):
     assert build(source, "wheel", tmp_path / "a").read_bytes() == build(ROOT, "wheel", tmp_path / "b").read_bytes()
 
 
-def test_core_needs_only_the_standard_library():
-    """Option -S hides the installed packages."""
-    subprocess.run([sys.executable, "-B", "-S", "-c", "import taskraft, taskraft.testing"], cwd=ROOT, check=True)
+def test_the_import_needs_only_httptools(tmp_path):
+    """Option -S hides the installed packages. websockets is imported with the first stream."""
+    (tmp_path / "httptools").symlink_to(Path(httptools.__file__).parent)
+    command = [sys.executable, "-B", "-S", "-c", "import taskraft, taskraft.testing"]
+    subprocess.run(command, cwd=ROOT, env={"PYTHONPATH": str(tmp_path)}, check=True)

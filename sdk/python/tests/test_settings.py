@@ -83,14 +83,6 @@ def test_environment(tmp_path: Path) -> None:
             Settings.from_environment(bad).with_token()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
-def test_token_file_from_windows(tmp_path: Path, encoding: str) -> None:
-    file = tmp_path / "token"
-    file.touch(mode=0o600)
-    file.write_text(f"{TOKEN}\r\n", encoding=encoding)
-    assert read_token(str(file)) == TOKEN
-
-
 def test_token_file(tmp_path: Path) -> None:
     file = tmp_path / "token"
     file.touch(mode=0o600)

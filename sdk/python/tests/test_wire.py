@@ -1,16 +1,18 @@
-"""HTTP responses and WebSocket frames as proxies may send them, a few bytes at a time."""
+"""How a connection and its WebSocket use the parsers, with bytes that arrive a few at a time."""
 
 import asyncio
 import contextlib
+import logging
 import socket
 import threading
 
 import pytest
 
-from taskraft import websocket
+from taskraft.response import BadAnswer, Response
 from taskraft.settings import Address
 from taskraft.twins import block
-from taskraft.wire import BadAnswer, Connection
+from taskraft.websocket import WebSocket
+from taskraft.wire import Connection
 
 
 @contextlib.contextmanager
@@ -61,7 +63,7 @@ def test_bodies(run, response, stays_open):
         b"",
         b"SSH-2.0\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello",
-        b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
+        pytest.param(b"HTTP/1.1 200 OK\r\nCookie: " + b"a" * 100_000 + b"\r\n\r\n", id="endless head"),
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n",
     ],
 )
@@ -70,18 +72,38 @@ def test_a_broken_response_is_never_an_answer(response):
         connection.exchange("GET", "/", {}, None, 30)
 
 
-def test_frames():
-    frames = [
-        b"\x01\x02he",  # a fragment, then a ping in the middle of the message
-        b"\x89\x00",
-        b"\x80\x03llo",
-        b"\x81\x7e\x01\x00" + b"a" * 256,
-        b"\x81\x7f" + (70_000).to_bytes(8, "big") + b"b" * 70_000,
-        b"\x88\x00",
-    ]
-    with answering(b"HTTP/1.1 101 Switching Protocols\r\n\r\n" + b"".join(frames)) as (connection, got):
+@pytest.mark.parametrize("surplus", [b"junk", b"HTTP/1.1 500 Oops\r\nContent-Length: 3\r\n\r\nbad"])
+def test_bytes_behind_a_response_end_the_connection(surplus):
+    response = Response()
+    response.feed(b"HTTP/1.1 200 OK\r\ntaskraft-leader: a \r\nContent-Length: 5\r\n\r\nhello" + surplus)
+    assert (response.status, response.headers["Taskraft-Leader"], response.take_body()) == (200, "a", b"hello")
+    assert response.is_complete and not response.keeps_connection
+
+
+def test_ctrl_c_inside_the_parser_is_not_a_lost_connection():
+    class Interrupted(Response):
+        def on_headers_complete(self):
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        Interrupted().feed(b"HTTP/1.1 200 OK\r\n\r\n")
+
+
+@pytest.mark.parametrize("end", [b"\x88\x00", b"\x83\x00", b""], ids=["close frame", "invalid frame", "end of input"])
+def test_websocket_messages(end, caplog):
+    caplog.set_level(logging.DEBUG)
+    upgrade = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    fragments_around_a_ping = b"\x01\x02he" + b"\x89\x00" + b"\x80\x03llo"
+    large = b"b" * (2 << 20)  # above the library's default limit
+    frames = fragments_around_a_ping + b"\x81\x7f" + len(large).to_bytes(8) + large + end
+    with answering(upgrade + frames) as (connection, got):
         assert block(connection.request("GET", "/", {}, None, 30, stream=True)).status == 101
-        assert [block(websocket.read_message(connection)) for _ in range(3)] == [b"hello", b"a" * 256, b"b" * 70_000]
+        websocket = WebSocket(connection)
+        assert [block(websocket.read_message()) for _ in range(2)] == [b"hello", large]
         with pytest.raises(BadAnswer, match="closed"):
-            block(websocket.read_message(connection))
+            block(websocket.read_message())
+        if end:
+            with pytest.raises(OSError, match="closed"):
+                websocket.post(b"{}")
     assert b"".join(got).partition(b"\r\n\r\n")[2][:2] == b"\x8a\x80"  # a masked pong
+    assert not [record for record in caplog.records if "websocket" in record.name]  # frames have payloads

@@ -11,6 +11,7 @@ from typing import Any
 
 from .. import blobs
 from ..errors import TaskraftError
+from ..textfile import decode_text
 from ..workflow.history import CALL, RUN, SIGNAL, Key, is_replayed, count_received, key_of
 from .history import ANSWER, VALUE
 
@@ -46,15 +47,16 @@ def read(export: Export) -> Json:
 
 
 def _parse(export: str | bytes | os.PathLike[str]) -> Any:
-    data: str | bytes
-    if isinstance(export, bytes):
-        data = export
-    elif isinstance(export, str) and export.lstrip("\ufeff \t\r\n").startswith(("{", "[")):
-        data = export.lstrip("\ufeff")
+    if isinstance(export, str) and export.lstrip("\ufeff \t\r\n").startswith(("{", "[")):
+        text = export.lstrip("\ufeff")
     else:
-        data = Path(export).read_bytes()
+        data, name = (export, "the history") if isinstance(export, bytes) else (Path(export).read_bytes(), export)
+        try:
+            text = decode_text(data, name)
+        except ValueError as e:
+            raise CannotReplay(str(e)) from None
     try:
-        return json.loads(data)  # which detects UTF-16 and a byte order mark in bytes
+        return json.loads(text)
     except ValueError as e:
         raise CannotReplay(f"the history is not JSON ({e}): {_HOW}") from None
 

@@ -19,6 +19,8 @@ import threading
 import time
 from collections.abc import Callable
 
+import httptools
+
 from ..durations import seconds
 from ..feature import SUPERVISION
 from ..process import interpreter
@@ -147,8 +149,10 @@ class Standby:
         for pipe in (process.stdin, process.stdout):
             assert pipe is not None
             os.set_blocking(pipe.fileno(), False)
+        # The standby starts without site-packages, and needs these two packages for a heartbeat.
+        packages = os.path.dirname(os.path.dirname(_MAIN)), os.path.dirname(httptools.__file__)
+        path = [os.path.dirname(package) for package in packages]
         # Through the pipe, because other users can read the arguments, and it may have a token.
-        path = [os.path.dirname(os.path.dirname(os.path.dirname(_MAIN)))]
         self._send({"settings": dataclasses.asdict(self._me.masters.settings), "path": path, "shared": self._descriptor})
 
     def _tell(self, until: float) -> None:
