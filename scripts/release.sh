@@ -5,7 +5,7 @@
 #   ….deb, ….rpm                      packages for Linux, by scripts/package.sh
 #   taskraft_VERSION_image….tar       container images, by scripts/image.sh
 #   taskraft-VERSION.tgz              the Helm chart, by scripts/chart.sh
-#   ….whl, taskraft-…-VERSION.tgz     the Python and npm packages, by scripts/sdk-packages.py
+#   ….whl, taskraft-…-VERSION.tgz     the Python and npm packages and their libraries, by scripts/sdk-packages.py
 #   taskraft.rb                       a Homebrew formula
 #   SHA256SUMS                        of all these, and SHA256SUMS.minisig if MINISIGN_KEY names a key
 # Two runs on one commit give the same bytes, wherever they run.

@@ -4,25 +4,30 @@
 
     taskraft-1.0.0-py3-none-any.whl        the Python SDK
     taskraft-1.0.0-py3-none-PLATFORM.whl   the same, with the binary as the command taskraft
-    taskraft-sdk-1.0.0.tgz                 the npm package taskraft (the Helm chart has npm's usual file name)
+    httptools-….whl, websockets-….whl      its libraries for these platforms, so that pip needs no index
+    taskraft-sdk-1.0.0.tgz                 the npm package taskraft, with its libraries inside (the Helm chart has npm's usual file name)
     taskraft-linux-x64-1.0.0.tgz, ...      npm packages that have only the binary
 
 The npm package does not list the platform packages as optional dependencies: npm would look their names up in the
-registry, where they are not ours. It needs the tools of scripts/install-tools.sh release. The output is reproducible.
+registry, where they are not ours. It needs the tools of scripts/install-tools.sh release, and downloads the
+libraries' wheels in the versions that those tools have. The output is reproducible.
 """
 
 import base64
 import hashlib
+import importlib.metadata
 import json
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from packaging.requirements import Requirement
 from packaging.version import InvalidVersion, Version
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -35,6 +40,11 @@ WHEEL_TAGS = {
     "darwin/arm64": ["macosx_13_0_arm64"],
     "windows/amd64": ["win_amd64"],
     "windows/arm64": ["win_arm64"],
+}
+# The platforms, in pip's names, for which a release has the wheels of the SDK's libraries.
+LIBRARY_PLATFORMS = WHEEL_TAGS | {
+    "linux/amd64": ["manylinux2014_x86_64", "musllinux_1_2_x86_64"],
+    "linux/arm64": ["manylinux2014_aarch64", "musllinux_1_2_aarch64"],
 }
 NODE_NAMES = {"windows": "win32", "amd64": "x64"}
 
@@ -97,6 +107,16 @@ def platform_wheel(pure: Path, version: str, binary: Binary) -> None:
             wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
 
 
+def library_wheels(binary: Binary, dist: Path) -> None:
+    """Downloads the wheels of the Python SDK's libraries for the platform of a binary."""
+    project = tomllib.loads((ROOT / "sdk/python/pyproject.toml").read_text())["project"]
+    names = [Requirement(dependency).name for dependency in project["dependencies"]]
+    pins = [f"{name}=={importlib.metadata.version(name)}" for name in names]
+    download = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--only-binary=:all:", f"--dest={dist}"]
+    for platform in LIBRARY_PLATFORMS[binary.platform]:
+        subprocess.run([*download, f"--platform={platform}", *pins], check=True, stdout=sys.stderr)
+
+
 def digest(data: bytes) -> str:
     return base64.urlsafe_b64encode(hashlib.sha256(data).digest()).rstrip(b"=").decode()
 
@@ -112,8 +132,15 @@ def npm_pack(source: Path, manifest: dict[str, object], to: Path) -> None:
 
 def npm_sdk(version: str, stage: Path, dist: Path) -> dict[str, object]:
     source = copy_sdk("typescript", stage)
-    (source / "node_modules").symlink_to(ROOT / ".tools/sdk-typescript/node_modules")
-    manifest = json.loads((source / "package.json").read_text()) | {"version": version}
+    manifest = json.loads((source / "package.json").read_text())
+    libraries = sorted(manifest.get("dependencies", ()))
+    manifest |= {"version": version, "bundleDependencies": libraries}  # so that npm needs no registry
+    (source / "node_modules").mkdir()
+    for module in (ROOT / ".tools/sdk-typescript/node_modules").iterdir():
+        if module.name in libraries:
+            shutil.copytree(module, source / "node_modules" / module.name)
+        elif not module.name.startswith("."):
+            (source / "node_modules" / module.name).symlink_to(module)
     npm_pack(source, manifest, dist / f"taskraft-sdk-{version}.tgz")
     return manifest
 
@@ -154,6 +181,7 @@ def main() -> None:
         for binary in binaries:
             if binary.platform in WHEEL_TAGS:
                 platform_wheel(wheel, python_version(version), binary)
+                library_wheels(binary, dist)
                 npm_platform(sdk, binary, stage, dist)
 
 
