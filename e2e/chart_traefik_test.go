@@ -142,8 +142,7 @@ echo `+controlPlaneAddr+` tasks.example > /etc/hosts
 		const settings = `set +x
 export $(cat /run/wire/token.env) TASKRAFT_MASTERS=https://tasks.example TASKRAFT_HTTP=https://tasks.example
 export TASKRAFT_TRUST_PROXY=tasks.example TASKRAFT_CA_FILE=/run/wire/public.pem CURL_CA_BUNDLE=/run/wire/public.pem
-export PYTHONPATH=/run/repository/sdk/python:/run/repository/e2e/testdata
-export PATH=/run/wire/python/bin:$PATH LD_LIBRARY_PATH=/run/wire/python/lib
+export PYTHONPATH=/run/repository/sdk/python:/run/repository/e2e/testdata PATH=/run/wire/python/bin:$PATH
 api() { curl -sS -H "Authorization: Bearer $TASKRAFT_TOKEN" "$@"; }
 `
 		if out := outside.run(t, settings+script); !strings.Contains(out, want) {

@@ -17,7 +17,10 @@ copied_stdlib = target / "lib" / stdlib.name
 shutil.copytree(stdlib, copied_stdlib, ignore=shutil.ignore_patterns("test", "site-packages", "config-*", "__pycache__"))
 for library in (httptools, websockets):
     shutil.copytree(library.__path__[0], copied_stdlib / library.__name__)
-for shared_object in stdlib.parent.glob("libpython*.so*"):
-    shutil.copy(shared_object, target / "lib")
+for shared_object in stdlib.parent.glob("*.so*"):
+    shutil.copy(shared_object, target / "lib", follow_symlinks=False)
 (target / "bin").mkdir()
-shutil.copy(Path(sys.executable).resolve(), target / "bin" / "python3")
+shutil.copy(Path(sys.executable).resolve(), target / "bin" / "python")
+wrapper = target / "bin" / "python3"
+wrapper.write_text('#!/bin/sh\nLD_LIBRARY_PATH=${0%/*}/../lib exec "${0%/*}/python" "$@"\n')
+wrapper.chmod(0o755)

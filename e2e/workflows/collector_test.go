@@ -37,10 +37,10 @@ func TestCollectorsSurviveKills(t *testing.T) {
 	testCollectors(t, prepareEnv(t, nil))
 }
 
-// TestCollectorsOnReleasedMasters is the part of conformance case 29 for collectors.
+// TestCollectorsOnReleasedMasters is conformance case 26 on masters of the previous release.
 func TestCollectorsOnReleasedMasters(t *testing.T) {
 	s := prepareEnv(t, nil)
-	s.useRelease(t, releaseBeforeHolds)
+	s.useRelease(t, previousRelease)
 	testCollectors(t, s)
 }
 

@@ -2,22 +2,16 @@ package workflows
 
 import (
 	"encoding/json"
-	"fmt"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// releaseBeforeHolds is the commit of a release with feature level 6.
-const releaseBeforeHolds = "5ea68c9"
 
 // controlsEnv runs the workers of testdata/controls.* and testdata/gocontrols. Each has four slots, and
 // a handler that holds its queue or key in its first attempt if its input says so.
@@ -129,14 +123,6 @@ func (r *caseRun) awaitSchedule(name, what string, met func(*taskraftv1.Schedule
 func (r *caseRun) getSchedule(name string) *taskraftv1.Schedule {
 	r.Helper()
 	return r.awaitSchedule(name, "the creation", func(*taskraftv1.Schedule) bool { return true })
-}
-
-// awaitLog waits until the language's worker with this name has logged text.
-func (r *caseRun) awaitLog(worker, text string) {
-	r.Helper()
-	must(r.T, localcluster.Poll(r.ctx, 20*time.Millisecond, fmt.Sprintf("%q in the log", text), func() bool {
-		return strings.Contains(r.env.processes[r.queue+"-"+worker].LogTail(1<<16), text)
-	}))
 }
 
 // holdTask returns a task that holds its queue or key. It has one attempt, which the hold must not use.
@@ -266,50 +252,5 @@ func TestSchedulesFollowDeployments(t *testing.T) {
 		r.awaitSchedule("report", "the old definition", func(s *taskraftv1.Schedule) bool { return !isHourly(s) })
 		r.awaitSchedule("purge", "another run", func(s *taskraftv1.Schedule) bool { return s.GetFiredTotal() > fired[r.queue] })
 		r.awaitSchedule("audit", "the dormancy", isDormant)
-	})
-}
-
-// TestControlsBeforeFinalize is conformance case 29. It waits twice for the workers' next repeat of
-// their declarations.
-func TestControlsBeforeFinalize(t *testing.T) {
-	s := prepareControlsEnv(t)
-	s.useRelease(t, releaseBeforeHolds)
-	s.startMasters(t, "")
-	s.deploy(t, oldVersion)
-	holdIsPlainSnooze := func(r *caseRun) {
-		id := r.submit(r.holdTask("queue", "", time.Hour))
-		r.awaitTask(id, "snooze", func(t *taskraftv1.Task) bool {
-			return t.GetAttempts() == 1 && t.GetState() == taskraftv1.TaskState_SCHEDULED
-		})
-		r.awaitState(r.submit(r.holdTask("", "", 0)), taskraftv1.TaskState_SUCCEEDED)
-		r.awaitLog("old", "application")
-		r.awaitLog("old", "a snooze delays only its own task")
-		if report := r.getSchedule("report"); report.GetApp() != "" {
-			r.Errorf("want no application: %v", report)
-		}
-		if _, err := s.client.PauseQueueUntil(r.ctx, r.queue, time.Now().Add(time.Hour)); err == nil || !strings.Contains(err.Error(), "feature level 7") {
-			r.Errorf("a pause with an end: got %v, want an error that names the feature level", err)
-		}
-	}
-	s.forEach(t, "released", holdIsPlainSnooze)
-	s.upgradeMasters(t)
-	s.forEach(t, "upgraded", holdIsPlainSnooze)
-
-	_, err := s.client.Finalize(t.Context(), feature.AppSchedules, false)
-	must(t, err)
-	s.forEach(t, "finalized", func(r *caseRun) {
-		r.awaitWorker(r.queue+"-old", "the application", func(w *taskraftv1.Worker) bool { return w.GetApp() == "shop" })
-		r.awaitSchedule("report", "the adoption", func(s *taskraftv1.Schedule) bool { return s.GetApp() == "shop" })
-		r.submit(r.holdTask("queue", "", time.Hour))
-		r.awaitQueue("the hold", func(q *taskraftv1.Queue) bool { return q.GetHeldBy() == "handler" })
-	})
-	s.deploy(t, newVersion)
-	s.forEach(t, "rolling", func(r *caseRun) { r.getSchedule("audit") })
-	for language := range s.commands {
-		must(t, s.processes[language+"-old"].Kill())
-	}
-	s.forEach(t, "deployed", func(r *caseRun) {
-		r.awaitSchedule("report", "the new definition", isHourly)
-		r.awaitSchedule("purge", "the dormancy", isDormant)
 	})
 }

@@ -6,21 +6,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// releaseBeforeBlobs is the commit of a release with feature level 4, which has no large values.
-const releaseBeforeBlobs = "1c673be"
+// previousRelease is the commit of the release with feature level 7, whose sagas do not compensate
+// after a cancellation.
+const previousRelease = "7b74943"
 
-// TestFinalizeReachesConnectedWorkers is conformance case 24. Workers that connected before the
-// feature level allowed large values must get tasks with large values after cluster finalize, and
-// must keep their running attempts.
+// TestFinalizeReachesConnectedWorkers is conformance case 24. Workers that connected at the previous
+// feature level must get the runs that compensate after cluster finalize, and must keep their
+// running attempts.
 func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 	s := prepareEnv(t, languages)
-	s.useRelease(t, releaseBeforeBlobs)
+	s.useRelease(t, previousRelease)
 	s.startMasters(t, "")
 	s.startWorkers(t, languages)
 	for _, language := range languages {
@@ -38,11 +40,12 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 		r.awaitStep(running[language], "check")
 	}
 
-	_, err := s.client.Finalize(r.ctx, feature.Blobs, false)
+	_, err := s.client.Finalize(r.ctx, feature.Compensations, false)
 	must(t, err)
-	r.awaitState(r.submit(padToBlob(command)), taskraftv1.TaskState_SUCCEEDED)
+	r.awaitState(r.submit(command), taskraftv1.TaskState_SUCCEEDED)
 	for language, id := range running {
-		r.expectResult(r.submit(padToBlob(s.newCaseRun(t, language).newTask("pad", 1))), `"x"`)
+		// A worker may need a few seconds to learn of the new level.
+		must(t, localcluster.Poll(r.ctx, time.Second, language+" compensates", s.newCaseRun(t, language).cancelledTripCompensates))
 		r.writeEffect(id, "answer")
 		if attempts := r.expectDead(id, "no stock").GetAttempts(); attempts != 1 {
 			t.Errorf("%s: the running task took %d attempts, want 1", language, attempts)
@@ -78,8 +81,11 @@ func (s *testEnv) upgradeMasters(t *testing.T) {
 	}
 }
 
-// padToBlob pads a task's JSON payload with spaces, so that it is stored as a blob.
-func padToBlob(t client.Task) client.Task {
-	t.Payload = slices.Concat(t.Payload, []byte(strings.Repeat(" ", 200_000)))
-	return t
+// cancelledTripCompensates cancels a new trip, and reports whether its charge was refunded.
+func (r *caseRun) cancelledTripCompensates() bool {
+	r.Helper()
+	id, _ := r.startTrip(r.newTask("trip", nil), "approve")
+	r.cancel(id)
+	r.awaitState(id, taskraftv1.TaskState_CANCELLED)
+	return slices.ContainsFunc(r.readEffects(id), func(e ledgerEffect) bool { return e.name == "refund" })
 }

@@ -13,11 +13,11 @@ before it, even for annotations. tests/test_layers.py reads this table and check
     values        values/ errors records fields durations timeouts feature version tracebacks
                   intentions twins unawaited waiting process notices convert textfile
     transport     settings token trust proof response wire answers websocket liveness numbers roster refresher
-                  pool failover background masters streams pages limits blobs submits batch_submit watch
+                  pool failover version_check background masters streams pages limits blobs submits batch_submit watch
                   results
     engine        workflow/
     tasks         call payloads options changes submitted output follow batch broadcast sealed
-                  keyring recipient key_scope asking enum_labels schedules
+                  keyring recipient key_scope asking schedules
     client        client task manage/ chain bulk runall clusters stand_in frameworks
     workflows     steps publishing workflow/combine workflow/inputs workflow/saga
     worker        worker/ middleware hooks collector/ __main__

@@ -15,7 +15,7 @@ _NOT_SUPPORTED = {501, 505}
 
 
 def is_from_master(answer: Answer, path: str) -> bool:
-    """Reports whether a master has sent an answer. Masters before feature level 6 have no header that says so."""
+    """Reports whether a master has sent an answer. A proxy may have removed the header that says so."""
     if answer.status >= 300:
         with contextlib.suppress(ValueError):
             body = answer.json()

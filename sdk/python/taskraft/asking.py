@@ -23,7 +23,7 @@ _FINISHED = ("SUCCEEDED", "DEAD", "CANCELLED")
 
 
 class Askable:
-    """A task whose published values you can read, and that you can ask. Needs feature level 6."""
+    """A task whose published values you can read, and that you can ask."""
 
     def _recipient(self) -> Recipient:
         raise NotImplementedError

@@ -12,8 +12,7 @@ import hashlib
 from typing import Any
 
 from .errors import Refused, TaskraftError
-from .feature import BLOBS, lacks
-from .limits import MAX_SIZE, SEALED, blob_status, check_size, too_large
+from .limits import SEALED, blob_status, check_size
 from .masters import Masters
 from .pages import query
 
@@ -22,17 +21,12 @@ Json = dict[str, Any]
 _ANSWER_TIME = 60.0  # seconds, in which the buffers on the way drain and a majority stores the blob
 _PREPARE_ABOVE = 768 << 10  # bytes; a proxy may reject a much larger request
 _TRIES = 4  # of an upload in parts
-_BEGIN_AGAIN = {"NO_BLOB", "MALFORMED_REQUEST"}
 
 
 async def is_needed(masters: Masters, field: str, size: int, content_type: str) -> bool:
     """Reports whether a "payload" or "result" above 64 KiB has to be a blob. Raises Refused if it cannot be sent."""
     check_size(size, content_type, field)
-    if status := await blob_status(masters):
-        return size > int(status.get(f"max_{field}", 0))
-    if size > MAX_SIZE:
-        raise too_large(size, MAX_SIZE, field, lacks("a larger value", BLOBS))
-    return False
+    return size > int((await blob_status(masters)).get(f"max_{field}", 0))
 
 
 def reference(data: bytes) -> str:
@@ -53,7 +47,7 @@ async def upload(masters: Masters, blob: str, data: bytes, content_type: str, ow
 
 
 class _PartRejected(Exception):
-    """The masters no longer have the earlier parts, or their next leader takes none. It holds their Refused."""
+    """The masters no longer have the earlier parts. It holds their Refused."""
 
 
 async def _upload(masters: Masters, about: Json, data: bytes, options: Json) -> None:
@@ -62,20 +56,18 @@ async def _upload(masters: Masters, about: Json, data: bytes, options: Json) -> 
         answer = await masters.request("POST", path, part, content_type="application/octet-stream", answer_time=_ANSWER_TIME, **options)
         return answer.json()
 
-    prepared: Json = {}
-    if len(data) > _PREPARE_ABOVE:  # a rejection then costs no transfer
-        prepared = (await masters.request("POST", "/v1/blobs:prepare", {**about, "size": len(data)}, **options)).json()
-    if not (part_size := prepared.get("part_size")):
-        if not prepared.get("blob"):
-            await send(data)
+    if len(data) <= _PREPARE_ABOVE:
+        await send(data)
         return
-    progress = prepared
+    # A rejection of this request costs no transfer.
+    progress = (await masters.request("POST", "/v1/blobs:prepare", {**about, "size": len(data)}, **options)).json()
+    part_size = progress["part_size"]
     while not progress.get("blob"):
         offset = progress.get("offset", 0)
         try:
             progress = await send(data[offset : offset + part_size], size=len(data), parts=True, id=progress.get("id"), offset=offset)
         except Refused as e:
-            if e.reason in _BEGIN_AGAIN:
+            if e.reason == "NO_BLOB":
                 raise _PartRejected(e) from None
             raise
 

@@ -23,12 +23,10 @@ class Part:
     calls: list[Call[Any]] = field(default_factory=list)
     specs: list[bytes] = field(default_factory=list)  # of calls
 
-    def request(self, calls: Sequence[Call[Any]], earlier: Sequence[int]) -> list[bytes]:
-        """Returns the tasks, with those of earlier requests named by their ids. calls are the part's, or replace them."""
+    def request(self, earlier: Sequence[int]) -> list[bytes]:
+        """Returns the tasks, with those of earlier requests named by their ids."""
         first, specs = self.first, list(self.specs)
-        for i, call in enumerate(calls):
-            if call is not self.calls[i]:
-                specs[i] = call.encoded()
+        for i, call in enumerate(self.calls):
             if first and (items := _items(call)):
                 spec = call.spec()
                 ids = [str(earlier[item]) for item in items if item < first]

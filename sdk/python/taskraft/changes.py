@@ -16,7 +16,7 @@ _KEYWORDS = {"queue": "to_queue", "timeout": "task_timeout"}  # where they diffe
 
 
 class Changes(TypedDict, total=False):
-    """What an update or a retry changes. See docs/guides/updating.md. Needs feature level 4."""
+    """What an update or a retry changes. See docs/guides/updating.md."""
 
     to_queue: str  # moves the task, which keeps its id and its other options
     priority: int
@@ -36,7 +36,7 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
         if value is None:
             continue
         if name == "delay" and to_seconds(value, name) < 0:
-            value = "0s"  # masters of earlier versions reject a negative delay
+            value = "0s"  # the task is due, also for the test modes
         elif name in ("delay", "task_timeout"):
             value = duration(value, name)
         elif name == "run_at":

@@ -19,11 +19,10 @@ from .broadcast import to_spec as broadcast_spec
 from .call import Call
 from .chain import around_submit, layers
 from .clusters import Clusters
-from .convert import to_scalar, to_text, to_time_zone
-from .durations import Duration, Time, duration, to_cron, to_seconds
-from .enum_labels import send_in_either_form
-from .errors import Refused, TaskraftError
-from .feature import KEPT_HANDLERS, SUCCESSORS, lacks
+from .convert import to_scalar, to_text
+from .durations import Duration, Time, duration, to_seconds
+from .errors import TaskraftError
+from .feature import SUCCESSORS, lacks
 from .key_scope import ANY_SCOPE, KeyScope
 from .limits import DEFAULT_SIZE, check_inline
 from .manage import Management
@@ -48,9 +47,6 @@ if TYPE_CHECKING:
     from .task import Task
 
 R = TypeVar("R")
-
-MAX_TASKS = submits.MAX_TASKS  # in one request of submit_many
-MAX_BYTES = submits.MAX_BYTES
 
 
 class Client(Management):
@@ -159,16 +155,14 @@ class Client(Management):
     async def _submit(self, call: Call[R]) -> Submitted[R]:
         masters = self._of(call)
         alone = bool(call.options.get("after_items"))  # they would name the tasks of others
-
-        async def send(calls: Sequence[Call[R]]) -> submits.Receipt:
-            if len(calls[0].payload) <= DEFAULT_SIZE:
-                return await submits.submit(masters, calls[0].encoded(), alone)
-            calls = await payloads.refer(masters, calls)
-            request = functools.partial(submits.submit, masters, calls[0].encoded(), alone or bool(calls[0].payload_blob))
-            return await payloads.supply(masters, calls, request)
-
-        id, there, new = await send_in_either_form([_with_submitter(masters, call)], send)
-        return await self._to_handle(masters, call, (id, there, new))
+        sent = _with_submitter(masters, call)
+        if len(sent.payload) <= DEFAULT_SIZE:
+            receipt = await submits.submit(masters, sent.encoded(), alone)
+        else:
+            (sent,) = await payloads.refer(masters, [sent])
+            request = functools.partial(submits.submit, masters, sent.encoded(), alone or bool(sent.payload_blob))
+            receipt = await payloads.supply(masters, [sent], request)
+        return await self._to_handle(masters, call, receipt)
 
     async def _to_handle(self, masters: Masters, call: Call[R], receipt: submits.Receipt) -> Submitted[R]:
         """Returns the handle for a receipt. A handler's helper thread that got the handler's own task submits again.
@@ -203,14 +197,10 @@ class Client(Management):
             calls = await payloads.refer(masters, [_with_submitter(masters, call) for call in calls])
             tasks: list[Submitted[R]] = []
             ids: list[int] = []
-
-            async def send_part(part: bulk.Part, members: Sequence[Call[R]]) -> list[submits.Receipt]:
-                request = functools.partial(submits.submit_together, masters, part.request(members, ids), until)
-                return await payloads.supply(masters, members, request)
-
             try:
                 for part in bulk.divide(calls):
-                    for receipt in await send_in_either_form(part.calls, functools.partial(send_part, part)):
+                    request = functools.partial(submits.submit_together, masters, part.request(ids), until)
+                    for receipt in await payloads.supply(masters, part.calls, request):
                         tasks.append(await self._to_handle(masters, calls[len(ids)], receipt))
                         ids.append(tasks[-1].id)
             except TaskraftError as e:
@@ -264,21 +254,13 @@ class Client(Management):
         if keep_results is not None:
             head["keep_results"] = duration(keep_results, "keep_results")
 
-        async def send_all(members: Sequence[Call[Any]]) -> dict[str, Any]:
-            """members are the batch's tasks, followed by its callbacks."""
-            count = len(members) - len(on_success) - len(follow_up)
-            callbacks = [call.spec() for call in members[count:]]
-            head["on_success"] = callbacks[: len(on_success)]
-            head["follow_up"] = callbacks[len(on_success) :]
-            lines = map(submits.message, submits.parts(call.encoded() for call in members[:count]))
-            request = functools.partial(batch_submit.send, masters, [encode({"batch": head}), *lines])
-            return await payloads.supply(masters, members[:count], request)
-
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             nonlocal batch
             calls = await payloads.refer(masters, calls)
             await payloads.upload(masters, calls)
-            answer = await send_in_either_form([*calls, *on_success, *follow_up], send_all)
+            lines = map(submits.message, submits.parts(call.encoded() for call in calls))
+            request = functools.partial(batch_submit.send, masters, [encode({"batch": head}), *lines])
+            answer = await payloads.supply(masters, calls, request)
             log_submit_warnings(answer)
             index = "oldest" if answer.get("existing") else answer["position"]["index"]
             first = int(answer.get("first_task", 0))
@@ -312,7 +294,7 @@ class Client(Management):
             return [Submitted(masters, (await submits.submit(masters, spec, alone=True))[0])]
 
         with timeouts.timeout(timeout):
-            tasks = await around_submit((call,), functools.partial(send_in_either_form, send=send))
+            tasks = await around_submit((call,), send)
         return Broadcast(masters, tasks[0].id, call.read)
 
     async def schedule(
@@ -394,12 +376,7 @@ class Client(Management):
         masters = self._of(call)
         (call,) = await payloads.refer(masters, [call])
         body = {**signal, "unique_key": call.options["unique_key"], "start": call.spec()}
-        try:
-            answer = await payloads.supply(masters, [call], lambda: masters.write("POST", "/v1/tasks:signal", body))
-        except Refused as e:
-            if e.reason == "MALFORMED_REQUEST" and '"start"' in str(e):  # masters of earlier versions
-                raise TaskraftError(lacks("signal_with_start", KEPT_HANDLERS)) from e
-            raise
+        answer = await payloads.supply(masters, [call], lambda: masters.write("POST", "/v1/tasks:signal", body))
         return self._started(call, answer)
 
     def _recipient(

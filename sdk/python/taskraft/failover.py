@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 
 from .answers import BUSY, TOO_LARGE, UNAVAILABLE, is_backend_failure, proxy_error
 from .errors import CallTimeout, NoMaster, NotTrusted, Refused
-from .pool import LOST as LOST, Pool
+from .pool import Pool
 from .response import BadAnswer
 from .waiting import pause
 from .wire import Answer, Connection, Interrupt
@@ -48,7 +48,7 @@ class Search:
         self._forwarded = False  # as maybe, but a proxy that refuses a request is taken at its word
         self._others_pass = False  # since the first failure, a master has answered another request
         self.expired: Refused | None = None  # the last answer, if that was TOKEN_EXPIRED
-        self._patience = patience
+        self.patience = patience
         self._end = math.inf  # patience counts from the first failure: a master may let us wait
         self._first_failure = math.inf
         self._why: dict[int, Exception] = {}  # by the place of the address
@@ -127,7 +127,7 @@ class Search:
     async def _next(self, after: float) -> None:
         """Turns to the next master, after a pause if all were tried."""
         now = time.monotonic()
-        self._end = min(self._end, now + self._patience)
+        self._end = min(self._end, now + self.patience)
         self._first_failure = min(self._first_failure, now)
         liveness, failed = self.pool.liveness, self.at
         self._round.add(failed)
@@ -143,7 +143,7 @@ class Search:
             raise blocked
         if now + after >= self._end and self._end < self.deadline:
             raise self._rejection() or NoMaster(f"no master has answered in time ({self._whys()})", self.maybe)
-        if all_tried and now - self._first_failure >= WARN_AFTER and self._patience >= _PATIENT:
+        if all_tried and now - self._first_failure >= WARN_AFTER and self.patience >= _PATIENT:
             self._warn()
         if (seconds := min(after, self.deadline - now)) > 0:
             await pause(seconds, self.interrupt.event if self.interrupt else None)

@@ -1,19 +1,11 @@
-"""The size limits of payloads and results, and checks that find a violation before it is too late.
-
-Masters without blobs have no call that returns their limits. So a value above the
-default is sent in a request that has another, deliberate error: it changes nothing, and its
-rejection tells whether the size is an error too.
-"""
+"""The size limits of payloads and results, and checks that find a violation before it is too late."""
 
 from __future__ import annotations
 
-import base64
-from collections.abc import Callable
 from typing import Any
 
-from .errors import Refused, TaskraftError
+from .errors import Refused
 from .masters import Masters
-from .twins import block
 
 DEFAULT_SIZE = 64 << 10  # of --max-payload and --max-result
 MAX_SIZE = 1 << 20  # that they can be raised to
@@ -51,51 +43,8 @@ def check_inline(message: dict[str, Any], what: str) -> dict[str, Any]:
     return message
 
 
-async def blob_status(masters: Masters, patience: float | None = None) -> dict[str, Any] | None:
-    """Returns the API's BlobStatus, or None if the cluster has no blobs yet."""
-    if masters.blobs is None:
-        masters.blobs = (await masters.read("/v1/cluster/status", patience=patience)).get("blobs")
+async def blob_status(masters: Masters, patience: float | None = None) -> dict[str, Any]:
+    """Returns the API's BlobStatus. It is empty if the master that answers is still replaying its log."""
+    if not masters.blobs:
+        masters.blobs = (await masters.read("/v1/cluster/status", patience=patience)).get("blobs", {})
     return masters.blobs
-
-
-def has_blobs(masters: Masters) -> bool:
-    """Reports whether the cluster has blobs. Without an answer it may have them, and the real request decides."""
-    try:
-        return block(blob_status(masters, patience=3.0)) is not None
-    except TaskraftError:
-        return True
-
-
-def check_payload(masters: Masters, size: int) -> None:
-    """Raises Refused if masters without blobs say that a payload of this size is too large."""
-    if has_blobs(masters):
-        return
-    spec = {"kind": "size-check", "payload": _filler(size), "priority": 1 << 30}
-    refused = _rejection(lambda: masters.call("POST", "/v1/tasks", spec, patience=3.0))
-    if refused and refused.reason == "BODY_TOO_LARGE":
-        raise refused
-    if refused and (text := refused.fields.get("payload")):
-        fields = [{"field": "payload", "description": text}]
-        raise Refused(refused.status, {"reason": refused.reason, "detail": f"payload: {text}", "fields": fields})
-
-
-def result_problem(ask: Callable[[str, dict[str, Any]], object], task: int, size: int) -> str:
-    """Returns why the masters would reject a result of this size, or "". ask is Identity.ask."""
-    completion = {"task": str(task), "result": _filler(size), "content_type": "x" * 1024}
-    refused = _rejection(lambda: ask("report", {"completions": [completion]}))
-    if refused and (refused.reason == "BODY_TOO_LARGE" or refused.metadata.get("field") == "result"):
-        return str(refused)
-    return ""
-
-
-def _filler(size: int) -> str:
-    return base64.b64encode(bytes(min(size, MAX_SIZE + 1))).decode()  # that is too large in any case
-
-
-def _rejection(request: Callable[[], object]) -> Refused | None:
-    """Without an answer nothing is known, and the real request decides."""
-    try:
-        request()
-    except TaskraftError as e:
-        return e if isinstance(e, Refused) else None
-    return None

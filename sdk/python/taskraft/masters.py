@@ -13,15 +13,16 @@ from .background import current_interrupt
 from .convert import to_json
 from .durations import Duration
 from .errors import Refused, TaskraftError
-from .failover import LOST, Interrupted, Search
+from .failover import Interrupted, Search
 from .notices import log_warnings
 from .numbers import Number
-from .pool import Pool
+from .pool import LOST, Pool
 from .process import PerProcess
 from .proof import Proof
 from .settings import Settings
 from .timeouts import deadline
 from .twins import block
+from .version_check import STATUS_PATH, VersionCheck
 from .wire import Answer, Interrupt
 
 __all__ = ["ANSWER_TIME", "LONG_WAIT", "Interrupted", "Masters", "encode"]
@@ -48,7 +49,8 @@ class Masters:
         self.cluster = cluster  # its name in the map of clusters
         self.addresses = settings.addresses()
         self.patience = patience
-        self.blobs: dict[str, Any] | None = None  # see limits.blob_status
+        self.blobs: dict[str, Any] = {}  # see limits.blob_status
+        self.version_check = VersionCheck()
         self._proof = Proof(settings)
         addresses, proof = self.addresses, self._proof
         self._pool = PerProcess(lambda: Pool(addresses, proof, learns), lambda pool, parent: pool.adopt(parent.roster))
@@ -135,6 +137,7 @@ class Masters:
         content_type: str = "",
         search: Search | None = None,
         stream: dict[str, str] | None = None,
+        checks_version: bool = True,
     ) -> Answer:
         """Sends a request until a master has answered it.
 
@@ -144,12 +147,16 @@ class Masters:
 
         A path that is a function belongs to a long poll, which is retried without waiting. A proxy
         that cuts every long poll short is therefore not mistaken for an outage.
+
+        Unless checks_version is false, the first request is preceded by the version check.
         """
         data = body if body is None or isinstance(body, bytes) else encode(body)
         headers = {"Content-Type": content_type or "application/json", "Accept": "application/json", "Taskraft-Blobs": "1"}
         if stream:
             headers.update(stream)
         search = search or self.search(patience, interrupt, timeout)
+        if checks_version and not self.version_check.has_passed:
+            await self._check_version(search, min(answer_time, ANSWER_TIME))
         pool, interrupt = search.pool, search.interrupt
         is_retry = False
         while True:
@@ -207,10 +214,20 @@ class Masters:
             if answer.status != 401 or not self._proof.replace(token, expired):
                 await search.refused(answer, renewable=bool(self.settings.token_file))
 
+    async def _check_version(self, search: Search, answer_time: float) -> None:
+        """Runs the version check within the limits of a call, which then goes to the master that was found."""
+
+        async def read_status() -> dict[str, Any]:
+            own = Search(search.pool, search.patience, search.interrupt, search.deadline)
+            return await self.read(STATUS_PATH, search=own, answer_time=answer_time, checks_version=False)
+
+        await self.version_check.run(read_status, search.deadline, search.interrupt)
+        search.at = search.pool.liveness.preferred
+
     async def _probe(self, interrupt: Interrupt | None) -> None:
         """Tries once whether a master answers. The pool notes the result."""
         with contextlib.suppress(TaskraftError):
-            await self.request("GET", "/livez", patience=0.0, answer_time=_PROBE_TIME, interrupt=interrupt)
+            await self.request("GET", "/livez", patience=0.0, answer_time=_PROBE_TIME, interrupt=interrupt, checks_version=False)
 
 
 def encode(body: Any) -> bytes:

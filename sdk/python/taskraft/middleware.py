@@ -7,8 +7,7 @@ import inspect
 from collections.abc import AsyncGenerator, Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .chain import Chain as Chain, around_submit as around_submit  # for released programs
-from .chain import Layer as Layer, layers as layers
+from .chain import Layer, layers
 
 if TYPE_CHECKING:
     from .call import Call

@@ -7,11 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
 from .convert import to_dict, to_json, to_labels, to_list, to_scalar
-from .durations import backoff
-
-# Released programs may import these names from here.
-from .durations import Duration as Duration, Time as Time, duration as duration, rfc3339 as rfc3339
-from .durations import seconds as seconds, to_seconds as to_seconds
+from .durations import Duration, Time, backoff, duration, rfc3339, to_seconds
 from .limits import check_inline
 
 if TYPE_CHECKING:
@@ -214,7 +210,7 @@ def to_spec(options: Options) -> dict[str, Any]:
         if value is None:
             continue
         if name == "delay" and to_seconds(cast(Duration, value), name) < 0:
-            continue  # the task is due, and masters of earlier versions reject a negative delay
+            continue  # the task is due, also for the test modes
         spec[name] = _write(name, value)
     return spec
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -59,10 +59,3 @@ async def listed[T](
         if not page.get("next_page_token"):
             return
         rest = "&" + query(page_token=page["next_page_token"])
-
-
-async def chained[T](lists: Iterable[AsyncIterator[T]]) -> AsyncIterator[T]:
-    """Yields the items of one list after another."""
-    for items in lists:
-        async for item in items:
-            yield item

@@ -10,7 +10,6 @@ from typing import Any, TypeVar, overload
 from .background import may_block
 from .convert import to_function, to_step_name
 from .durations import Duration
-from .feature import VALUES
 from .steps import Signal, arrival_time, receive, signal_wait
 from .twins import finish
 from .workflow import published
@@ -26,7 +25,7 @@ async def publish(name: str, value: Any) -> None:
     """Publishes a value, which replaces the one before it with this name. It returns when the value is recorded.
 
     Callers read it with Submitted.value, without a worker, also after the task has finished. A replay skips
-    earlier calls, but a failed attempt repeats those after its last step. You can publish inside a step. Needs feature level 6.
+    earlier calls, but a failed attempt repeats those after its last step. You can publish inside a step.
     """
     await published.publish(current(), name, value, blocking=False)
 
@@ -94,7 +93,7 @@ async def next_request(name: str, want: object, /, *, timeout: Duration | None =
 async def next_request(name: str, want: Any = Any, /, *, timeout: Duration | None = None) -> Request[Any]:
     """Waits as next_signal does, and returns a request that you can answer or reject.
 
-    Send requests with Submitted.ask. One that does not fit want is rejected and skipped. Needs feature level 6.
+    Send requests with Submitted.ask. One that does not fit want is rejected and skipped.
     """
     return await _next_request(name, want, timeout, blocking=False)
 
@@ -121,9 +120,8 @@ async def _next_request(name: str, want: Any, timeout: Duration | None, blocking
     steps = current()
     name = to_step_name(name)
     steps.check(SIGNAL, name)
-    await steps.need_level(VALUES, "next_request", blocking)
     while True:
-        wait = await signal_wait(steps, name, want, timeout, blocking)
+        wait = signal_wait(steps, name, want, timeout)
         wait.takes_unreadable = True
         signal, decoded = await receive(steps, wait, blocking)
         reply = published.Reply(steps, signal)

@@ -14,12 +14,12 @@ from . import blobs, keyring, payloads, timeouts, values
 from .call import Call
 from .convert import to_text
 from .durations import duration
-from .errors import NoAnswer, Refused, RequestRejected, TaskraftError
-from .feature import VALUES, lacks
+from .errors import NoAnswer, Refused, RequestRejected
 from .key_scope import ANY_SCOPE, KeyScope
 from .limits import SEALED, check_inline
 from .masters import LONG_WAIT, Masters
 from .pages import query
+from .version_check import TooOld
 from .workflow.context import waiting_for_task
 from .workflow.needs import Sealing
 
@@ -67,7 +67,7 @@ class Recipient:
             with _limited(end), waiting_for_task():
                 response = await self._scope.send(poll)
         except Refused as e:
-            raise await self._explained(e, "reading a published value") from None
+            raise _in_own_class(e) from None
         self.id = int(response["id"])
         return response
 
@@ -88,7 +88,7 @@ class Recipient:
                     ask = functools.partial(self._scope.send, lambda scope: masters.write("POST", "/v1/tasks:ask", body | scope, **options))
                     response = await payloads.supply(masters, calls, ask)
         except Refused as e:
-            raise await self._explained(e, "ask") from None
+            raise _in_own_class(e) from None
         self.id = int(response["id"])
         return {**response, "value": response.get("answer")}
 
@@ -107,7 +107,7 @@ class Recipient:
         try:
             return str((await copy.copy(self).get_value("kind", None)).get("kind", ""))
         except Refused as e:
-            if e.reason in ("TASK_NOT_FOUND", "KEY_AMBIGUOUS"):  # the signal would find no task either
+            if e.reason in ("TASK_NOT_FOUND", "KEY_AMBIGUOUS") or isinstance(e, TooOld):  # the signal would fail too
                 raise
         try:
             if self.id:
@@ -148,17 +148,12 @@ class Recipient:
             return f"the request {step['name']!r} was carried out, but the answer of task {self.id}"
         return f"the value {step['name']!r} of task {self.id}"
 
-    async def _explained(self, refusal: Refused, feature: str) -> TaskraftError:
-        """Returns the error to raise. Masters of earlier versions lack these routes, and say so in several ways."""
-        if own := _OWN_CLASSES.get(refusal.reason):
-            return own(refusal.status, {"reason": refusal.reason, "detail": refusal.detail, "metadata": refusal.metadata})
-        if refusal.reason == "TASK_NOT_FOUND":
-            return refusal
-        with contextlib.suppress(TaskraftError):
-            status = await self._masters.read("/v1/cluster/status", timeout=3)
-            if status.get("feature_level", 1) < VALUES:
-                return Refused(refusal.status, {"reason": refusal.reason, "detail": lacks(feature, VALUES)})
-        return refusal
+
+def _in_own_class(refusal: Refused) -> Refused:
+    """Returns a rejection as the subclass for its reason, if there is one."""
+    if own := _OWN_CLASSES.get(refusal.reason):
+        return own(refusal.status, {"reason": refusal.reason, "detail": refusal.detail, "metadata": refusal.metadata})
+    return refusal
 
 
 def keys_of(read: object) -> Sealing | None:

@@ -29,7 +29,7 @@ def schedule_spec(
     end: Time | None,
     run_at_create: bool,
 ) -> dict[str, Any]:
-    """Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields."""
+    """Returns a ScheduleSpec. It omits unused options, so that a new option changes no schedule's revision."""
     expression = to_cron(cron)
     spec = {
         "cron": expression,

@@ -18,7 +18,6 @@ from .background import may_block
 from .convert import to_function, to_step_name
 from .durations import Duration, duration
 from .errors import Permanent, WaitTimeout
-from .feature import KEPT_HANDLERS, WORKFLOWS
 from .limits import decoded_size
 from .twins import finish
 from .workflow import execute, restarts, waits
@@ -26,10 +25,6 @@ from .workflow.context import inside
 from .workflow.history import SIGNAL, SLEEP, Json, SignalWait, nanoseconds
 from .workflow.state import Steps, current
 from .workflow.unstarted import must_be_awaited
-
-# Released programs may import these names from here.
-from .workflow.children import call_all as call_all, call_options as call_options, called as called
-from .workflow.children import call_step as call_step, call_step_sync as call_step_sync, read_step as read_step
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -109,7 +104,7 @@ async def durable_timer(name: str, wanted: Duration, parameter: str, blocking: b
     steps = current()
     name = to_step_name(name)
     steps.take(SLEEP, name)
-    seconds = await execute.patience(steps, name, wanted, parameter, blocking)
+    seconds = execute.patience(name, wanted, parameter)
     with steps.requests.operation():
         await waits.wait(steps, name, [{"kind": SLEEP, "name": name, "patience": duration(seconds)}], blocking)
 
@@ -204,15 +199,15 @@ def next_signal_sync(name: str, want: Any = Any, /, *, timeout: Duration | None 
 
 async def _signal(name: str, want: Any, timeout: Duration | None, blocking: bool) -> Signal[Any]:
     steps = current()
-    done, decoded = await receive(steps, await signal_wait(steps, name, want, timeout, blocking), blocking)
+    done, decoded = await receive(steps, signal_wait(steps, name, want, timeout), blocking)
     return Signal(decoded[0], done.get("sender", ""), arrival_time(done))
 
 
-async def signal_wait(steps: Steps, name: str, want: Any, timeout: Duration | None, blocking: bool) -> SignalWait:
+def signal_wait(steps: Steps, name: str, want: Any, timeout: Duration | None) -> SignalWait:
     """Checks and describes a wait for a signal."""
     name = to_step_name(name)
     steps.check(SIGNAL, name)
-    seconds = None if timeout is None else await execute.patience(steps, name, timeout, "timeout", blocking)
+    seconds = None if timeout is None else execute.patience(name, timeout, "timeout")
     return SignalWait(name, seconds, functools.partial(_read_signal, steps, values.reader(want)))
 
 
@@ -263,20 +258,19 @@ async def may_finish(name: str, /) -> bool:
             if await taskraft.may_finish("message"):
                 return
     """
-    return await _may_finish(name, blocking=False)
+    return _may_finish(name)
 
 
 def may_finish_sync(name: str, /) -> bool:
     """Checks for pending signals as may_finish does, in a handler that is a plain function."""
     may_block("await may_finish(…)")
-    return finish(_may_finish(name, blocking=True))
+    return _may_finish(name)
 
 
-async def _may_finish(name: str, blocking: bool) -> bool:
+def _may_finish(name: str) -> bool:
     steps = current()
     name = to_step_name(name)
     steps.check(SIGNAL, name)
-    await steps.need_level(KEPT_HANDLERS, "may_finish", blocking)
     with steps.lock:
         if steps.history.is_pending(name):
             steps.history.closing.discard(name)
@@ -318,7 +312,6 @@ def restart_sync(*args: Any, **kwargs: Any) -> NoReturn:
 async def _restart(args: Any, kwargs: Any, blocking: bool) -> NoReturn:
     steps = current()
     steps.check("STEP_RESTART", "restart")
-    await steps.need_level(WORKFLOWS, "a restart", blocking)
     try:
         spec = steps.attempt._restart_spec(args, kwargs)
     except (TypeError, ValueError) as e:

@@ -9,10 +9,12 @@ from typing import Any
 
 from . import websocket
 from .errors import Refused
-from .failover import LOST, Interrupted, Search
+from .failover import Interrupted, Search
 from .masters import ANSWER_TIME, Masters, encode
+from .pool import LOST
 from .response import BadAnswer
 from .timeouts import deadline
+from .version_check import TooOld
 from .wire import Answer, Connection, Interrupt
 
 # Seconds without a byte before a WebSocket is pinged, and again before it counts as lost. Behind a
@@ -69,7 +71,7 @@ class Stream:
                 self._searching().at = pool.liveness.preferred
                 status = await self._open(path, websocket.upgrade_headers(), HANDSHAKE_TIME, quiet)
         except Refused as e:
-            if e.status == 401 and e.reason:
+            if (e.status == 401 and e.reason) or isinstance(e, TooOld):
                 raise
             status = e.status
         if status != 101:

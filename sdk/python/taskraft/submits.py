@@ -18,6 +18,7 @@ from .notices import log_submit_warnings
 from .process import PerProcess
 from .timeouts import deadline
 from .twins import is_blocking
+from .version_check import TooOld
 from .waiting import settle
 
 MAX_TASKS = 1000  # in one message
@@ -86,7 +87,7 @@ def parts(specs: Iterable[bytes]) -> list[list[bytes]]:
 
 def may_be_one_task(error: Exception) -> bool:
     """Reports whether a request with many tasks may be rejected because of one of them."""
-    return isinstance(error, Refused) and error.status != 401 and error.reason not in _FOR_ALL
+    return isinstance(error, Refused) and not isinstance(error, TooOld) and error.status != 401 and error.reason not in _FOR_ALL
 
 
 @dataclass(slots=True)

@@ -176,7 +176,7 @@ class Submitted(Askable, Generic[R]):
         changed = to_changes(changes if payload is None else with_options_of(payload, changes))
         options = {"at_once": at_once, "from_step": from_step}
         given: dict[str, Any] = {**options, "changes": changed}
-        body = {name: value for name, value in given.items() if value}  # older masters lack some
+        body = {name: value for name, value in given.items() if value}
         body["dependents"] = bool(dependents)
         if keep_steps is not None:
             body["keep_steps"] = bool(keep_steps)
@@ -212,11 +212,11 @@ class Submitted(Askable, Generic[R]):
                 raise
             if not body["keep_steps"]:
                 raise Refused(e.status, {"reason": e.reason, "detail": lacks("keep_steps=False", CHOSEN_STEPS)}) from None
-        # Masters of earlier versions always keep the steps.
+        # Masters of feature level 7 always keep the steps.
         return await self._send_retry({name: value for name, value in body.items() if name != "keep_steps"})
 
     async def update(self, *, timeout: Duration | None = None, **changes: Unpack[Changes]) -> TaskRecord:
-        """Changes a SCHEDULED or READY task. `delay=0` runs it now. Needs feature level 4."""
+        """Changes a SCHEDULED or READY task. `delay=0` runs it now."""
         if not (body := to_changes(changes)):
             raise TypeError("want at least one change; the task's time limit is task_timeout")
         return TaskRecord(await self._masters.write("PATCH", f"/v1/tasks/{self.id}", body, warns_in_header=True, timeout=timeout))

@@ -26,6 +26,10 @@ class Mock:
     ) -> None:
         self.requests: list[Request] = []
         self.probes = 0  # of /livez, which are not among the requests
+        self.status: dict[str, Any] | None = {"newest_feature_level": 8}  # None: the status is a request like any other
+        self.checks = 0  # reads of that status, which are not among the requests
+        self.answers_checks = threading.Event()
+        self.answers_checks.set()
         self.awake = threading.Event()  # cleared: it answers nothing, like a frozen machine
         self.awake.set()
         self.probe_delay = 0.0
@@ -58,6 +62,12 @@ class Mock:
                     self.send_header("Content-Length", "0")
                     self.end_headers()
                     return
+                if self.path == "/v1/cluster/status" and mock.status is not None:
+                    mock.checks += 1
+                    mock.awake.wait()
+                    mock.answers_checks.wait()
+                    self.send_json(200, mock.status)
+                    return
                 size = int(self.headers.get("Content-Length", 0))
                 request = (self.command, self.path, dict(self.headers), self.rfile.read(size))
                 with mock._came:
@@ -68,8 +78,11 @@ class Mock:
                 if said is None:
                     self.close_connection = True
                     return
-                data = json.dumps(said[1]).encode()
-                self.send_response(said[0])
+                self.send_json(*said)
+
+            def send_json(self, status: int, body: dict[str, Any]) -> None:
+                data = json.dumps(body).encode()
+                self.send_response(status)
                 self.send_header("Content-Length", str(len(data)))
                 self.end_headers()
                 self.wfile.write(data)
@@ -107,6 +120,7 @@ class Mock:
 
     def __exit__(self, *_: Any) -> None:
         self.awake.set()
+        self.answers_checks.set()
         self._server.shutdown()
         self._server.server_close()
 
@@ -117,6 +131,7 @@ class Lossy(Mock):
     def __init__(self, master: str) -> None:
         super().__init__(lambda m: None)
         self._master = master
+        self.status = None
         self.lost: list[str] = []
 
     def forward(self, request: Request) -> tuple[int, dict[str, Any]]:

@@ -109,7 +109,7 @@ class Run:
                 return json.loads(base64.b64decode(body.get("result", "")) or "null")
             elif not attempt.steps.suspension.discarded:
                 assert "error" not in body, body["error"]
-                self.masters.change(body.get("suspend") or {"start": [body["park"]]})
+                self.masters.change(body["suspend"])
                 self.masters.pass_time()
 
 

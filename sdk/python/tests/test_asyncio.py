@@ -131,7 +131,7 @@ def test_concurrent_submits_share_requests_and_have_their_own_verdicts(taskraft_
     with NoUpgrade(taskraft_master.http) as proxy:
         client = client_of(proxy.address)
         tasks = asyncio.run(main([idle(n) for n in range(64)]))
-        assert [path for _, path, _, _ in proxy.requests] == ["/v1/tasks:batch"]
+        assert [path for _, path, _, _ in proxy.requests] == ["/v1/cluster/status", "/v1/tasks:batch"]
         assert [json.loads(t.record_sync().spec.payload) for t in tasks] == list(range(64))
 
         same = idle(unique_key="aio")

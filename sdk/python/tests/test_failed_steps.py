@@ -5,7 +5,6 @@ import os
 from typing import Any
 
 import pytest
-from mocks import Answer, NoUpgrade, Request
 
 import taskraft
 from taskraft.worker import requests
@@ -71,36 +70,12 @@ def test_the_event_names_the_step(_taskraft_process) -> None:
     assert all(events["step_recorded"]["step_elapsed"] for events in seen)
 
 
-class Status(NoUpgrade):
-    """Stands before a master of the newest level, whose events show which fields it has got."""
-
-    def __init__(self, master: str, status: Answer) -> None:
-        self.status = status
-        super().__init__(master)
-
-    def answer(self, request: Request) -> Answer:
-        return self.status if request[1] == "/v1/cluster/status" else self.forward(request)
-
-
-def details_of(client: taskraft.Client) -> tuple[bool, str, bool]:
-    """Runs a task that fails, and returns whether its step has a duration, its failed step, and whether that has one."""
+def test_a_failure_has_its_step_and_the_durations(taskraft_master) -> None:
+    client = taskraft_master.client
     events = events_of(client, client.submit_sync(on_thread.call("wrapped")))
     assert events["dead"]["error"].startswith("no booking")
-    return "step_elapsed" in events["step_recorded"], events["dead"].get("step", ""), "step_elapsed" in events["dead"]
-
-
-@pytest.mark.parametrize("status", [(200, {"feature_level": 5}), (403, {})])
-def test_details_are_sent_only_from_level_6(_taskraft_process, monkeypatch: pytest.MonkeyPatch, status: Answer) -> None:
-    monkeypatch.setattr(requests, "RECHECK", 0.0)
-    with Status(_taskraft_process.http, status) as proxy:
-        worker = taskraft.Worker(on_thread, client=taskraft.Client(taskraft.Settings([proxy.address])))
-        worker.start()
-        try:
-            assert details_of(_taskraft_process.client) == (False, "", False)
-            proxy.status = 200, {"feature_level": 6}
-            assert details_of(_taskraft_process.client) == (True, "book", True)
-        finally:
-            worker.stop()
+    assert "step_elapsed" in events["step_recorded"] and "step_elapsed" in events["dead"]
+    assert events["dead"]["step"] == "book"
 
 
 @taskraft.task(queue="failed_steps", max_attempts=1)
@@ -110,15 +85,14 @@ def fail_in_first_step(in_step: bool) -> None:
     fail()
 
 
-@pytest.mark.parametrize(("level", "step"), [(5, ""), (6, "first")])
-def test_the_first_failure_on_a_stream(_taskraft_process, monkeypatch: pytest.MonkeyPatch, level: int, step: str) -> None:
+def test_the_first_failure_on_a_stream(_taskraft_process, monkeypatch: pytest.MonkeyPatch) -> None:
     client = _taskraft_process.client
     reads: list[str] = []
     requested: list[object] = []  # the reports that have not gone to the stream
 
     def read(_me: Identity, path: str, _interrupt: object) -> dict[str, Any]:
         reads.append(path)
-        return {"feature_level": level}
+        return {"feature_level": 7}
 
     monkeypatch.setattr(requests, "RECHECK", 3600.0)
     monkeypatch.setattr(Identity, "read", read)
@@ -129,7 +103,7 @@ def test_the_first_failure_on_a_stream(_taskraft_process, monkeypatch: pytest.Mo
     try:
         events_of(client, client.submit_sync(fail_in_first_step.call(False)))
         for _ in range(2):
-            assert events_of(client, client.submit_sync(fail_in_first_step.call(True)))["dead"].get("step", "") == step
+            assert events_of(client, client.submit_sync(fail_in_first_step.call(True)))["dead"].get("step", "") == "first"
         assert (set(reads), requested) == ({"/v1/cluster/status"}, [])
         assert len(reads) <= 2  # the clock may have asked at the same time as the attach
     finally:

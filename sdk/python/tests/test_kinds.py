@@ -4,7 +4,6 @@ import asyncio
 import datetime
 
 import pytest
-from mocks import Mock
 
 import taskraft
 
@@ -26,11 +25,3 @@ def test_kinds_counts_attempts(taskraft_master):
     assert "kinds.divide" in [k.kind for k in asyncio.run(client.kinds()).kinds]
     with pytest.raises(taskraft.Refused, match="window"):
         client.kinds_sync(window=0)
-
-
-def test_kinds_explains_an_older_master():
-    with Mock(lambda _: (404, {"reason": "NO_ROUTE", "detail": "no such path"})) as old:
-        client = taskraft.Client(taskraft.Settings(masters=[old.address]))
-        with pytest.raises(taskraft.Refused, match="older version") as raised:
-            client.kinds_sync()
-    assert raised.value.reason == "NO_ROUTE"

@@ -1,6 +1,5 @@
-"""Large values when the leader dies, the cluster is full, bytes are damaged, or the masters have no blobs."""
+"""Large values when the leader dies, the cluster is full, or bytes are damaged."""
 
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,7 +8,7 @@ from cluster import Cluster
 from invariants import invariant
 from large import MIB, collect, digest, effects, produce, shout, text, working
 from mocks import Mock, NoUpgrade
-from places import CLUSTER, ROOT
+from places import CLUSTER
 from workers import until
 
 import taskraft
@@ -103,20 +102,3 @@ def test_a_restricted_result_is_not_none():
         assert task.wait_sync(60).result_restricted
         with pytest.raises(taskraft.Refused, match="role read"):
             task.result_sync(60)
-
-
-def test_a_released_master():
-    binary = ROOT.parent.parent / "bin/taskraft-1c673be"  # the last without blobs
-    subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, "1c673be"], check=True)
-    if not binary.exists():
-        pytest.skip("this clone lacks the release")
-    with Master(str(binary), flags=["--max-payload", "200KiB", "--max-result", "200KiB"]) as master, working(master.client):
-        assert digest(shout.run_sync(text(100_000))) == digest(text(100_000).upper())
-        with pytest.raises(taskraft.Refused, match="at most 1048576.*feature level 5"):
-            shout.submit_sync(text(5 * MIB))
-        for call in (produce.call(300_000), produce.call(5 * MIB), collect.call(1, 100_000)):
-            with pytest.raises(taskraft.TaskDead, match="feature level 5"):
-                master.client.submit_sync(call).result_sync(60)
-        assert collect.submit_sync(30, 50_000).result_sync(60)
-        with pytest.raises(taskraft.TaskDead, match="'42' was not started.*2 MiB"):
-            collect.submit_sync(50, 50_000).result_sync(60)

@@ -18,7 +18,9 @@ NOBODY = f"127.0.0.1:{NOBODY_PORT}"
 
 
 def masters(*addresses: str, patience: float = 10.0) -> Masters:
-    return Masters(taskraft.Settings(addresses), patience)
+    found = Masters(taskraft.Settings(addresses), patience)
+    found.version_check.has_passed = True  # so that the call under test makes the first request
+    return found
 
 
 def numbers(mock: Mock) -> list[list[str]]:

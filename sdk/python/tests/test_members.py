@@ -28,7 +28,7 @@ class Member(Mock):
         return STOPPING if self.rejections >= 0 else (200, {"by": self.address})
 
     def calls(self):
-        return [path for _, path, _, _ in self.requests if path != "/v1/cluster/status"]
+        return [path for _, path, _, _ in self.requests]
 
 
 def announce(members, by, cluster="ours"):
@@ -79,7 +79,7 @@ def test_a_proxy_stays_in_use(site):
     def explored():
         proxy.rejections = 2
         assert client.get("/", answer_time=600)["by"] == proxy.address
-        return len(foreign.requests) > 1 and silent.requests
+        return foreign.checks > 1 and silent.checks
 
     until(explored, "the members have been probed")
     assert silent.calls() == foreign.calls() == []
@@ -102,7 +102,7 @@ def test_learned_members_are_verified(tmp_path):
             given.rejections = 1
             client.get("/")
             until(client.pool.liveness.explored, "the members have been probed")
-        assert not (plain.requests or plain.probes or foreign.requests or foreign.probes)
+        assert not (plain.requests or plain.probes or plain.checks or foreign.requests or foreign.probes or foreign.checks)
     assert [str(a) for a in Roster("c", "http://a:1,,b,u@c:1,[::1]:2", tls=True).addresses()] == ["https://[::1]:2"]
 
 

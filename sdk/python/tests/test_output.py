@@ -144,12 +144,6 @@ def test_no_success_without_the_output(worker: taskraft.Worker, monkeypatch: pyt
         task.cancel_sync()
 
 
-def test_earlier_masters_get_output_in_heartbeats(worker: taskraft.Worker, monkeypatch: pytest.MonkeyPatch) -> None:
-    refuse_output(monkeypatch, 404)
-    updates = print_on_thread.submit_sync(1).follow_sync(timeout=60)
-    assert b"".join(c.data for update in updates for c in update.output) == block(0)
-
-
 def test_a_full_buffer_blocks_its_writer() -> None:
     output = OutputBuffer(True, CHUNK, lambda: None, lambda: False)
     want, got = b"".join(map(block, range(20))), b""

@@ -13,15 +13,15 @@ from workers import until
 import taskraft
 from taskraft import testing
 from taskraft.client import use
-from taskraft.feature import SUPERVISION, VERDICTS
+from taskraft.feature import SUPERVISION, FLOOR
 
 BACKUP = Path(__file__).with_name("testdata") / "v7" / "parked.backup"
 
 
-@pytest.fixture(scope="module", params=[VERDICTS, SUPERVISION] if os.environ.get("TIER") == "all" else [SUPERVISION])
+@pytest.fixture(scope="module", params=[FLOOR, SUPERVISION] if os.environ.get("TIER") == "all" else [SUPERVISION])
 def level(request):
     binary = os.environ["TASKRAFT_BINARY"]
-    if request.param == VERDICTS:
+    if request.param == FLOOR:
         binary = str(ROOT.parent.parent / "bin/taskraft-7b74943")
         subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, "7b74943"], check=True)
         if not Path(binary).exists():

@@ -28,12 +28,15 @@ class Proxy(Mock):
         return (status, PAGE) if status else (200, {"id": "1"})
 
     def masters(self, patience):
-        return Masters(taskraft.Settings([self.address]), patience)
+        masters = Masters(taskraft.Settings([self.address]), patience)
+        masters.version_check.has_passed = self.status is not None  # so that the statuses are the first answers
+        return masters
 
 
 @pytest.mark.parametrize("status", [302, 401, 404, 501])
 def test_a_wrong_address_fails_before_the_patience_ends(status):
     with Proxy([status], passes_probes=False) as proxy, pytest.raises(taskraft.Refused, match="is no master") as raised:
+        proxy.status = None
         proxy.masters(3600).change("POST", "/v1/tasks", {})
     assert (raised.value.status, raised.value.reason) == (status, "")
 

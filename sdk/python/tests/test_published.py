@@ -330,12 +330,3 @@ def test_a_replaced_large_value_is_read_again_and_a_silent_master_ends_in_a_time
         with pytest.raises(AskTimeout) as late:
             client.by_key("k").ask_sync("q", timeout=0.2)
         assert late.value.id == 7
-
-
-def test_masters_of_earlier_versions_are_named_as_the_cause() -> None:
-    known = {"/v1/cluster/status": (200, {"feature_level": 5}), "/v1/tasks/7": (200, {"id": "7", "spec": {"kind": "plain"}})}
-    with Mock(lambda m: known.get(m.requests[-1][1], (404, {"reason": "NO_ROUTE"}))) as old:
-        task = taskraft.Client(taskraft.Settings([old.address])).task(7)
-        for call in (task.ask_sync, task.value_sync):
-            with pytest.raises(taskraft.Refused, match="needs feature level 6"):
-                call("name")

@@ -5,12 +5,10 @@ import json
 import time
 from pathlib import Path
 
-import pytest
 from mocks import Answer, NoUpgrade, Request
 from workers import until
 
 import taskraft
-from taskraft.worker import requests
 
 
 def hang(gate: str) -> None:
@@ -36,16 +34,13 @@ async def hang_on_loop(gate: str) -> None:
 
 
 class Heartbeats(NoUpgrade):
-    """Notes the running steps of each heartbeat. While old is true, the cluster has feature level 5."""
+    """Notes the running steps of each heartbeat."""
 
-    def __init__(self, master: str, old: bool) -> None:
-        self.old = old
+    def __init__(self, master: str) -> None:
         self.accepted: list[list[tuple[int, str]] | None] = []
         super().__init__(master)
 
     def answer(self, request: Request) -> Answer:
-        if self.old and request[1] == "/v1/cluster/status":
-            return 200, {"feature_level": 5}
         if not request[1].endswith(":heartbeat"):
             return self.forward(request)
         running = json.loads(request[3]).get("running")
@@ -55,12 +50,10 @@ class Heartbeats(NoUpgrade):
         return said
 
 
-@pytest.mark.parametrize("old", [False, True])
-def test_running_steps(_taskraft_process, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: bool) -> None:
-    monkeypatch.setattr(requests, "RECHECK", 0.0)
+def test_running_steps(_taskraft_process, tmp_path: Path) -> None:
     master, gate = _taskraft_process, tmp_path / "gate"
     tasks = [hang_on_loop, on_thread, in_pool]
-    with Heartbeats(master.http, old) as proxy:
+    with Heartbeats(master.http) as proxy:
         worker = taskraft.Worker(*tasks, slots=3, drain_timeout=0, client=taskraft.Client(taskraft.Settings([proxy.address])))
         worker.start()
 
@@ -72,12 +65,6 @@ def test_running_steps(_taskraft_process, tmp_path: Path, monkeypatch: pytest.Mo
 
         try:
             sent = [master.client.submit_sync(task.call(str(gate))) for task in tasks]
-            if old:
-                until(lambda: sum("book" in one._running_steps for one in worker._links[0].table.running()) == 3, "the steps")
-                for _ in range(3):
-                    next_heartbeat()
-                assert not any(listed is not None for listed in proxy.accepted)
-                proxy.old = False
             until(lambda: next_heartbeat() == [(task.id, "book") for task in sent], "the names")
             assert [[step.name for step in task.record_sync().running_steps] for task in sent] == [["book"]] * 3
             gate.touch()

@@ -115,7 +115,7 @@ def test_a_poller_acknowledges_a_short_timeout_before_the_handler_begins(taskraf
     with NoUpgrade(taskraft_master.http) as proxy:
         one = worker(client=taskraft.Client(taskraft.Settings((proxy.address,))))
         one.start()
-        until(lambda: nap.submit_sync(0).result_sync(60) and promised.is_set(), "it knows the feature level")
+        assert nap.submit_sync(0).result_sync(60) and promised.is_set()
         begun.clear()
         acknowledged.clear()
         for timeout in (3600, 15):

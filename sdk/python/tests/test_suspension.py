@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import subprocess
 import threading
 import time
 from collections import Counter
@@ -10,7 +9,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from places import ROOT
 from workers import until
 
 import taskraft
@@ -26,8 +24,8 @@ may_continue = threading.Event()
 
 
 @contextlib.contextmanager
-def serving(binary: str = "") -> Iterator[None]:
-    with Master(binary, flags=["--raft-timing", "lan"]) as master:
+def serving() -> Iterator[None]:
+    with Master(flags=["--raft-timing", "lan"]) as master:
         before = use(master.client)
         try:
             yield
@@ -242,16 +240,3 @@ def test_second_runs_are_not_evicted() -> None:
         tasks = [beside_signal.submit_sync("io") for _ in range(3)]
         until(lambda: len(alive) == 3 and runs.total() == 5, "the evicted handlers run again")
         assert [runs[wait_suspended(task).id] for task in tasks] == [2, 2, 1]
-
-
-def test_masters_of_level_5() -> None:
-    binary = ROOT.parent.parent / "bin/taskraft-8d36a5e"
-    subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, "8d36a5e"], check=True)
-    if not binary.exists():
-        pytest.skip("this clone lacks the release")
-    with serving(str(binary)):
-        for max_kept in (0, 10):
-            test_work_that_was_cut_off_gets_a_second_run("io", max_kept)
-            test_work_that_was_cut_off_gets_a_second_run("lock", max_kept)
-            test_a_second_run_settles(max_kept)
-        test_second_runs_leave_slots_to_other_tasks()

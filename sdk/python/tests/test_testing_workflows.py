@@ -3,7 +3,6 @@
 import pytest
 
 import taskraft
-from taskraft.testing import attempts
 
 
 @taskraft.task(queue="local")
@@ -45,18 +44,6 @@ def test_signals_survive_a_restart(taskraft_recorder):
 def test_endless_workflow_does_not_hang(taskraft_inline):
     with pytest.raises(taskraft.TaskraftError, match="endless"):
         endless.submit_sync()
-
-
-@taskraft.task(queue="local")
-def pays() -> None:
-    with taskraft.Saga():
-        raise taskraft.Permanent("the card was charged")
-
-
-def test_saga_needs_its_level_before_any_step(taskraft_inline, monkeypatch):
-    monkeypatch.setitem(attempts._ANSWERS, "level", {"level": 3})
-    with pytest.raises(taskraft.TaskraftError, match="a saga needs feature level 4"):
-        pays.run_sync()
 
 
 @taskraft.task(queue="local")

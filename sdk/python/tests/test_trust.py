@@ -133,7 +133,7 @@ def test_token_is_sent_to_nobody_else(ours: Authority, tmp_path: Path) -> None:
             with Mock(lambda m: DONE, context) as server:
                 with pytest.raises(taskraft.NotTrusted, match="no master of"):
                     masters(server, **trust).get("/")
-                assert not server.requests
+                assert not server.requests and not server.checks
 
 
 def test_ca_of_another_cluster(ours: Authority, tmp_path: Path) -> None:
@@ -212,7 +212,7 @@ def test_servers_of_the_web_need_a_known_ca(ours: Authority) -> None:
     with Mock(lambda m: DONE, ours.server("127.0.0.1")) as server:
         with pytest.raises(taskraft.NotTrusted):
             masters(server, token="of-a-proxy").get("/")
-        assert not server.requests
+        assert not server.requests and not server.checks
 
 
 @pytest.fixture(scope="module")
@@ -332,7 +332,7 @@ def test_callers_of_a_cluster_are_no_masters(secure: tuple[Master, Path], tmp_pa
     with Mock(lambda m: DONE, guest) as server:
         with pytest.raises(taskraft.NotTrusted):
             masters(server, ca_file=str(directory / "ca.pem")).get("/")
-        assert not server.requests
+        assert not server.requests and not server.checks
 
 
 @pytest.mark.parametrize("with_file", [False, True])

@@ -81,7 +81,8 @@ def test_payloads_between_versions(tmp_path, taskraft_master):
 
     for old in sdks:
         ids = set()
-        for producer_sdk, worker_sdk in ((old, ROOT), (ROOT, old)):
+        # The payloads of every release may be stored, but only the newest release's workers may still be running.
+        for producer_sdk, worker_sdk in ((old, ROOT), (ROOT, old if old == sdks[-1] else ROOT)):
             with python(worker_sdk, "-m", "taskraft", "jobs") as worker:
                 try:
                     producer = python(producer_sdk, "-c", PRODUCER, os.path.basename(old.removesuffix("/sdk/python")))

@@ -37,7 +37,7 @@ def break_method(monkeypatch, cls, name):
 
 @pytest.mark.parametrize(
     ("cls", "method", "seconds"),
-    [(Clock, "_look", 3600), (Reporter, "_for_level", 0), (taskraft.Worker, "_finish", 0)],
+    [(Clock, "_look", 3600), (Reporter, "_tell_last_news", 0), (taskraft.Worker, "_finish", 0)],
 )
 def test_worker_in_the_background_stops(_taskraft_process, monkeypatch, caplog, cls, method, seconds):
     monkeypatch.setattr("taskraft.worker.link.SETTLE", 0.1)

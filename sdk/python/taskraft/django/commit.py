@@ -116,9 +116,6 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
     if not may_change_calls():
         limits.check_size(size, call.content_type)
         check_spec(checked.spec(), limits.MAX_SIZE)
-        if size > limits.DEFAULT_SIZE and not to.local:
-            masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
-            limits.check_payload(masters, size)
 
     # Middleware needs the submit's context variables, such as its trace. Its time limit counts from
     # the commit, or a slow transaction would lose the task although the cluster is healthy.

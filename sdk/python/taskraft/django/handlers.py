@@ -37,7 +37,6 @@ from ..task import Task, registry
 from ..tracebacks import is_permanent
 from ..values.plain import check_arrives_equal, loosened, received
 from ..worker import Attempt, attempt
-from ..worker.attempt import DEFAULT_ATTEMPTS
 from ..worker.handler import read_arguments
 from . import results
 
@@ -145,14 +144,13 @@ def _begin(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
         last_attempted_at=now,
         worker_ids=workers,
     )
-    failures = _add_history(result, running) if running.number > 1 else 0
-    if not running.assignment.get("max_attempts"):  # masters of earlier versions
-        running.assignment.update(failures=failures, max_attempts=options_of(result.task).get("max_attempts", DEFAULT_ATTEMPTS))
+    if running.number > 1:
+        _add_history(result, running)
     return result
 
 
-def _add_history(result: TaskResult, running: Attempt) -> int:
-    """Adds what only the task's record tells of earlier attempts, if the worker can read it. Returns the failures."""
+def _add_history(result: TaskResult, running: Attempt) -> None:
+    """Adds what only the task's record tells of earlier attempts, if the worker can read it."""
     with contextlib.suppress(TaskraftError, ValueError):
         if running.link is not None:
             task: Submitted[Any] = Submitted(running.link.me.masters, running.task)
@@ -163,8 +161,6 @@ def _add_history(result: TaskResult, running: Attempt) -> int:
         workers = earlier.worker_ids[: running.number - 1]
         result.worker_ids[: len(workers)] = workers
         results.update(result, errors=earlier.errors, started_at=earlier.started_at or result.started_at)
-        return record.failures
-    return running.failures
 
 
 def _arguments(result: TaskResult) -> list[Any]:

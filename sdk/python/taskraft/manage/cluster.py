@@ -46,6 +46,7 @@ class ClusterCalls(Calls):
             return await self.masters.read(path, timeout=timeout)
         settings = dataclasses.replace(self.masters.settings, masters=(master,))
         one = Masters(settings, self.masters.patience, learns=False)
+        one.version_check = self.masters.version_check
         try:
             return await one.read(path, timeout=timeout)
         finally:
@@ -103,14 +104,12 @@ class ClusterCalls(Calls):
 
         The result has the number of dead letters that this deletes. `dry_run` only counts them.
         """
-        body = {"retain_count": count}
-        if dry_run:  # masters of an earlier release reject the field
-            body["validate_only"] = True
+        body = {"retain_count": count, "validate_only": bool(dry_run)}
         answer = await self._change("POST", "/v1/cluster:retention", body, timeout)
         return Retention(int(answer.get("retain_count", 0)), int(answer.get("dead_letters_deleted", 0)))
 
     async def set_blob_bytes(self, limit: int, *, timeout: Duration | None = None) -> int:
-        """Limits the bytes of all large values, and returns the limit in effect. 0 is the default. Needs feature level 5."""
+        """Limits the bytes of all large values, and returns the limit in effect. 0 is the default."""
         answer = await self._change("POST", "/v1/cluster:retention", {"blob_bytes": limit}, timeout)
         return int(answer["blob_bytes"])
 

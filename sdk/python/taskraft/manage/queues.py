@@ -7,7 +7,6 @@ from typing import Any, Literal, NamedTuple, TypedDict, Unpack
 
 from ..convert import to_dict, to_json, to_text
 from ..durations import Duration, Time, backoff, duration, rfc3339
-from ..errors import Refused
 from ..notices import log_warnings
 from ..pages import listed, query, segment
 from ..records import KindReport, QueueRecord, SweepRecord
@@ -101,13 +100,7 @@ class QueueCalls(Calls):
             window=None if window is None else duration(window, "window"),
             consistency="LINEARIZABLE",
         )
-        try:
-            return KindReport(await self.masters.read(f"/v1/kinds?{fields}", timeout=timeout))
-        except Refused as e:
-            if e.reason != "NO_ROUTE":
-                raise
-            detail = "the master runs an older version without statistics of kinds: upgrade the masters"
-            raise Refused(e.status, {"reason": e.reason, "detail": detail}) from None
+        return KindReport(await self.masters.read(f"/v1/kinds?{fields}", timeout=timeout))
 
     async def update_queue(
         self,

@@ -15,13 +15,12 @@ from ..call import Call
 from ..changes import Changes, to_changes
 from ..convert import simplify, to_integer, to_labels, to_list, to_scalar, to_text
 from ..durations import Duration, rfc3339, to_seconds
-from ..enum_labels import earlier_labels
 from ..fields import read_time
 from ..key_scope import KeyScope
 from ..notices import log_warnings
 from ..output import OutputLine, read_line
 from ..options import check_definition
-from ..pages import chained, listed, query
+from ..pages import listed, query
 from ..recipient import Recipient, signal_body
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
 from ..submitted import Submitted
@@ -64,8 +63,6 @@ class _Omitted(str):
 
 _OMITTED: str = _Omitted()
 
-_EARLIER_PAGE = "earlier:"  # begins the page tokens of a filter's second expression
-
 
 def _require(name: str, value: object) -> None:
     """Rejects an empty filter. Ignoring it could cancel or retry more tasks than were meant."""
@@ -73,27 +70,23 @@ def _require(name: str, value: object) -> None:
         raise ValueError(f"filter {name} is {value!r}: leave it out to match all tasks")
 
 
-def _bulk_expressions(filter: str, fields: TaskFilter) -> list[str]:
+def _bulk_expression(filter: str, fields: TaskFilter) -> str:
     if filter is not _OMITTED:
         filter = simplify(filter)
     _require("expression", filter.strip() if filter and isinstance(filter, str) else filter)
-    return _expressions(filter, fields)
+    return _expression(filter, fields)
 
 
-def _bulk_request(filter: str, given: FilterAndChanges, dry_run: bool) -> tuple[list[str], dict[str, Any]]:
-    """Returns the filter expressions of a bulk update or retry, and the other fields of its request."""
+def _bulk_request(filter: str, given: FilterAndChanges, dry_run: bool) -> tuple[str, dict[str, Any]]:
+    """Returns the filter expression of a bulk update or retry, and the other fields of its request."""
     changes = {name: value for name, value in given.items() if name in Changes.__annotations__}
     fields: Any = {name: value for name, value in given.items() if name not in changes}
-    return _bulk_expressions(filter, fields), {"changes": to_changes(changes), "validate_only": dry_run}
+    return _bulk_expression(filter, fields), {"changes": to_changes(changes), "validate_only": dry_run}
 
 
-def _expressions(filter: str, fields: TaskFilter) -> list[str]:
-    """Returns a filter expression. Every value is quoted, so none can add a term.
-
-    If a label is a string enum, a second expression matches the tasks of earlier SDK versions. No task matches both.
-    """
+def _expression(filter: str, fields: TaskFilter) -> str:
+    """Returns a filter expression. Every value is quoted, so none can add a term."""
     terms = [to_text(filter, "filter")] if filter else []
-    label_sets: list[dict[Any, str]] = [{}]
     given: dict[str, Any] = dict(fields)
     for name, value in given.items():
         if name not in TaskFilter.__annotations__:
@@ -105,8 +98,7 @@ def _expressions(filter: str, fields: TaskFilter) -> list[str]:
         if name == "labels":
             if not hasattr(value, "values") or None in value.values():
                 raise ValueError(f"filter labels is {value!r}: want a value for each label")
-            current, earlier = to_labels(value, "filter labels"), to_labels(earlier_labels(value), "filter labels")
-            label_sets = [current] if current == earlier else [current, earlier]
+            terms += [f"{_label(key)}={_quoted(text)}" for key, text in to_labels(value, "filter labels").items()]
         elif name in ("since", "until"):
             terms.append(f"time{'>=' if name == 'since' else '<'}{_quoted(_time(name, value))}")
         elif name == "state" and not isinstance(value, str):
@@ -117,7 +109,7 @@ def _expressions(filter: str, fields: TaskFilter) -> list[str]:
             terms.append(f"state={_quoted(states)}")
         else:
             terms.append(f"{name}={_quoted(_text(name, value))}")
-    return [" ".join(terms + [f"{_label(key)}={_quoted(text)}" for key, text in labels.items()]) for labels in label_sets]
+    return " ".join(terms)
 
 
 def _time(name: str, value: object) -> str:
@@ -219,11 +211,11 @@ class TaskCalls(Calls):
     ) -> AsyncIterator[TaskRecord]:
         """Yields the tasks that match, newest first, including archived ones.
 
-        They have their payloads and results only with full. If a label is a string enum, the tasks of earlier SDK versions come last.
+        They have their payloads and results only with full.
         """
-        expressions = _expressions(filter, fields)
+        expression = _expression(filter, fields)
         fill = functools.partial(blobs.fill_task, self.masters) if full else None
-        return chained(listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, fill, filter=one, full=full) for one in expressions)
+        return listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, fill, filter=expression, full=full)
 
     async def tasks_page(
         self,
@@ -235,19 +227,8 @@ class TaskCalls(Calls):
         **fields: Unpack[TaskFilter],
     ) -> tuple[list[TaskRecord], str]:
         """Returns one page of tasks, and the token of the next page, or "" after the last."""
-        current, *earlier = _expressions(filter, fields)
         token = to_text(token or "", "token")
-        if not (earlier and token.startswith(_EARLIER_PAGE)):
-            tasks, token = await self._page(current, size, token, timeout)
-            if token or not earlier:
-                return tasks, token
-            if tasks:
-                return tasks, _EARLIER_PAGE
-        tasks, token = await self._page(earlier[0], size, token.removeprefix(_EARLIER_PAGE), timeout)
-        return tasks, token and _EARLIER_PAGE + token
-
-    async def _page(self, expression: str, size: int, token: str, timeout: Duration | None) -> tuple[list[TaskRecord], str]:
-        which = query(filter=expression, page_size=size, page_token=token, consistency="LINEARIZABLE")
+        which = query(filter=_expression(filter, fields), page_size=size, page_token=token, consistency="LINEARIZABLE")
         page = await self.masters.read(f"/v1/tasks?{which}", timeout=timeout)
         return [TaskRecord(t) for t in page.get("tasks", ())], page.get("next_page_token", "")
 
@@ -261,9 +242,9 @@ class TaskCalls(Calls):
         **fields: Unpack[TaskFilter],
     ) -> AsyncIterator[OutputLine]:
         """Yields the lines of stored output that contain a text, from the tasks that match, newest first."""
-        expressions = _expressions(filter, fields)
+        expression = _expression(filter, fields)
         search: dict[str, Any] = {"text": contains, "ignore_case": ignore_case}
-        return chained(listed(self.masters, "/v1/output:search", "lines", read_line, timeout, filter=one, **search) for one in expressions)
+        return listed(self.masters, "/v1/output:search", "lines", read_line, timeout, filter=expression, **search)
 
     async def cancel_all(
         self,
@@ -279,7 +260,7 @@ class TaskCalls(Calls):
         The record has the number that `matched`, and the `id` for wait_sweep. dry_run only counts.
         """
         body = {"reason": reason, "validate_only": dry_run}
-        return await self._start_sweep("/v1/tasks:cancel", _bulk_expressions(filter, fields), body, timeout)
+        return await self._start_sweep("/v1/tasks:cancel", _bulk_expression(filter, fields), body, timeout)
 
     async def kill_all(
         self,
@@ -292,7 +273,7 @@ class TaskCalls(Calls):
     ) -> SweepRecord:
         """Kills the unfinished tasks that match, so that no saga compensates, and returns as cancel_all. Needs feature level 8."""
         body = {"reason": reason, "validate_only": dry_run, "kill": True}
-        return await self._start_sweep("/v1/tasks:cancel", _bulk_expressions(filter, fields), body, timeout)
+        return await self._start_sweep("/v1/tasks:cancel", _bulk_expression(filter, fields), body, timeout)
 
     async def update_all(
         self,
@@ -303,8 +284,8 @@ class TaskCalls(Calls):
         **fields: Unpack[FilterAndChanges],
     ) -> SweepRecord:
         """Changes the waiting tasks that match, as Submitted.update does, and returns as cancel_all."""
-        expressions, body = _bulk_request(filter, fields, dry_run)
-        return await self._start_sweep("/v1/tasks:update", expressions, body, timeout)
+        expression, body = _bulk_request(filter, fields, dry_run)
+        return await self._start_sweep("/v1/tasks:update", expression, body, timeout)
 
     async def retry_all(
         self,
@@ -318,19 +299,13 @@ class TaskCalls(Calls):
         """Retries the tasks that match, with any changes, and returns as cancel_all.
 
         Without a state in the filter, only DEAD tasks match. It skips a task that has expired, or whose
-        unique key a later task has had. dependents is as in Submitted.retry. Needs feature level 4.
+        unique key a later task has had. dependents is as in Submitted.retry.
         """
-        expressions, body = _bulk_request(filter, fields, dry_run)
-        return await self._start_sweep("/v1/tasks:retry", expressions, {**body, "dependents": dependents}, timeout)
+        expression, body = _bulk_request(filter, fields, dry_run)
+        return await self._start_sweep("/v1/tasks:retry", expression, {**body, "dependents": dependents}, timeout)
 
-    async def _start_sweep(self, path: str, expressions: list[str], body: dict[str, Any], timeout: Duration | None) -> SweepRecord:
-        """Starts a bulk operation for each expression. It returns the last that has matched a task, after the others have finished."""
-        sweeps = [sweep_of(await self.masters.write("POST", path, {**body, "filter": one}, timeout=timeout)) for one in expressions]
-        *others, last = [sweep for sweep in sweeps if sweep.matched] or sweeps[:1]
-        for other in others:
-            if other.id:  # a dry run has none
-                await self.wait_sweep(other.id, timeout=timeout)
-        return SweepRecord(id=str(last.id), matched=str(sum(sweep.matched for sweep in sweeps)))
+    async def _start_sweep(self, path: str, expression: str, body: dict[str, Any], timeout: Duration | None) -> SweepRecord:
+        return sweep_of(await self.masters.write("POST", path, {**body, "filter": expression}, timeout=timeout))
 
     async def sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
         """Returns the progress of cancel_all, kill_all, update_all, retry_all or purge_queue."""

@@ -185,8 +185,7 @@ class LocalTask(Submitted[R]):
             cause, state = "completed", "SUCCEEDED"
             self._record["result"] = body.get("result", "")
             self._record["result_content_type"] = body.get("content_type", "")
-        elif "park" in body or "suspend" in body:
-            waits = body.get("suspend") or {"start": [body["park"]]}
+        elif waits := body.get("suspend"):
             cancelled = {wait["name"] for wait in waits.get("cancel", ()) if wait["kind"] == CALL}
             await self._give_up([wait for wait in self._history.calls() if wait["name"] in cancelled])
             self._history.change_waits(waits.get("start", []), waits.get("cancel", []))

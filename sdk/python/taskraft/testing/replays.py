@@ -136,7 +136,7 @@ class _Replay:
 
     def _catch_up(self, report: Json) -> bool:
         """Applies a suspension. True: the SDK has only suspended the task for a moment, and the handler would continue."""
-        waits = report.get("suspend") or {"start": [report["park"]] if "park" in report else []}
+        waits = report.get("suspend", {"start": []})
         self.start_waits(waits["start"])
         markers = [wait for wait in waits["start"] if wait["kind"] == SLEEP and is_marker(wait["name"])]
         if not markers:

@@ -6,7 +6,7 @@ Each thread has one thing to do, and all share one table of attempts:
     lanes.py      runs handlers on an event loop and on threads
     processes/    runs handlers in processes
     kept.py       handlers that stay alive while their tasks are suspended, with
-                  handler_reports.py, slot_holders.py and, for older masters, level5.py
+                  handler_reports.py and slot_holders.py
     recorder.py   records the steps of handlers, all at once
     requests.py   the other requests of workflows
     transfers.py  downloads and uploads the large values of attempts

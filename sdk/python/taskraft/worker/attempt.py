@@ -12,10 +12,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Protocol
 
-from .. import limits
 from ..durations import seconds
 from ..errors import Stopped
-from ..feature import BLOBS, lacks
 from ..workflow.context import of_attempt
 from ..workflow.failed_steps import Try
 from ..workflow.state import Steps
@@ -228,26 +226,21 @@ class Attempt:
 
     @property
     def labels(self) -> dict[str, str]:
-        """The task's labels. Masters of earlier versions send none."""
+        """The task's labels."""
         return dict(self.assignment.get("labels", ()))
 
     @property
     def failures(self) -> int:
         """How many attempts have failed since the task's last recorded step or new wait.
 
-        Unlike number, it does not count suspensions, snoozes and shutdowns. Masters of earlier
-        versions do not send it: it is then number - 1, or 0 for a task with steps.
+        Unlike number, it does not count suspensions, snoozes and shutdowns.
         """
-        if self._advanced:
-            return 0
-        if self.assignment.get("max_attempts"):
-            return int(self.assignment.get("failures", 0))
-        return 0 if self.assignment.get("steps") else self.number - 1
+        return 0 if self._advanced else int(self.assignment.get("failures", 0))
 
     @property
     def max_attempts(self) -> int:
-        """How many failed attempts make the task DEAD. With masters of earlier versions, what its definition says."""
-        return int(self.assignment.get("max_attempts") or self.handler.options.get("max_attempts") or DEFAULT_ATTEMPTS)
+        """How many failed attempts make the task DEAD."""
+        return int(self.assignment.get("max_attempts") or DEFAULT_ATTEMPTS)
 
     @property
     def is_last(self) -> bool:
@@ -351,13 +344,6 @@ class Attempt:
         assert self.link is not None  # the worker sets it before the handler begins
         a = self.assignment
         return self.link.record(self, {"task": a["task"], "fence": a["fence"], **step})
-
-    def result_problem(self, size: int) -> str:
-        """Asks the masters why they would reject a result of this many bytes. "": they would not."""
-        if self.link is None or limits.has_blobs(self.link.me.masters):
-            return ""
-        why = limits.result_problem(self.link.me.ask, self.task, size)
-        return why and f"{why}; {lacks('a larger value', BLOBS)}"
 
     def log_fields(self) -> dict[str, Any]:
         """Returns the attributes that log records get while the handler runs."""

@@ -50,7 +50,7 @@ def run(task: Task[Any, Any], attempt: Attempt) -> Report:
         _fail_with(chain, stop)  # middleware may have caught it
     report = _completion(task, attempt, chain)
     if report is not None and report.size > _LARGE:
-        _check_size(attempt, report, chain)
+        _check_size(report, chain)
     if observers:
         outer.value, outer.error = chain.value, chain.error
         finish(outer.leave())
@@ -78,10 +78,7 @@ async def run_async(task: Task[Any, Any], attempt: Attempt) -> Report:
         _fail_with(chain, stop)
     report = _completion(task, attempt, chain)
     if report is not None and report.size > _LARGE:
-        try:
-            await asyncio.to_thread(_check_size, attempt, report, chain)
-        except BaseException as e:
-            chain.error = e
+        _check_size(report, chain)
     if observers:
         outer.value, outer.error = chain.value, chain.error
         await outer.leave()
@@ -171,16 +168,11 @@ def _completion(task: Task[Any, Any], attempt: Attempt, chain: Chain) -> Report 
     return None
 
 
-def _check_size(attempt: Attempt, report: Report, chain: Chain) -> None:
+def _check_size(report: Report, chain: Chain) -> None:
     """Gives the chain an error if the masters would reject the result."""
-    try:
-        size = decoded_size(report.body.get("result", ""))
-        if size > (most := largest(report.body.get("content_type", ""))):
-            raise Permanent(f"the result cannot be sent: got {size} bytes, want at most {most}")
-        if size > DEFAULT_SIZE and (why := attempt.result_problem(size)):
-            raise Permanent(f"the masters refused the report: {why}")
-    except BaseException as e:
-        chain.error = e
+    size = decoded_size(report.body.get("result", ""))
+    if size > (most := largest(report.body.get("content_type", ""))):
+        chain.error = Permanent(f"the result cannot be sent: got {size} bytes, want at most {most}")
 
 
 def _conclude(attempt: Attempt, report: Report | None, error: BaseException | None) -> Report:

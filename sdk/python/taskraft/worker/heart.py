@@ -10,14 +10,14 @@ from typing import Any
 
 from ..errors import NoMaster, NotTrusted, Refused
 from ..masters import Interrupted
+from ..version_check import TooOld
 from ..wire import Interrupt
 from .attempt import Attempt
-from .identity import Identity
-from .requests import Requests
+from .identity import MAX_BYTES, Identity
 from .running import RunningSteps
 from .standby import Standby
 from .supervision import SupervisedThread
-from .table import MAX_BYTES, Table
+from .table import Table
 
 FIRST = 0.02  # seconds until the first one, by when a poll has told the masters of the worker
 
@@ -32,7 +32,7 @@ class Heart(SupervisedThread):
     masters have kept the tasks at least since then.
     """
 
-    def __init__(self, me: Identity, table: Table, requests: Requests) -> None:
+    def __init__(self, me: Identity, table: Table) -> None:
         super().__init__(name="taskraft-heart", daemon=True)
         self._me, self._table = me, table
         self.contact = time.monotonic()
@@ -42,7 +42,7 @@ class Heart(SupervisedThread):
         self._interrupt = Interrupt()
         self._wake = threading.Event()
         self._lock = threading.Lock()  # one heartbeat at a time
-        self._running_steps = RunningSteps(requests)
+        self._running_steps = RunningSteps()
         self._term = ""
         self._sessionless = 0.0  # since when it has attempts but no session
         self._refusal = ""  # that was logged
@@ -83,6 +83,8 @@ class Heart(SupervisedThread):
                 self._me.silence(e)
             except Interrupted:
                 pass
+            except TooOld:
+                return True  # the poller stops the worker with this error
             except NotTrusted as e:
                 self.answered = False
                 self._me.silence(e)

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from ..durations import seconds
 from ..errors import NoMaster, TaskraftError
-from ..feature import APP_SCHEDULES, COMPENSATIONS, DECLARATIONS, SUPERVISION
+from ..feature import COMPENSATIONS, DECLARATIONS, FLOOR, SUPERVISION
 from ..masters import ANSWER_TIME, Masters
 from ..numbers import unique_hex
 from ..task import Task
@@ -52,7 +52,7 @@ class Identity:
         self.app = ""  # that the worker belongs to
         self.declarations: list[dict[str, str]] | None = None  # None: the worker has no say about schedules
         self.on_session_opened: Callable[[], None] = lambda: None
-        self.level = 0  # the feature level for which the latest request for tasks was written
+        self.level = FLOOR  # the feature level for which the latest request for tasks was written
         self._session: tuple[str, int] | None = None  # the latest session's id and level
         self._told = 0.0  # when it was logged that no master answers
 
@@ -77,14 +77,14 @@ class Identity:
             hello["compensates"] = True
         if self.declarations is not None and self.level >= DECLARATIONS:
             hello["declarations"] = {"schedules": self.declarations}
-        if self.app and self.level >= APP_SCHEDULES:
+        if self.app:
             hello |= {"app": self.app, "schedules": {one["name"]: one["revision"] for one in self.declarations or ()}}
         return {**hello, "has": self.has} if self.has else hello
 
     @staticmethod
     def usable_level(allows: Callable[[int], bool]) -> int:
         """Returns the highest feature level that changes a request for tasks, and that the cluster has."""
-        return next((level for level in (SUPERVISION, APP_SCHEDULES) if allows(level)), 0)
+        return SUPERVISION if allows(SUPERVISION) else FLOOR
 
     def note_answer(self, answer: dict[str, Any]) -> None:
         """Notes the masters' response to an attach or a poll."""

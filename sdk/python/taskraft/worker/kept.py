@@ -12,15 +12,12 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ..background import leave_pool
-from ..feature import HANDLER_REPORTS, KEPT_HANDLERS
 from ..limits import decoded_size
 from .attempt import Attempt
 from .handler_reports import HandlerReporter
 from .heart import Heart
 from .identity import Identity
-from .level5 import Level5Notes
 from .report import Report, released, suspended
-from .requests import Requests
 from .slot_holders import SlotHolders
 from .table import Table
 
@@ -83,18 +80,14 @@ class Kept:
     Second runs are not evicted, and may take half of the bytes and threads.
     """
 
-    def __init__(
-        self, me: Identity, table: Table, heart: Heart, requests: Requests, finish: Callable[[Attempt, Report], None], limits: KeptLimits
-    ) -> None:
+    def __init__(self, me: Identity, table: Table, heart: Heart, finish: Callable[[Attempt, Report], None], limits: KeptLimits) -> None:
         self._me = me
         self._table = table
         self._heart = heart
-        self._requests = requests
         self._finish = finish
         self._limits = limits
         self.reporter = HandlerReporter(me, self.discard)
-        self._slot_holders = SlotHolders(table.slots, lambda task, fence: self._report(task, fence, {"resume": True}))
-        self._level5 = Level5Notes(has_resources=bool(me.has))
+        self._slot_holders = SlotHolders(table.slots, lambda task, fence: self.reporter.report(task, fence, {"resume": True}))
         self._changed = threading.Condition()
         self._first_runs = _HandlerSet()
         self._second_runs = _HandlerSet()
@@ -129,7 +122,7 @@ class Kept:
                 return False
             ended.on_stop(functools.partial(self.discard, attempt.task, attempt.fence))
             attempt._detach()
-            report = self.suspension_report(ended, suspend)
+            report = suspended(ended, suspend)
             handlers = self._second_runs if _is_second_run(attempt) else self._first_runs
             handlers.add(handler)
             self._detached.add(attempt)
@@ -141,12 +134,6 @@ class Kept:
         self._slot_holders.leave(attempt)
         self._finish(ended, report)
         return True
-
-    def suspension_report(self, attempt: Attempt, suspend: dict[str, Any]) -> Report:
-        """Returns the report of a suspension, in the form that the masters know."""
-        if "handler" in suspend and self._requests.level < HANDLER_REPORTS:
-            suspend = self._level5.translate(attempt, suspend)
-        return suspended(attempt, suspend)
 
     def _evict(self) -> list[Attempt]:
         """Removes the oldest handlers until the limits hold. The caller has the lock, and discards them without it."""
@@ -160,7 +147,7 @@ class Kept:
             else:
                 return evicted
             self._remove(oldest.attempt.task, oldest.fence)
-            self._report(oldest.attempt.task, oldest.fence, oldest.attempt.steps.suspension.drop_report(expired=False))
+            self.reporter.report(oldest.attempt.task, oldest.fence, oldest.attempt.steps.suspension.drop_report(expired=False))
             evicted.append(oldest.attempt)
 
     def resume(self, attempts: list[Attempt]) -> list[Attempt]:
@@ -168,20 +155,13 @@ class Kept:
         fresh = []
         for new in attempts:
             resumes = int(new.assignment.get("resumes", 0))
-            lapsed = resumes and self._level5.has_lapsed(new)
-            if lapsed:
-                self.drop(new.task, resumes, expired=True)
-            elif resumes and self._continue(new, resumes):
+            if resumes and self._continue(new, resumes):
                 continue
             if self._detached and (outdated := self._find(new.task)):
                 self.discard(new.task, outdated.fence)
-            if lapsed and self._level5.settle(new):
-                self._table.finish(new, suspended(new, {"start": []}))
-            elif resumes:  # it has only a part of the history
+            if resumes:  # it has only a part of the history
                 self._table.finish(new, released(new))
             else:
-                if self._requests.level == KEPT_HANDLERS:
-                    self._level5.prepare_replay(new)
                 fresh.append(new)
         return fresh
 
@@ -195,7 +175,6 @@ class Kept:
             self._detached.remove(attempt)
             attempt._follow(new.assignment)
             self._table.replace(attempt)
-        self._level5.forget(new.task)
         new.on_stop(lambda: attempt.stop(new._stopping))  # another thread may have found it in the table
         self._heart.standby.cover([attempt])
         attempt.steps.suspension.resume(new.assignment)
@@ -226,22 +205,14 @@ class Kept:
             news = attempt.steps.suspension.drop_report(expired)
             if self._closed and "cut_off" in news:  # another worker can take over at once
                 news["resume"] = True
-            self._report(task, fence, news)
+            self.reporter.report(task, fence, news)
         attempt.steps.suspension.discard()
 
     def discard(self, task: int, fence: int) -> None:
         """Is drop without a report, for a handler that the masters no longer expect."""
         attempt = self._remove(task, fence)
         if attempt is not None:
-            self._level5.forget(task)
             attempt.steps.suspension.discard()
-
-    def _report(self, task: int, fence: int, news: dict[str, bool]) -> None:
-        remembered = self._level5.remember(task, fence, news)
-        if not remembered and self._requests.level >= HANDLER_REPORTS:
-            self.reporter.report(task, fence, news)
-        elif news.get("resume"):
-            self._requests.send({"ask": "waits", "task": str(task), "fence": str(fence), "start": [], "resume": True})
 
     def expire(self, now: float) -> None:
         """Drops the handlers whose time is over, and those that may block an attempt in middleware."""
@@ -266,9 +237,8 @@ class Kept:
             attempt.steps.suspension.discard()
         # A short wait costs no request.
         waiting = [(h.attempt.task, h.fence) for h in self._all() if now - h.attempt.steps.suspension.since > CHECK_INTERVAL / 2]
-        if waiting and self._requests.level >= HANDLER_REPORTS:
+        if waiting:
             self.reporter.ask_about(waiting)
-        self._level5.expire(now)
         self._slot_holders.wake_next()  # the last task that was woken may have gone to another worker
 
     def ended(self, attempt: Attempt) -> bool:
@@ -279,7 +249,7 @@ class Kept:
                 return False
             unexpected = self._remove(attempt.task, attempt.fence)
             if unexpected is not None:
-                self._report(attempt.task, attempt.fence, {"cut_off": True, "resume": True})
+                self.reporter.report(attempt.task, attempt.fence, {"cut_off": True, "resume": True})
             self._detached.remove(attempt)
             self._changed.notify_all()
             return True

@@ -54,14 +54,14 @@ class Link:
         self.process = this_process()  # a fork has none of the threads
         self.table = table = Table(slots)
         self.recorder = Recorder(me)
-        self.heart = Heart(me, table, self.recorder.requests)
+        self.heart = Heart(me, table)
         self.transfers = Transfers(me.masters, table, self.recorder, lambda a, report: self.uploader(a).finish(a, report))
-        self.kept = Kept(me, table, self.heart, self.recorder.requests, self.transfers.finish, kept_limits)
+        self.kept = Kept(me, table, self.heart, self.transfers.finish, kept_limits)
         self._session = session = Session(me, table, self.recorder.requests)
         start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self._resume_kept(some)))
         self.poller = Poller(me, table, start, ended, self.heart, session, self.recorder.requests)
         self._clock = Clock(me, table, self.heart, session, self.kept, on_tick)
-        self._reporter = Reporter(me, table, self.heart, session, self.recorder.requests)
+        self._reporter = Reporter(me, table, self.heart, session)
         self._uploaders = Uploader(me, table, complete=False), Uploader(me, table, complete=True)
 
     def uploader(self, attempt: Attempt) -> Uploader:

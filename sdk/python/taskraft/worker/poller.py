@@ -11,9 +11,9 @@ from typing import Any
 
 from ..durations import duration
 from ..errors import NoMaster, NotTrusted, Refused
-from ..feature import ACKNOWLEDGEMENTS
 from ..masters import LONG_WAIT, Interrupted
 from ..streams import NoStream
+from ..version_check import TooOld
 from .attempt import Attempt
 from .heart import Heart
 from .identity import Identity
@@ -175,16 +175,17 @@ class Poller(SupervisedThread):
         self._epoch = self._heart.standby.epoch
         # A request that waits keeps the session alive, also that of a machine which is gone.
         wait = 0.5 if self._me.exit_when_done else min(self._me.ttl / 2, LONG_WAIT)
+        hello = self._me.hello(self._requests.allows)
+        self._requests.check_floor()
         self._asking = body = {
-            **self._me.hello(self._requests.allows),
+            **hello,
             "slots": self._table.slots,
             "max": most,
             "held": held,
             "poll_seq": str(self._seq),
             "wait": duration(wait),
+            "acknowledges": True,
         }
-        if self._requests.allows_now(ACKNOWLEDGEMENTS):
-            body["acknowledges"] = True
         patience = 0.0
         while True:
             try:
@@ -204,7 +205,7 @@ class Poller(SupervisedThread):
         self._asking = {}
         self._note_answer(answer)
         assignments = answer.get("assignments", ())
-        if "acknowledges" in body and self._me.needs_acknowledgement(assignments):
+        if self._me.needs_acknowledgement(assignments):
             self._acknowledge()
         self._accept(assignments)
         return not (self._me.exit_when_done and answer.get("no_more_tasks"))
@@ -250,7 +251,7 @@ class Poller(SupervisedThread):
 
     def _after(self, refusal: Refused) -> None:
         """Goes on after a refusal that may pass, and raises any other."""
-        if not self._bear(refusal):
+        if isinstance(refusal, TooOld) or not self._bear(refusal):
             raise refusal
         if refusal.reason == "STREAM_REPLACED":
             self._part_from_clone()

@@ -8,7 +8,6 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..errors import NoMaster, NotTrusted, Refused
-from ..feature import STEP_DETAILS
 from ..masters import Interrupted
 from ..wire import Interrupt
 from .identity import MAX_BYTES, MAX_REPORTS, Identity
@@ -72,15 +71,9 @@ class Recorder(SupervisedThread):
             steps, self._waiting = self._waiting[:count], self._waiting[count:]
             return steps
 
-    def _for_level(self, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        """Returns steps without their durations, unless every master knows that field."""
-        if not any("elapsed" in step for step in steps) or self.requests.allows(STEP_DETAILS):
-            return steps
-        return [{field: value for field, value in step.items() if field != "elapsed"} for step in steps]
-
     def _send(self, steps: list[Recording]) -> None:
+        body = {"steps": [step for step, _ in steps]}
         while True:
-            body = {"steps": self._for_level([step for step, _ in steps])}
             try:
                 said = self._me.ask("steps", body, interrupt=self._interrupt)
                 answers = said.get("outcomes", [])

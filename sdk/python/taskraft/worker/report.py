@@ -32,12 +32,8 @@ class Report(NamedTuple):
     @property
     def size(self) -> int:
         """How many bytes of results and payloads it has, in base64."""
-        waits = self.body.get("park") or self.body.get("suspend") or self.body.get("restart")
+        waits = self.body.get("suspend") or self.body.get("restart")
         return len(self.body.get("result", "")) + (len(json.dumps(waits)) if waits else 0)
-
-    def without(self, fields: tuple[str, ...]) -> Report:
-        """Returns the report without these fields."""
-        return Report(self.to, {field: value for field, value in self.body.items() if field not in fields})
 
 
 def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:
@@ -80,7 +76,6 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
     if attempt.steps.has_compensated:  # the masters make the task CANCELLED, or DEAD for a deadline
         return Report("completions", _name(attempt))
     if isinstance(attempt.steps.error, Disagreement):
-        # Only masters of feature level 7 have binding outcomes, and they know elsewhere.
         return failed(attempt, str(attempt.steps.error), permanent=True, elsewhere=True)
     intention = intention_in(error)
     plain = intention is error
@@ -122,7 +117,7 @@ def suspended(attempt: Attempt, suspend: dict[str, Any]) -> Report:
 
 def note_outcome(attempt: Attempt, report: Report, outcome: str) -> None:
     """Stops a kept handler if the masters have rejected its suspension."""
-    if outcome not in ("ACCEPTED", "DUPLICATE") and {"keep", "handler"}.intersection(report.body.get("suspend", ())):
+    if outcome not in ("ACCEPTED", "DUPLICATE") and "handler" in report.body.get("suspend", ()):
         attempt.stop("lost")
 
 

@@ -6,14 +6,11 @@ import logging
 import time
 
 from ..errors import NoMaster, NotTrusted, Refused
-from ..feature import HOLDS, STEP_DETAILS, lacks
-from ..notices import warn_once
 from .attempt import Attempt
 from .handler import log_failure
 from .heart import Heart
 from .identity import Identity
 from .report import Report, failed, note_outcome
-from .requests import Requests
 from .session import Session, message_of
 from .supervision import SupervisedThread
 from .table import Table
@@ -22,34 +19,23 @@ log = logging.getLogger("taskraft")
 
 _GONE = {"NO_SESSION", "BOOT_REPLACED"}  # the tasks are others' by now
 _BAD = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"}  # it is a report's own fault
-_OPTIONAL_FIELDS = ((("step", "step_elapsed"), STEP_DETAILS), (("hold",), HOLDS))  # of failures, with their feature levels
 
 
 class Reporter(SupervisedThread):
     """Sends everything that has finished since its last message: on the stream, or as a request."""
 
-    def __init__(self, me: Identity, table: Table, heart: Heart, session: Session, requests: Requests) -> None:
+    def __init__(self, me: Identity, table: Table, heart: Heart, session: Session) -> None:
         super().__init__(name="taskraft-reporter", daemon=True)
         self._me, self._table, self._heart = me, table, heart
         self._session = session
-        self._requests = requests
         self.given_up = False  # nobody waits for it any more
 
     def _serve(self) -> None:
         while reports := self._table.next_reports():
             self._tell_last_news([a for a, _ in reports])
-            if not self._session.report(self._for_level(reports)):
+            if not self._session.report(reports):
                 self._send(reports)
                 self._table.settled()
-
-    def _for_level(self, reports: list[tuple[Attempt, Report]]) -> list[tuple[Attempt, Report]]:
-        """Returns reports without the optional fields that some master may not know."""
-        for fields, level in _OPTIONAL_FIELDS:
-            if any(fields[0] in report.body for _, report in reports) and not self._requests.allows(level):
-                if fields[0] == "hold":
-                    warn_once(f"a snooze delays only its own task: {lacks('the option hold', HOLDS)}")
-                reports = [(attempt, report.without(fields)) for attempt, report in reports]
-        return reports
 
     def _tell_last_news(self, ended: list[Attempt]) -> None:
         """Sends the last progress of handlers, in as many heartbeats as it takes."""
@@ -60,8 +46,8 @@ class Reporter(SupervisedThread):
                 return  # the masters do not take it
 
     def _send(self, reports: list[tuple[Attempt, Report]]) -> None:
+        body = message_of(reports)
         while not self.given_up:
-            body = message_of(self._for_level(reports))
             try:
                 outcomes = {o.get("fence"): o.get("outcome", "") for o in self._me.ask("report", body).get("outcomes", ())}
                 for attempt, report in reports:

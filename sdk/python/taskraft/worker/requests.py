@@ -17,7 +17,9 @@ from urllib.parse import urlencode
 from .. import blobs
 from ..background import Threads
 from ..errors import NoMaster, NotTrusted, Refused
+from ..feature import FLOOR
 from ..twins import block
+from ..version_check import STATUS_PATH, TooOld, cluster_level
 from ..wire import Interrupt
 from .identity import Identity
 
@@ -31,7 +33,8 @@ class Requests:
     """Sends requests until a master has answered, or the interrupt is set."""
 
     def __init__(self, me: Identity, interrupt: Interrupt) -> None:
-        self.level = 0  # the cluster's feature level when it was last asked for; it never falls
+        self.level = FLOOR  # the cluster's feature level when it was last asked for; it never falls
+        self.too_old: TooOld | None = None  # set once a read of the level has shown that the worker must stop
         self._recheck = 0.0
         self._refused_until = 0.0  # the end of the pause after a rejection of _refresh_level
         self._refreshing = threading.Lock()  # held while _refresh_level runs in the background
@@ -58,6 +61,11 @@ class Requests:
                 _threads.run(self._refresh_in_background)
         return self.level >= level
 
+    def check_floor(self) -> None:
+        """Raises TooOld if a read of the level has shown that the worker cannot work in this cluster."""
+        if self.too_old is not None:
+            raise self.too_old
+
     def _should_refresh(self, level: int) -> bool:
         return self.has_level(level) is None and time.monotonic() >= self._refused_until
 
@@ -71,12 +79,14 @@ class Requests:
             self._read_level()
         except NoMaster:
             pass  # the caller's own request fails too, and its retry asks again
+        except TooOld as e:
+            self.too_old = e
         except Exception:
             self._refused_until = time.monotonic() + RECHECK
 
     def _read_level(self) -> None:
-        status = self._me.read("/v1/cluster/status", self._interrupt)
-        self.level = max(self.level, status.get("feature_level", 1))
+        status = self._me.read(STATUS_PATH, self._interrupt)
+        self.level = max(self.level, cluster_level(status))
         self._recheck = time.monotonic() + RECHECK
 
     def send(self, request: dict[str, Any]) -> Future[str]:

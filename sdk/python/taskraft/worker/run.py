@@ -494,7 +494,7 @@ class Worker:
             attempt.link = link
             if attempt.kind in self._lane:
                 lanes.setdefault(self._lane[attempt.kind], []).append(attempt)
-            else:  # masters of earlier versions do not know what a worker can run
+            else:
                 why = f"worker {self.id} has no handler for kind {attempt.kind!r}"
                 self._finish(attempt, released(attempt, "CANNOT_RUN", why))
         for lane, some in lanes.items():
@@ -513,13 +513,9 @@ class Worker:
             return
         if self._leftovers is not None and self._leftovers.hold(attempt, report):
             return
-        if "park" in report.body or "suspend" in report.body:
-            parks = [report.body["park"]] if "park" in report.body else report.body["suspend"]["start"]
-            if foreign := link.me.check_children(parks):
-                report = failed(attempt, foreign, permanent=True)
-                log_failure(attempt, report)
-            elif "suspend" in report.body:
-                report = link.kept.suspension_report(attempt, report.body["suspend"])
+        if "suspend" in report.body and (foreign := link.me.check_children(report.body["suspend"]["start"])):
+            report = failed(attempt, foreign, permanent=True)
+            log_failure(attempt, report)
         if report.to == "completions":
             link.poller.well()
         elif report.body.get("reason") == "UNWELL":

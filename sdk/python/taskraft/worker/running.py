@@ -8,9 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ..durations import duration
-from ..feature import STEP_DETAILS
 from .attempt import Attempt
-from .requests import Requests
 
 MAX_OF_ATTEMPT = 16  # the leader keeps no more
 MAX_LISTED = 1000  # fit into a request beside the progress
@@ -19,8 +17,7 @@ MAX_LISTED = 1000  # fit into a request beside the progress
 class RunningSteps:
     """Decides what each heartbeat of a worker says about its steps."""
 
-    def __init__(self, requests: Requests) -> None:
-        self._requests = requests
+    def __init__(self) -> None:
         self._leader_has_some = False
 
     def report(self, attempts: Iterable[Attempt]) -> dict[str, Any] | None:
@@ -32,8 +29,6 @@ class RunningSteps:
             for name, began in list(attempt._running_steps.copy().items())[:MAX_OF_ATTEMPT]
         ]
         if not running and not self._leader_has_some:
-            return None
-        if not self._requests.allows_now(STEP_DETAILS):  # a late heartbeat could cost the session
             return None
         self._leader_has_some = True  # even if the response is lost
         steps = [

@@ -12,13 +12,13 @@ from .. import timeouts
 from ..call import Call
 from ..client import Client
 from ..errors import CallTimeout, NoMaster, Refused, TaskraftError
-from ..feature import APP_SCHEDULES, DECLARATIONS, lacks
+from ..feature import DECLARATIONS
 from ..frameworks import django_settings
 from ..masters import Masters
-from ..notices import warn_once
 from ..records import ScheduleRecord
 from ..schedules import create_schedule, names_zone, revision_of, schedule_spec
 from ..twins import block
+from ..version_check import STATUS_PATH, TooOld, cluster_level
 
 log = logging.getLogger("taskraft")
 
@@ -82,16 +82,12 @@ def _django_zone(cron: str) -> str | None:
 
 def feature_level(masters: Masters) -> int:
     """Asks for a cluster's feature level."""
-    return int(masters.call("GET", "/v1/cluster/status").json().get("feature_level", 1))
+    return cluster_level(masters.get(STATUS_PATH))
 
 
 def storable_app(app: str, level: int) -> str:
     """Returns an application if a cluster of this feature level can record it, and otherwise ""."""
-    if level >= (DECLARATIONS if app == ANY_APP else APP_SCHEDULES):
-        return app
-    if app and app != ANY_APP:
-        warn_once(f"schedules are stored without their application: {lacks('the option app', APP_SCHEDULES)}")
-    return ""
+    return "" if app == ANY_APP and level < DECLARATIONS else app
 
 
 class Declarer:
@@ -154,7 +150,7 @@ class Declarer:
             try:
                 with timeouts.timeout(timeout):
                     is_done = not self._closed and self._try(declaration)
-            except (NoMaster, CallTimeout):  # the worker logs that
+            except (NoMaster, CallTimeout, TooOld):  # the worker logs that
                 return
             if is_done:
                 self._pending = [one for one in self._pending if one is not declaration]
@@ -165,7 +161,7 @@ class Declarer:
         try:
             level = feature_level(declaration.masters(self._client))
             return self._declare(declaration, level)
-        except (NoMaster, CallTimeout):
+        except (NoMaster, CallTimeout, TooOld):
             raise
         except (TaskraftError, ValueError) as e:
             text = f"schedule {declaration.name} was not created or updated: {e}"
@@ -180,7 +176,7 @@ class Declarer:
             return False
         if error.status == 400:
             return bool(error.reason)  # without one, it is a proxy's
-        # Earlier masters do not tell whether somebody has applied the schedule, and none tells the worker of another queue.
+        # Masters of level 7 do not tell whether somebody has applied the schedule, and none tells the worker of another queue.
         return error.reason in ("NO_RIGHT", "SCHEDULE_EXISTS") and level >= DECLARATIONS and declaration.queue in self._queues
 
     def _declare(self, declaration: Declaration, level: int) -> bool:

@@ -100,8 +100,10 @@ class Session:
     async def _connect(self) -> None:
         await self._open()
         self._slots = stuck, withheld = self._present_slots(0.0)
+        hello = self._me.hello(self._requests.allows)
+        self._requests.check_floor()
         attach = {
-            **self._me.hello(self._requests.allows),
+            **hello,
             "worker_id": self._me.id,
             "boot_id": self._me.boot,
             "slots": self._table.slots,
@@ -130,8 +132,11 @@ class Session:
         await self._stream.open_socket(PATH)
 
     def follow_level(self) -> None:
-        """Attaches again if the cluster has reached a feature level that the attach has left out. It never waits."""
-        if self._attached and self._me.usable_level(self._requests.allows_now) > self._me.level:
+        """Attaches again if the cluster has reached a feature level that the attach has left out. It never waits.
+
+        So it does if the cluster has turned out to be too old, and the receiver then raises that.
+        """
+        if self._attached and (self._me.usable_level(self._requests.allows_now) > self._me.level or self._requests.too_old):
             self.reattach()
 
     def reattach(self) -> None:

@@ -63,6 +63,7 @@ def _heart(state: dict[str, Any]) -> Callable[[], bool]:
     from taskraft.worker.shared_state import SharedState
 
     masters = Masters(Settings(**state["settings"]))
+    masters.version_check.has_passed = True  # the worker has got tasks from these masters
     shared = SharedState(state["shared"])
 
     def beat() -> bool:

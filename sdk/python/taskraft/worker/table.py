@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .attempt import Attempt
-from .identity import MAX_BYTES as MAX_BYTES, MAX_REPORTS as MAX_REPORTS
+from .identity import MAX_BYTES, MAX_REPORTS
 from .report import Report, note_outcome
 
 

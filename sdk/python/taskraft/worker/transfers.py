@@ -22,8 +22,7 @@ from .. import blobs
 from ..background import Threads
 from ..blobs import Json
 from ..errors import Permanent, Refused, Stopped, TaskraftError
-from ..feature import BLOBS, lacks
-from ..limits import DEFAULT_SIZE, blob_status, decoded_size, too_large
+from ..limits import DEFAULT_SIZE, decoded_size
 from ..masters import Masters
 from ..twins import block
 from ..workflow.state import REJECTED
@@ -145,12 +144,7 @@ class Transfers:
 
     async def _upload(self, owner: Json, role: str, data: bytes, content_type: str) -> str:
         """Returns the reference of a "payload", "result" or "step", or "" if it stays inline."""
-        needed = await blob_status(self._masters, PATIENCE) is not None
-        if role != "step":
-            needed = await blobs.is_needed(self._masters, role, len(data), content_type)
-        elif not needed and len(data) > DEFAULT_SIZE:
-            raise too_large(len(data), DEFAULT_SIZE, "result", lacks("a larger value", BLOBS))
-        if not needed:
+        if role != "step" and not await blobs.is_needed(self._masters, role, len(data), content_type):
             return ""
         blob = blobs.reference(data)
         await blobs.upload(self._masters, blob, data, content_type, owner, patience=PATIENCE)
@@ -180,7 +174,7 @@ def _values(message: Json) -> list[tuple[Json, str]]:
         return [(message, "result")]
     if "restart" in message:
         return [(message["restart"], "payload")]
-    parks = [message["park"]] if "park" in message else message.get("suspend", message).get("start", ())
+    parks = message.get("suspend", message).get("start", ())
     return [(park["call"], "payload") for park in parks if "call" in park]
 
 

@@ -25,7 +25,6 @@ REQUEST = 512 << 10  # bytes of output; with one more chunk and in base64, a req
 ALL_WINDOWS = 64 << 20  # bytes, of all slots together
 PATIENCE = 10.0  # seconds for which a report waits for output that need not be complete
 PAUSE = 0.25  # seconds after a request that has failed
-RECHECK = 60.0  # seconds after which masters that lacked WriteOutput are tried again
 
 Batch = list[tuple[Attempt, OutputBuffer, list[Piece]]]
 
@@ -42,7 +41,6 @@ class Uploader(SupervisedThread):
         self._interrupt = Interrupt()
         self._wake = threading.Event()
         self._reports: dict[Attempt, tuple[Report, float]] = {}  # with the time of each
-        self._old_until = 0.0
         self._refusal = ""  # that was logged
 
     def open(self, attempt: Attempt) -> OutputBuffer:
@@ -100,8 +98,9 @@ class Uploader(SupervisedThread):
 
     def _send(self, batch: Batch) -> bool:
         """Makes one request, and reports whether it has succeeded."""
+        chunks = [_chunk(attempt, p) for attempt, _, pieces in batch for p in pieces]
         try:
-            answer = self._ask([_chunk(attempt, p) for attempt, _, pieces in batch for p in pieces])
+            answer = self._me.ask("output", {"output": chunks}, interrupt=self._interrupt)
         except TaskraftError as e:
             if not isinstance(e, Refused):
                 self._me.silence(e)
@@ -122,20 +121,6 @@ class Uploader(SupervisedThread):
             else:  # the task has moved on, so the masters will reject the report too
                 output.discard()
         return True
-
-    def _ask(self, chunks: list[dict[str, Any]]) -> dict[str, Any]:
-        if time.monotonic() >= self._old_until:
-            try:
-                return self._me.ask("output", {"output": chunks}, interrupt=self._interrupt)
-            except Refused as e:
-                if self._complete or e.status not in (404, 405, 501) or e.reason == "NO_SESSION":
-                    raise
-                self._old_until = time.monotonic() + RECHECK
-        # Masters of earlier versions take output in heartbeats, and store none.
-        body = {"held": self._table.held(), "output": chunks}
-        answer = self._me.ask("heartbeat", body, interrupt=self._interrupt)
-        self._table.abort(answer.get("aborts", []))
-        return {**answer, "limits": [{"fence": chunk["fence"]} for chunk in chunks]}
 
     def _release_reports(self, failing: bool) -> None:
         for attempt, (report, since) in self._reports.copy().items():

@@ -11,7 +11,6 @@ from .. import blobs, values
 from ..background import may_block
 from ..convert import to_step_name
 from ..errors import Permanent, TaskCancelled, TaskDead, TaskFailed
-from ..feature import KEPT_HANDLERS, WORKFLOWS
 from ..limits import decoded_size
 from ..twins import finish
 from . import execute, waits
@@ -57,10 +56,6 @@ async def call_all[R](name: str, calls: Mapping[str, Child[R]], options: Json, b
         raise asyncio.CancelledError
     if "cancel_signal" in options:
         steps.check(SIGNAL, options["cancel_signal"])
-        await steps.need_level(KEPT_HANDLERS, "cancel_signal", blocking)
-    elif options:
-        feature = "a fan-out" if "group" in options else "a call without inheritance"
-        await steps.need_level(WORKFLOWS, feature, blocking)
     digests = [input_digest(call.kind, call.payload) for call in calls.values()]
     names = _claim_calls(steps, list(calls), digests, options.get("group"))
     parks = []

@@ -11,7 +11,6 @@ from ..background import may_block
 from ..durations import Duration
 from ..convert import to_number, to_step_name
 from ..errors import Parked, Stopped, TaskFailed, WaitTimeout
-from ..feature import WORKFLOWS
 from ..options import to_calls
 from ..steps import durable_timer
 from ..tracebacks import final_in
@@ -60,8 +59,8 @@ async def fan_out(
 
     The handler is woken only when all have finished. If some did not succeed, it raises TaskDead or
     TaskCancelled for the first, or with return_exceptions puts these in the place of the results.
-    The calls are named name/0, name/1 and so on. A replay may pass them in another order: from feature
-    level 6, each input gets its own result. Call.step describes inherit and cancel_signal.
+    The calls are named name/0, name/1 and so on. A replay may pass them in another order: each input
+    gets its own result. Call.step describes inherit and cancel_signal.
     """
     return await _fan_out(name, to_calls(calls, "calls"), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=False)
 
@@ -130,7 +129,6 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
     tasks = list(map(_start_racer, racers, waits, strict=False))
     try:
         steps = current()
-        await steps.need_level(WORKFLOWS, "a race between waits", blocking=False)
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         first = next((i, task.result()) for i, task in enumerate(tasks) if task.done())
         for racer, task in zip(racers, tasks, strict=True):  # not after an error, with which the attempt may be retried

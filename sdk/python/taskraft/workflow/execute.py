@@ -24,7 +24,6 @@ from ..convert import to_function, to_number, to_step_name
 from ..durations import Duration, backoff_seconds, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from ..intentions import intention_in
-from ..feature import WORKFLOWS
 from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
 from ..twins import finish
@@ -45,7 +44,6 @@ log = logging.getLogger("taskraft")
 P = ParamSpec("P")
 R = TypeVar("R")
 
-MAX_RESULT = 64 << 10  # bytes of an inline result; released programs may import it
 MAX_TRACED = 256 << 10  # bytes of history from which on failed tries have no stack traces
 TRACE = "\n\nStack trace:\n"  # separates the error of a failed try from its trace
 DETAILS = "\n\nDetails for a replay: "  # begins the last line of such an error, if it has details
@@ -106,13 +104,11 @@ class StepPolicy:
         return result
 
 
-async def patience(steps: Steps, name: str, wanted: Duration, parameter: str, blocking: bool) -> float:
+def patience(name: str, wanted: Duration, parameter: str) -> float:
     """Returns the seconds of a wait, or rejects a duration that the masters would reject."""
     seconds = to_seconds(wanted, f"{parameter} of wait {name!r}")
     if not seconds <= 100 * YEAR:
         raise Permanent(f"wait {name!r} lasts {seconds / 86400:.0f} days, want at most 100 years as its {parameter}")
-    if seconds > YEAR:
-        await steps.need_level(WORKFLOWS, "a wait of more than a year", blocking)
     return max(seconds, 0.0)
 
 
@@ -207,7 +203,6 @@ class _Step:
         if policy is not None:
             if index > first and not self._precedes_cancellation:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
-            await self._steps.need_level(WORKFLOWS, "a step's retry policy", self._blocking)
         await waits.check_moved(self._steps, (RUN, name, 0), self._blocking)
         try:
             if self._precedes_cancellation:
@@ -267,7 +262,7 @@ class _Step:
         if self._steps.attempt._dry:  # a wait that never ends, so that other branches get as far as they can
             self._steps.attempt._note_skipped(name)
             await waits.wait(self._steps, name, [park_of((RUN, name, 0))], self._blocking)
-        await self._steps.reserve(name, 1, self._blocking)
+        self._steps.reserve(name, 1)
         if self._marker is not None and self._steps.requests.owed and not self._outer:
             self._rerun = RERUN
         with awaiting_result(is_running_step=not self._discard):
@@ -370,7 +365,7 @@ class _Step:
         steps = self._steps
         if self._blocking or inside.get() or steps.running or not steps.stale:
             return False
-        if not steps.replay().has_open_wait or not await steps.has_level(WORKFLOWS, blocking=False):
+        if not steps.replay().has_open_wait:
             return False
         await waits.catch_up(steps, self._name, "checking waits", blocking=False)
         return True
@@ -382,13 +377,13 @@ class _Step:
         without ever being recorded.
         """
         steps, history, failures = self._steps, self._steps.history, self._steps.history.failures
-        if failures <= history.followed or not await steps.has_level(WORKFLOWS, self._blocking):
+        if failures <= history.followed:
             return
         if steps.marking is not None and steps.marking[0] >= failures:  # another branch is recording one
             with contextlib.suppress(TaskraftError):
                 await _confirm(steps, self._name, steps.marking[1], self._blocking)
                 return
-        await steps.reserve(self._name, 1, self._blocking)
+        steps.reserve(self._name, 1)
         with steps.lock:
             _, name, _ = history.fresh_marker(RUN, self._name, "started")
         await mark(steps, {"name": name, "result": ""}, self._blocking)
@@ -417,7 +412,7 @@ class _Step:
         self._steps.consume(self._name + error, result_bytes=result_bytes)
 
     async def _back_off(self, index: int, seconds: float) -> None:
-        seconds = await patience(self._steps, self._name, seconds, "backoff", self._blocking)
+        seconds = patience(self._name, seconds, "backoff")
         if inside.get() and not self._blocking:  # the outer step keeps the task from being suspended
             await asyncio.sleep(seconds)
             return
@@ -459,7 +454,7 @@ class _Step:
             if is_retried_with_task or interrupted or self._returned:
                 with steps.lock:
                     steps.note_error(Try(self._name, self._began), self._outer, e)
-                if not interrupted and await self._is_replayable(e):
+                if not interrupted and self._is_replayable(e):
                     failure |= {"content_type": PLAIN_PERMANENT, "elapsed": self._elapsed}
                     return await self._record_failure(failure), e
                 with steps.lock:
@@ -484,11 +479,9 @@ class _Step:
         steps = self._steps
         return not (self._outer or self._discard or steps.requests.replays_reply)
 
-    async def _is_replayable(self, error: Exception) -> bool:
+    def _is_replayable(self, error: Exception) -> bool:
         """Reports whether a step without a policy records its error. A replay can only make an equal Permanent."""
-        if type(error) is not Permanent or self._returned or not self._binds_handler:
-            return False
-        return await self._steps.has_level(WORKFLOWS, self._blocking)
+        return type(error) is Permanent and not self._returned and self._binds_handler
 
     def _note_running(self, running: bool) -> None:
         if running != self._running:

@@ -9,10 +9,8 @@ from typing import TYPE_CHECKING, Any, overload
 from .. import blobs, values
 from ..background import may_block
 from ..errors import Permanent, TaskCancelled, TaskDead
-from ..feature import WORKFLOWS
 from ..options import check_definition
 from ..twins import finish
-from .children import PAGE as PAGE, fetch_omitted as fetch_omitted  # for released programs
 from .children import fetch_blob, list_inputs
 from .history import Json
 from .needs import Sealing
@@ -115,7 +113,6 @@ def inputs_sync(task: Task[Any, Any] | None = None) -> Iterator[Input[Any]]:
 async def _page(task: Task[Any, Any] | None, token: str | None, blocking: bool) -> tuple[list[Input[Any]], str]:
     check_definition(task, "task")
     steps = current()
-    await steps.need_level(WORKFLOWS, "reading a task's inputs", blocking)
     records, token = await list_inputs(steps, (), token or "", blocking)
     keys = task.keys if task else steps.keys
     wanted = (r for r in records if task is None or r.get("unavailable") or r.get("kind", "") == task.kind)

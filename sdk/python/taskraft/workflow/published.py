@@ -11,7 +11,6 @@ from typing import Any
 from .. import values
 from ..convert import to_step_name
 from ..errors import Permanent
-from ..feature import VALUES, VERDICTS
 from ..limits import DEFAULT_SIZE, largest
 from ..tracebacks import MAX_ERROR, cut
 from . import execute, going_on, idle, outcomes, reruns
@@ -37,7 +36,6 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
         if number > steps.history.count_published(name):
             steps.sagas.note_skipped_work()
         return
-    await steps.need_level(VALUES, "publish", blocking)
     message = {"name": name, "publish": number, **_result(steps, data, f"the value {name!r}")}
     await postpone_cancellation(steps, _send(steps, {**message, "nested": True} if nested else message, blocking), blocking)
 
@@ -146,19 +144,16 @@ class Reply:
             return
         name = self._marker(reason is None)
         data, content_type = (b"", "") if steps.keys is None else steps.keys.seal_result(steps.attempt, b"", "")
-        await steps.reserve(name, 1, blocking)
+        steps.reserve(name, 1)
         await execute.mark(steps, {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}, blocking)
         steps.consume(name)
 
-    async def _is_repeatable(self, is_rejection: bool, blocking: bool) -> bool:
+    def _is_repeatable(self, is_rejection: bool) -> bool:
         """Reports whether every replay will repeat the reply.
 
         A replay skips a reply inside a step. It cannot get to a rejection behind a failed step that no marker names.
         """
-        steps = self._steps
-        if inside.get() or (is_rejection and steps.reruns.unnamed):
-            return False
-        return await steps.has_level(VERDICTS, blocking)
+        return not inside.get() and not (is_rejection and self._steps.reruns.unnamed)
 
     async def _compare(self, reply: str, blocking: bool) -> None:
         """Compares this run's first reply with the recorded outcome."""
@@ -195,7 +190,7 @@ class Reply:
         await going_on.check(steps, f"the reply to request {self._name!r}", blocking)
         execute.check_branch(steps, blocking)
         with _skipped_by_replays(steps, blocking):
-            if await self._is_repeatable("error" in message, blocking):
+            if self._is_repeatable("error" in message):
                 message["binding"] = True
             await postpone_cancellation(steps, _record(steps, message, blocking), blocking)
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import NoReturn
 
-from ..errors import Parked, Permanent
-from ..feature import VERDICTS
+from ..errors import Parked
 from . import outcomes
 from .history import CALL, FAILURE, RUN, Json, count_received, is_replayed, key_of
 from .matching import stem
@@ -25,9 +24,8 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
     with steps.lock:
         disagreement = _find_disagreement(steps)
     if disagreement is not None:
-        can_move = await steps.has_level(VERDICTS, blocking)  # to another worker
-        await steps.fail(disagreement if can_move else Permanent(str(disagreement)), blocking)
-    if cut_off is not None and await steps.has_level(VERDICTS, blocking):
+        await steps.fail(disagreement, blocking)
+    if cut_off is not None:
         await steps.fail(outcomes.of_cut_off(cut_off), blocking)
     if steps.sagas:
         await _finish_sagas(steps, blocking)

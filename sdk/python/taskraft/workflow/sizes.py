@@ -5,10 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from ..feature import BLOBS, LONG_HISTORIES, WORKFLOWS
 from ..limits import decoded_size
 
-MAX_BASIC_STEPS, MAX_BASIC_BYTES = 1000, 1 << 20  # below WORKFLOWS
 MAX_STEPS, MAX_BYTES = 20_000, 2 << 20
 MAX_RESULT_BYTES = 64 << 20  # of all steps
 _REFERENCE = 73  # bytes of the longest reference of a blob
@@ -39,19 +37,11 @@ class HistorySize:
             self.early_signals += 1
             self.early_bytes += size
 
-    def exceeded(self, count: int, level: int) -> str:
-        """Returns the limit that keeps a history of count steps from growing at a feature level, or ""."""
-        most, most_bytes = (MAX_STEPS, MAX_BYTES) if level >= WORKFLOWS else (MAX_BASIC_STEPS, MAX_BASIC_BYTES)
-        size, results, what = self.inline, self.blobs, "results"
-        if level < BLOBS:
-            size += self.blobs  # the worker has sent them inline
-        elif level >= LONG_HISTORIES:
-            count -= self.early_signals
-            size -= self.early_bytes + self.results
-            results += max(self.results - MAX_BYTES, 0)  # that much has always fitted beside the blobs
-            what = "names, errors and signals"
+    def exceeded(self, count: int) -> str:
+        """Returns the limit that keeps a history of count steps from growing, or ""."""
+        results = self.blobs + max(self.results - MAX_BYTES, 0)  # that much has always fitted beside the blobs
         if results >= MAX_RESULT_BYTES:
             return f"{MAX_RESULT_BYTES >> 20} MiB of results"
-        if count > most or size >= most_bytes:
-            return f"{most} steps and {most_bytes >> 20} MiB of {what}"
+        if count - self.early_signals > MAX_STEPS or self.inline - self.early_bytes - self.results >= MAX_BYTES:
+            return f"{MAX_STEPS} steps and {MAX_BYTES >> 20} MiB of names, errors and signals"
         return ""

@@ -19,7 +19,7 @@ from concurrent.futures import Future
 from typing import Any, NoReturn
 
 from ..errors import Parked, Permanent, Stopped, TaskraftError
-from ..feature import BLOBS, KEPT_HANDLERS, LONG_HISTORIES, WORKFLOWS, lacks
+from ..feature import lacks
 from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
@@ -43,7 +43,6 @@ from .unstarted import Unstarted
 
 log = logging.getLogger("taskraft")
 
-LONG_HISTORY, SMALL_RESULT = 1 << 20, 1 << 10  # bytes; below LONG_HISTORIES, a long history keeps only small results inline
 REJECTED = "rejected: "  # begins the worker's answer to a step whose result can never be uploaded
 STALE = 1.0  # seconds. Each look at the waits costs a suspension, so quick steps share one.
 _ANY_NAME = "the name of a step, signal or published value"  # the subject of the errors about an invalid name
@@ -157,7 +156,7 @@ class Steps:
                     finish(self._leave(blocking=True))
             if not self.park and self.undo_error is None:
                 if self._has_history:
-                    finish(self._account_for_signals(blocking=True))
+                    self._account_for_signals()
                 return value
         except BaseException as e:
             if self.running and self._awaits_running_steps(e):  # on other threads: see Replay.drain
@@ -192,7 +191,7 @@ class Steps:
                     await self._leave(blocking=False)
             if not self.park and self.undo_error is None:
                 if self._has_history:
-                    await self._account_for_signals(blocking=False)
+                    self._account_for_signals()
                 self.returned = True
                 if self._may_leave_calls(root):
                     await self._check_calls()
@@ -297,13 +296,12 @@ class Steps:
         elif self.suspension.kept:
             await self.replay().awake()
 
-    async def _account_for_signals(self, blocking: bool) -> None:
+    def _account_for_signals(self) -> None:
         history = self.history
         receipts = history.receipts()
         if names := [repr(r["name"]) for r in receipts if history.loses_signals(r["name"]) and not r["none_pending"]]:
             self.warn(f"the handler has returned without receiving all signals named {', '.join(names)}: see may_finish")
-        if receipts and await self.has_level(KEPT_HANDLERS, blocking):
-            self.receipts = receipts
+        self.receipts = receipts
 
     def _may_leave_calls(self, root: Task) -> bool:
         scheduled = has_just_scheduled(root.get_loop(), self)
@@ -483,26 +481,14 @@ class Steps:
         history.asked.add(key)
         self.lock.notify_all()
 
-    async def reserve(self, name: str, count: int, blocking: bool) -> None:
+    def reserve(self, name: str, count: int) -> None:
         """Makes room for more steps or waits, before any of them has an effect."""
         history = self.history
         with self.lock:
-            if not history.size.exceeded(history.count + count, level=0):
-                history.count += count
-                return
-        level = await self._level_of_limits(blocking)
-        with self.lock:
-            limit = history.size.exceeded(history.count + count, level)
+            limit = history.size.exceeded(history.count + count)
             if limit and not self.compensating:
                 raise Permanent(f"step {name!r} was not started: a task can have {limit}; continue with a restart")
             history.count += count
-
-    async def _level_of_limits(self, blocking: bool) -> int:
-        """Returns the highest of the cluster's feature levels that has changed the limits of a history."""
-        for level in (LONG_HISTORIES, BLOBS, WORKFLOWS):
-            if await self.has_level(level, blocking):
-                return level
-        return 0
 
     @contextlib.contextmanager
     def doing(self, name: str, is_rerun: bool = False) -> Iterator[None]:
@@ -541,8 +527,7 @@ class Steps:
             history = self.history
             history.recorded += 1
             position = self.unconfirmed[step["name"]] = len(history.steps) + history.recorded
-            crowded = history.size.inline > LONG_HISTORY and not self.attempt._has_level(LONG_HISTORIES)
-            if decoded_size(step["result"]) > (SMALL_RESULT if crowded else DEFAULT_SIZE):
+            if decoded_size(step["result"]) > DEFAULT_SIZE:
                 step = {**step, "result_blob": ""}  # the worker uploads the result, and sets the reference
             history.size.add(step)
             if concurrent := history.failed - history.failed_before.pop(step["name"], history.failed):

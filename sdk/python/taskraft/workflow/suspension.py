@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING
 
 from ..durations import duration, seconds
 from ..errors import Parked
-from ..feature import HANDLER_REPORTS, KEPT_HANDLERS, WORKFLOWS
 from . import allowance
 from .context import inside
-from .history import BACKOFF, CANCELLATION, Json, Key, Match, key_of, park_of
+from .history import CANCELLATION, Json, Key, Match, key_of, park_of
 from .idle import Activity
 from .resources import libraries
 
@@ -28,7 +27,6 @@ MAX_START_BYTES = 768 << 10
 MAX_REPORTED_BYTES = 192 << 10  # of the waits in a report, which shares its request with others
 
 _CUT_OFF = "suspended while the handler awaits I/O outside a step: move it into a step"
-_NEWER_FIELDS = {"index", "group", "no_inherit", "cancel_signal"}  # fields of a wait
 
 
 class Suspension:
@@ -48,7 +46,6 @@ class Suspension:
         self._woken = False  # the kept handler has asked for the next attempt
         self._replay_after = 0.0  # the seconds until the second run of a handler that unwinds; 0: it needs none
         self._postponed = False  # this is a second run, and the worker has no room for it
-        self._sends_digests = False
         self._is_saga_wait_unconfirmed = False
         self._signals: list[Match] = []  # that an unwinding handler has waited for
 
@@ -63,14 +60,11 @@ class Suspension:
         return self._steps.keepable and self._steps.attempt._can_keep()
 
     async def flush(self, blocking: bool) -> None:
-        """Starts waits while the attempt continues, if the feature level allows it."""
+        """Starts waits while the attempt continues."""
         steps, history = self._steps, self._steps.history
         if self._is_saga_wait_unconfirmed and steps.sagas:  # another branch is sending it, and no effect may come before it
             with steps.lock:
                 history.starts[CANCELLATION] = park_of(CANCELLATION)
-        if not history.starts or not await steps.has_level(WORKFLOWS, blocking):
-            return
-        await self._learn_level(blocking)
         while history.starts:
             with steps.lock:
                 start = _fitting(list(history.starts.values()), MAX_START_BYTES)
@@ -78,7 +72,7 @@ class Suspension:
                 self._is_saga_wait_unconfirmed |= has_saga_wait
                 history.send(start)
             try:
-                said = await steps.ask({"ask": "waits", "start": self._for_masters(start)}, blocking)
+                said = await steps.ask({"ask": "waits", "start": start}, blocking)
                 if said.get("outcome") == "STEP_VOID" and not inside.get():
                     await steps.saga_steps.outlast(blocking)
                 steps.confirm("", said.get("outcome", ""))
@@ -92,19 +86,8 @@ class Suspension:
                 with steps.lock:
                     history.send([park for park in history.starts.values() if "call" in park])
 
-    async def _learn_level(self, blocking: bool) -> None:
-        self._sends_digests = self._sends_digests or await self._steps.has_level(HANDLER_REPORTS, blocking)
-
-    def _for_masters(self, start: list[Json]) -> list[Json]:
-        """Returns waits without the field that older masters would reject."""
-        if self._sends_digests:
-            return start
-        return [{field: value for field, value in park.items() if field != "input_digest"} for park in start]
-
     async def _fit_into_report(self, blocking: bool) -> None:
         starts = list(self._steps.history.starts.values())
-        if any("call" in park for park in starts):
-            await self._learn_level(blocking)
         if len(starts) > 1 and len(_fitting(starts, MAX_REPORTED_BYTES)) < len(starts):
             await self.flush(blocking)
 
@@ -143,28 +126,17 @@ class Suspension:
 
     async def report(self, blocking: bool) -> Json:
         """Returns the fields of the report for a handler that has unwound."""
-        steps, history = self._steps, self._steps.history
         await self._fit_into_report(blocking)
-        start, cancel = history.changes(self._signals)
-        start = self._for_masters(start)
-        if self._replay_after and await steps.has_level(KEPT_HANDLERS, blocking):
-            handler = {"cut_off": True, "replay_after": duration(self._replay_after)}
-            return {"suspend": {"start": start, "cancel": list(map(park_of, cancel)), "handler": handler}}
-        plain = bool(start) and start[0]["kind"] != BACKOFF and not _NEWER_FIELDS & start[0].keys()
-        if plain and len(start) == 1 and not history.open and not cancel:
-            return {"park": start[0]}
-        if not plain:
-            await steps.need_level(WORKFLOWS, "waiting for a second signal of one name", blocking)
-        elif not await steps.has_level(WORKFLOWS, blocking):
-            steps.warn(f"several waits at once need feature level {WORKFLOWS}: they take turns, in order")
-            return {"park": start[0]}
-        return {"suspend": {"start": start, "cancel": list(map(park_of, cancel))}}
+        start, cancel = self._steps.history.changes(self._signals)
+        suspend: Json = {"start": start, "cancel": list(map(park_of, cancel))}
+        if self._replay_after:
+            suspend["handler"] = {"cut_off": True, "replay_after": duration(self._replay_after)}
+        return {"suspend": suspend}
 
     async def prepare(self, blocking: bool) -> bool:
         """Does the part of keep that may have to wait. False: the handler cannot be kept."""
-        if not self.can_keep or not await self._steps.has_level(KEPT_HANDLERS, blocking):
+        if not self.can_keep:
             return False
-        await self._learn_level(blocking)
         await self._fit_into_report(blocking)
         for library in libraries:
             if not await library.release(self._steps, blocking):
@@ -189,7 +161,7 @@ class Suspension:
         self._activity = activity
         self._fence = steps.attempt.fence
         self._woken = False
-        suspend = {"start": self._for_masters(start), "cancel": list(map(park_of, cancel)), "handler": handler}
+        suspend = {"start": start, "cancel": list(map(park_of, cancel)), "handler": handler}
         if steps.running or not self.can_keep or not steps.attempt._keep(suspend):
             return False
         history.send(start, cancel)
@@ -252,7 +224,7 @@ class Suspension:
         steps = self._steps
         with steps.lock:
             steps.park = park_of(next(iter(steps.history.open), ("", "", 0)))
-            steps.failure = {"park": steps.park}
+            steps.failure = {"suspend": {"start": [steps.park]}}
             self.kept, self.discarded = False, True
         steps.notify()
 

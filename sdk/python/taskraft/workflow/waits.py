@@ -85,7 +85,7 @@ async def _start(steps: Steps, name: str, parks: dict[Key, Json], blocking: bool
         new = {k: p for k, p in parks.items() if not history.has(k)}
     for key in new:
         await check_moved(steps, key, blocking)
-    await steps.reserve(name, len(new), blocking)
+    steps.reserve(name, len(new))
     with steps.lock:
         history.starts.update(new)
 

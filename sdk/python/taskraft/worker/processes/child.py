@@ -216,9 +216,6 @@ class _Far(Attempt):
     def record(self, step: dict[str, Any]) -> Future[str]:
         return self._child.ask("record", self.fence, step)
 
-    def result_problem(self, size: int) -> str:
-        return self._child.ask("size", self.fence, size).result()
-
 
 def _resident() -> int:
     """Returns the bytes of memory that this process holds, or has held at most, or 0."""

@@ -344,8 +344,6 @@ class _Process:
         elif verb == "record":
             advances = not {"publish", "answers"} & data[1].keys()
             attempt.record(data[1]).add_done_callback(functools.partial(self._answer, attempt, data[0], advances))
-        elif verb == "size":
-            self._outbox.put(("answer", data[0], attempt.result_problem(data[1])))
         elif verb == "admit":
             is_admitted = not attempt._stopping and attempt._admit_step(data[1])
             self._outbox.put(("answer", data[0], "yes" if is_admitted else "no"))
