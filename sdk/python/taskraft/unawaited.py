@@ -23,7 +23,8 @@ R = TypeVar("R")
 
 _POP_TOP = dis.opmap["POP_TOP"]
 _GET_AWAITABLE = dis.opmap["GET_AWAITABLE"]
-_CACHE = dis.opmap["CACHE"]  # follows a call
+_CACHE = bytes([dis.opmap["CACHE"]])  # follows a call
+_LOOKAHEAD_BYTES = 32  # of bytecode, which is more than the caches of any instruction
 
 
 def sent_if_unawaited[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
@@ -32,7 +33,10 @@ def sent_if_unawaited[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> 
 
     @functools.wraps(method)
     def call(self: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if discards_result(sys._getframe().f_back):  # then a failure can still reach the caller
+        following = _next_instruction(sys._getframe().f_back)
+        if following == _GET_AWAITABLE:  # the usual case, which needs no wrapper
+            return method(self, *args, **kwargs)
+        if following == _POP_TOP:  # then a failure can still reach the caller
             return _Submit(_returning(getattr(self, twin)(*args, **kwargs)), lambda: None)
         return _Submit(method(self, *args, **kwargs), lambda: getattr(self, twin)(*args, **kwargs))
 
@@ -53,11 +57,9 @@ def awaits_result(caller: types.FrameType | None) -> bool:
 def _next_instruction(caller: types.FrameType | None) -> int | None:
     if caller is None:
         return None
-    code = caller.f_code.co_code
-    position = caller.f_lasti + 2
-    while position < len(code) and code[position] == _CACHE:
-        position += 2
-    return code[position] if position < len(code) else None
+    begin = caller.f_lasti + 2
+    opcodes = caller.f_code.co_code[begin : begin + _LOOKAHEAD_BYTES : 2].lstrip(_CACHE)
+    return opcodes[0] if opcodes else None
 
 
 async def _returning[R](value: R) -> R:

@@ -19,7 +19,9 @@ NEVER = 600.0  # as answer_time: only the probe can end a call within a test
 
 
 def masters(*addresses):
-    return Masters(taskraft.Settings(addresses), 10.0)
+    found = Masters(taskraft.Settings(addresses), 10.0)
+    found.version_check.has_passed = True  # so that the call under test makes the first request
+    return found
 
 
 @pytest.mark.parametrize("wait", [0.0, 20.0])

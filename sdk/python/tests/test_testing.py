@@ -9,6 +9,7 @@ import sys
 import threading
 from decimal import Decimal
 
+import httptools
 import pytest
 from places import ROOT
 
@@ -236,7 +237,8 @@ def test_binary_of_a_wheel_is_found_outside_path(tmp_path):
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path], check=True)
     (tmp_path / "bin" / "taskraft").touch(0o755)
     code = "from taskraft.testing import find_binary; print(find_binary(), end='')"
-    done = subprocess.run([tmp_path / "bin" / "python", "-B", "-c", code], cwd=ROOT, env={}, capture_output=True, text=True)
+    env = {"PYTHONPATH": os.path.dirname(httptools.__path__[0])}
+    done = subprocess.run([tmp_path / "bin" / "python", "-B", "-c", code], cwd=ROOT, env=env, capture_output=True, text=True)
     assert done.stdout == str(tmp_path / "bin" / "taskraft"), done.stderr
 
 

@@ -100,7 +100,7 @@ def _is_plain(value: Any) -> bool:
 
 def decode(data: bytes, content_type: str) -> Any:
     """Parses JSON. Data without a content type counts as JSON, because people type it."""
-    if content_type and content_type.partition(";")[0].strip().lower() != CONTENT_TYPE:
+    if content_type not in ("", CONTENT_TYPE) and content_type.partition(";")[0].strip().lower() != CONTENT_TYPE:
         raise ValueError(f"content type {content_type[:128]!r}, want {CONTENT_TYPE}")
     return json.loads(data) if data else None
 

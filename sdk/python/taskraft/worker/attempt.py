@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import base64
+import binascii
 import contextlib
 import contextvars
 import threading
@@ -222,7 +222,7 @@ class Attempt:
     @property
     def payload(self) -> bytes:
         """The payload as it was submitted."""
-        return base64.b64decode(self.assignment.get("payload", ""))
+        return binascii.a2b_base64(self.assignment.get("payload", ""))
 
     @property
     def labels(self) -> dict[str, str]:

@@ -244,6 +244,8 @@ class Kept:
     def ended(self, attempt: Attempt) -> bool:
         """Notes the end of a handler. True: it has no attempt, so there is nothing to report."""
         self._slot_holders.leave(attempt)
+        if attempt not in self._detached:  # needs no lock, because only the handler itself adds its attempt
+            return False
         with self._changed:
             if attempt not in self._detached:
                 return False

@@ -111,7 +111,9 @@ class Loop:
         if attempt and task.cancelled() and self._take(attempt):  # before its first step, by code that cancels all tasks
             self._finish(attempt, released(attempt))
 
-    def _canceller(self, task: asyncio.Task[None], attempt: Attempt) -> Callable[[], None]:
+    def _cancel(self, task: asyncio.Task[None], attempt: Attempt) -> None:
+        """Cancels a handler, from any thread."""
+
         def deliver() -> None:
             attempt._was_cancelled = True  # a handler that blocks the loop to its end never gets here in time
             try:
@@ -120,13 +122,10 @@ class Loop:
             finally:
                 task.cancel()
 
-        def cancel() -> None:
-            try:
-                self._loop.call_soon_threadsafe(deliver)
-            except RuntimeError:
-                pass  # the loop is closed
-
-        return cancel
+        try:
+            self._loop.call_soon_threadsafe(deliver)
+        except RuntimeError:
+            pass  # the loop is closed
 
     async def _run(self, attempt: Attempt) -> None:
         task = asyncio.current_task()
@@ -134,7 +133,7 @@ class Loop:
         if not self._take(attempt) or not _claim(attempt):
             return
         # Not earlier: a task that is cancelled before its first step would never report.
-        attempt.on_stop(self._canceller(task, attempt))
+        attempt.on_stop(functools.partial(self._cancel, task, attempt))
         self._finish(attempt, await handler.run_async(self._tasks[attempt.kind], attempt))
         self._running.pop(task, None)
         attempt.on_stop(lambda: None)

@@ -32,8 +32,10 @@ class Report(NamedTuple):
     @property
     def size(self) -> int:
         """How many bytes of results and payloads it has, in base64."""
+        if self.to == "completions":
+            return len(self.body.get("result", ""))
         waits = self.body.get("suspend") or self.body.get("restart")
-        return len(self.body.get("result", "")) + (len(json.dumps(waits)) if waits else 0)
+        return len(json.dumps(waits)) if waits else 0
 
 
 def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:

@@ -52,7 +52,7 @@ class Table:
 
     def finish(self, attempt: Attempt, report: Report) -> None:
         """Notes how an attempt has ended, and has it reported."""
-        with self._changed:
+        with self._slots.lock:  # of _changed, and quicker to take directly
             if self._running.pop(attempt.fence, None) is None:
                 return  # it was handed back before
             self._slots.taken -= "broadcast" not in attempt.assignment

@@ -114,7 +114,7 @@ class Transfers:
 
     def finish(self, attempt: Attempt, report: Report) -> None:
         """Sends a report when its large values are uploaded."""
-        if _is_large(report.body):
+        if (report.to != "completions" or "result" in report.body) and _is_large(report.body):
             _threads.run(functools.partial(self._finish, attempt, report))
         else:
             self._send(attempt, report)
