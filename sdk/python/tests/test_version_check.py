@@ -36,17 +36,31 @@ def assert_refused(call, detail):
     assert (raised.value.reason, raised.value.detail) == ("LEVEL_REFUSED", detail)
 
 
-def test_a_master_of_level_6():
-    binary = ROOT.parent.parent / "bin/taskraft-5ea68c9"
-    subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, "5ea68c9"], check=True)
+def released_binary(commit):
+    binary = ROOT.parent.parent / f"bin/taskraft-{commit}"
+    subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, commit], check=True)
     if not binary.exists():
         pytest.skip("this clone lacks the release")
-    with Master(str(binary)) as master:
+    return str(binary)
+
+
+def test_real_masters_of_level_6():
+    upgraded = released_binary("7b74943")
+    with Master(released_binary("5ea68c9")) as master:
         client, detail = master.client, TOO_OLD.format("5ea68c9")
         assert_refused(lambda: client.submit_sync(nothing.call()), detail)
         assert_refused(taskraft.Worker(nothing, client=client).run, detail)
         status = client.masters.get("/v1/cluster/status", checks_version=False)
         assert not status.get("tasks") and not status.get("sessions")
+
+        master.stop()
+        master._program = upgraded
+        master.start()
+        assert_refused(taskraft.Worker(nothing, client=client).run, NOT_FINALIZED)
+        assert client.finalize_sync(7) == 7
+        task = client.submit_sync(nothing.call())
+        taskraft.Worker(nothing, client=client, exit_when_done=True).run()
+        assert task.record_sync().state == "SUCCEEDED"
 
 
 @pytest.mark.parametrize(
