@@ -12,7 +12,7 @@
 #   ingress     nginx, HAProxy and ip; with micromamba also Traefik
 #   python      a virtual environment with tools/requirements.txt
 #   frameworks  Django, FastAPI, Flask, their servers, Pydantic AI and PostgreSQL
-#   typescript  the SDK's compiler and test libraries
+#   typescript  the SDK's dependency ws, its compiler and its test libraries
 #   typescript-tests  also Deno, Bun, and the frameworks of its recipes
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)
 #   outbox      PostgreSQL, PgBouncer and MariaDB
@@ -140,7 +140,9 @@ npm_packages() {
 		;;
 	runtimes) echo deno@2.9.10 bun@1.5.0 ;;
 	node) echo node@26.15.1 npm@12.2.3 ;; # Debian's npm runs only on Debian's Node
-	sdk-typescript) sed -n '/"devDependencies"/,/}/s/^ *"\(.*\)": "\(.*\)".*/\1@\2/p' sdk/typescript/package.json | xargs ;;
+	sdk-typescript) # the newest ws of the SDK's range, and its devDependencies
+		echo ws@8.23.4 "$(sed -n '/"devDependencies"/,/}/s/^ *"\(.*\)": "\(.*\)".*/\1@\2/p' sdk/typescript/package.json | xargs)"
+		;;
 	esac
 }
 
@@ -443,6 +445,8 @@ link_into .tools/bin "$PWD/.tools/traefik/bin/traefik"
 
 # The compiler and the test libraries are kept with the other tools, not among the sources.
 modules=sdk/typescript/node_modules
+# For a project that links to this checkout, build.mjs may have installed ws alone. The tools include ws.
+[[ ! -d .tools/sdk-typescript || -L $modules || $(ls $modules 2>/dev/null) != ws ]] || rm -r $modules
 if [[ -d .tools/sdk-typescript && (-L $modules || ! -e $modules) ]]; then
 	target=../../.tools/sdk-typescript/node_modules
 	[[ $(readlink $modules) == "$target" ]] || ln -sfn "$target" $modules

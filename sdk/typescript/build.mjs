@@ -1,10 +1,10 @@
 // Makes dist out of src: ES modules, and in dist/cjs the same as CommonJS. npm runs it when the package is
 // installed from a folder or from git.
 //
-// npm does not install the compiler for a folder that another project links to. It is then fetched
-// into a folder of its own, which is gone afterwards.
+// For a folder that another project links to, npm installs neither the compiler nor the dependency ws. Both are then
+// fetched into a temporary folder, and ws is copied into this folder's node_modules.
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join, posix, relative } from "node:path";
@@ -19,7 +19,8 @@ const EMBEDDED_ROOTS = ["worker/keeper-thread.js", "worker/isolated.js", "worker
 /** Returns the files of the ES modules and their declarations by their paths in dist, or exits on a type error. */
 function compile(ts, api, modules) {
   const { options, fileNames } = api.parseConfigFile(join(here, "tsconfig.json"));
-  const program = api.createProgram(fileNames, { ...options, skipLibCheck: true, typeRoots: [join(modules, "@types")] });
+  const types = join(modules, "@types");
+  const program = api.createProgram(fileNames, { ...options, skipLibCheck: true, typeRoots: [types], paths: { ws: [join(types, "ws", "index.d.ts")] } });
   const { outputFiles, diagnostics } = program.emitToString();
   const errors = [program.getProgramDiagnostics(), program.getSyntacticDiagnostics(), program.getSemanticDiagnostics(), diagnostics].flat();
   if (errors.length > 0) {
@@ -51,10 +52,13 @@ function embed(commonJs) {
   EMBEDDED_ROOTS.forEach(add);
   return [
     "const modules = {",
-    ...[...bodies].map(([name, body]) => `"${name}"(exports) {\n${body}},`),
+    ...[...bodies].map(([name, body]) => `"${name}"(module, exports) {\n${body}},`),
     "};",
     "const loaded = {};",
-    "function load(name) { if (!loaded[name]) modules[name]((loaded[name] = {})); return loaded[name]; }",
+    "function load(name) {",
+    "if (!loaded[name]) modules[name]((loaded[name] = { exports: {} }), loaded[name].exports);",
+    "return loaded[name].exports;",
+    "}",
     "return load;",
     "//# sourceURL=taskraft-embedded.js",
   ].join("\n");
@@ -82,14 +86,16 @@ const modules = join(here, "node_modules");
 if (existsSync(join(modules, "typescript"))) {
   build(modules);
 } else {
-  const { devDependencies } = JSON.parse(readFileSync(join(here, "package.json"), "utf8"));
-  const tools = ["typescript", "@types/node"].map((name) => `${name}@${devDependencies[name]}`);
+  const { dependencies, devDependencies } = JSON.parse(readFileSync(join(here, "package.json"), "utf8"));
+  const versions = { ...dependencies, ...devDependencies };
+  const packages = ["typescript", "@types/node", "@types/ws", "ws"].map((name) => `${name}@${versions[name]}`);
   const directory = mkdtempSync(join(tmpdir(), "taskraft-build-"));
   try {
     const npm = process.platform === "win32" ? "npm.cmd" : "npm";
     const flags = ["--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", "--silent"];
-    execFileSync(npm, ["install", ...flags, ...tools], { cwd: directory, stdio: "inherit", shell: npm !== "npm" });
+    execFileSync(npm, ["install", ...flags, ...packages], { cwd: directory, stdio: "inherit", shell: npm !== "npm" });
     build(join(directory, "node_modules"));
+    cpSync(join(directory, "node_modules", "ws"), join(modules, "ws"), { recursive: true });
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

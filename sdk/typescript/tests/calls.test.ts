@@ -7,7 +7,6 @@ import { after, before, test, type TestContext } from "node:test";
 
 import { call, Client, NoMaster, NotYet, Refused, type Stopped, task, Worker } from "taskraft";
 import { inline, Master } from "taskraft/testing";
-import { ResponseParser } from "../dist/transport/response.js";
 import { all, Mock, type Said, until, withoutStreams } from "./mocks.js";
 import { MASTER, NOBODY, PAGE, TASKRAFT } from "./places.js";
 
@@ -218,33 +217,6 @@ test("a submit that has given up is not sent later, and one that may have arrive
 
   said = undefined;
   await assert.rejects(client.submit(call("a"), { timeout: 1 }), (e) => e instanceof NoMaster && e.maybe);
-});
-
-test("responses are read in any pieces", () => {
-  const responses = {
-    "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello": "200 hello true",
-    "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n": "204  true",
-    "HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\n2;x=y\r\nhe\r\n3\r\nllo\r\n0\r\nA: b\r\n\r\n": "201 hello true",
-    "HTTP/1.1 503 Down\r\nconnection: Close\r\ncontent-length:0\r\n\r\n": "503  false",
-    "HTTP/1.0 200 OK\r\n\r\nhello": "200 hello false",
-  };
-  const parse = (text: string, size: number): string => {
-    let got = "";
-    const parser = new ResponseParser({
-      head: (status) => (got += `${status} `),
-      body: (data) => (got += data),
-      end: (_, reusable) => (got += ` ${reusable}`),
-    });
-    many(Math.ceil(text.length / size), (n) => parser.push(Buffer.from(text.slice(n * size, (n + 1) * size))));
-    parser.close();
-    return got;
-  };
-  for (const [text, want] of Object.entries(responses)) {
-    many(text.length, (n) => assert.equal(parse(text, n + 1), want));
-  }
-  for (const text of ["\0\0\x06\x04", "HTTP/1.1 abc\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n"]) {
-    assert.throws(() => parse(text, 100), /does not respond with HTTP/);
-  }
 });
 
 test("events stop at another cluster", async (t) => {

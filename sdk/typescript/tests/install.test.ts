@@ -18,6 +18,7 @@ import { createRequire } from "node:module";
 const require = createRequire(import.meta.url);
 require("node:fs").accessSync(require.resolve("taskraft/package.json").replace(/package.json$/, "LICENSE"));
 require("taskraft"), require("taskraft/testing");
+createRequire(require.resolve("taskraft"))("ws");
 console.log(task("a", () => 1).kind, typeof Master.open);
 `;
 
@@ -47,7 +48,7 @@ test("from the URL of the repository, as it is committed", { skip }, async () =>
 
 test("the two package.json agree", () => {
   const [ours, top] = [PACKAGE, REPOSITORY].map((at) => JSON.parse(readFileSync(join(at, "package.json"), "utf8")));
-  for (const field of ["name", "version", "license", "engines"]) {
+  for (const field of ["name", "version", "license", "engines", "dependencies"]) {
     assert.deepEqual(top[field], ours[field], field);
   }
   assert.deepEqual(JSON.parse(JSON.stringify(top.exports).replaceAll("./sdk/typescript/", "./")), ours.exports);

@@ -1,12 +1,13 @@
 /** Calls that go from master to master. */
 
 import assert from "node:assert/strict";
+import { createServer } from "node:net";
 import { test } from "node:test";
 
 import { NoMaster, Refused } from "taskraft";
 import { Masters } from "../dist/transport/masters.js";
 import { Mock, type Said, until } from "./mocks.js";
-import { NOBODY } from "./places.js";
+import { NOBODY, PAGE } from "./places.js";
 
 const DONE: Said = [200, { id: "7" }];
 const NO_LEADER: Said = [503, { reason: "NO_LEADER", detail: "no leader" }];
@@ -63,6 +64,12 @@ test("nobody answers", async (t) => {
   const refused = masters(nobody, one.address).get("/", { patience: 0.2 });
   await assert.rejects(refused, none(false, /ECONNREFUSED.*no leader/));
   await assert.rejects(masters(two.address).get("/", { patience: 0.2 }), none(true, /closes the connection/));
+});
+
+test("a server that does not speak HTTP is named", async (t) => {
+  const server = createServer((socket) => socket.once("data", () => socket.end("SSH-2.0\r\n"))).listen(PAGE, "127.0.0.1");
+  t.after(() => server.close());
+  await assert.rejects(masters(`127.0.0.1:${PAGE}`).get("/", { patience: 0 }), /does not respond with HTTP/);
 });
 
 test("a master that hangs is left by all", async (t) => {

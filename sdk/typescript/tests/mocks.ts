@@ -13,6 +13,8 @@ export interface Request {
   path: string;
   headers: http.IncomingHttpHeaders;
   body: string;
+  /** The client's port, which identifies the connection. */
+  port: number;
 }
 
 /** undefined: the connection breaks without an answer. */
@@ -60,7 +62,7 @@ export class Mock {
       for await (const part of incoming) {
         body += part;
       }
-      const request = { method: incoming.method!, path: incoming.url!, headers: incoming.headers, body };
+      const request = { method: incoming.method!, path: incoming.url!, headers: incoming.headers, body, port: incoming.socket.remotePort! };
       this.requests.push(request);
       await this.awake;
       const said = await answer(this, request);

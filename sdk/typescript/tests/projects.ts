@@ -18,8 +18,9 @@ export function command(name: string): string {
   return join(FRAMEWORKS, "node_modules", ".bin", name);
 }
 
-/** Copies the package into a directory's node_modules, as npm does. */
-export function installInto(directory: string): void {
+/** Copies the package and its dependency into a directory's node_modules, as npm does. `ws` names the version's folder. */
+export function installInto(directory: string, ws = "ws"): void {
+  cpSync(join(PACKAGE, "node_modules", ws), join(directory, "node_modules", "ws"), { recursive: true });
   for (const part of ["dist", "package.json"]) {
     cpSync(join(PACKAGE, part), join(directory, "node_modules", "taskraft", part), { recursive: true });
   }

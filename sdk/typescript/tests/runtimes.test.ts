@@ -14,6 +14,7 @@ import { SecureMaster } from "./secure.js";
 
 const HELLO = fileURLToPath(new URL("hello.js", import.meta.url));
 const installed = (name: string): string => join(REPOSITORY, ".tools", "runtimes", "node_modules", ".bin", name);
+const MEMBERS = fileURLToPath(new URL("learned.js", import.meta.url));
 const runtimes = {
   node: [process.execPath],
   deno: [installed("deno"), "run", "--allow-all", "--no-lock"],
@@ -21,10 +22,10 @@ const runtimes = {
 };
 
 /** Runs the program, and returns what it has printed. */
-function hello([program, ...flags]: string[], settings: Record<string, string>): Promise<string> {
+function hello([program, ...flags]: string[], settings: Record<string, string>, file = HELLO): Promise<string> {
   const env = { ...process.env, ...settings };
   return new Promise((resolve) => {
-    execFile(program!, [...flags, HELLO], { env, timeout: 60_000 }, (_, stdout, stderr) => resolve(stdout + stderr));
+    execFile(program!, [...flags, file], { env, timeout: 60_000 }, (_, stdout, stderr) => resolve(stdout + stderr));
   });
 }
 
@@ -43,6 +44,16 @@ for (const [name, runtime] of Object.entries(runtimes)) {
   test(`${name} speaks with a master that it knows by a token`, { skip }, async () => {
     const token = secure.token(name, "submit:hello", "work:hello");
     assert.match(await hello(runtime, { TASKRAFT_HTTP: secure.address, TASKRAFT_TOKEN: token }), /^results 2,3,4$/m);
+  });
+
+  test(`${name} checks the cluster of a learned member, and keeps the connection`, { skip }, async (t) => {
+    const given = await Mock.open(({ requests }) => (requests.some(({ path }) => path === "/next") ? [503, { reason: "STOPPING" }] : [200, {}]));
+    const learned = await Mock.open((_, { port }) => [200, { port }]);
+    for (const server of [given, learned]) {
+      t.after(() => server.close());
+      server.headers = { "Taskraft-Cluster": "ours", "Taskraft-Members": learned.address };
+    }
+    assert.equal(await hello(runtime, { TASKRAFT_HTTP: given.address }, MEMBERS), "the same connection\n");
   });
 
   test(`${name} sends no token to a server that only pretends`, { skip }, async (t) => {

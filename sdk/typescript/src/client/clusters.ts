@@ -23,7 +23,7 @@ export class Clusters {
 
   /** Reads a file. An error names it, the key and what is wrong. */
   static read(file: string): Clusters {
-    const text = decodeText(readFileSync(file));
+    const text = decodeText(readFileSync(file), file);
     try {
       return parse(text, dirname(file));
     } catch (e) {

@@ -1,10 +1,22 @@
-/** Decodes a small file as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark. */
-export function decodeText(data: Uint8Array): string {
-  const [first, second] = data;
-  const even = data.length % 2 === 0;
-  if (even && ((first === 0xfe && second === 0xff) || first === 0)) {
-    return new TextDecoder("utf-16le").decode(Buffer.from(data).swap16());
+/** Decoding the text files that configure a client: tokens, certificates, keys and cluster files. */
+
+const UTF16_BY_MARK: Record<string, string> = { fffe: "utf-16le", feff: "utf-16be" };
+
+/**
+ * Decodes UTF-8 with or without a byte order mark, and UTF-16 with a mark. Any other encoding gets a TypeError that
+ * names `file`.
+ */
+export function decodeText(data: Uint8Array, file: string): string {
+  const mark = Buffer.from(data.subarray(0, 2)).toString("hex");
+  const decoder = new TextDecoder(UTF16_BY_MARK[mark] ?? "utf-8", { fatal: true });
+  try {
+    const text = decoder.decode(data);
+    // UTF-32, and UTF-16 without a mark, can decode without an error. The text then has NUL characters.
+    if (!text.includes("\0")) {
+      return text;
+    }
+  } catch {
+    // The decoder's message names neither the file nor the remedy.
   }
-  const wide = even && ((first === 0xff && second === 0xfe) || second === 0);
-  return new TextDecoder(wide ? "utf-16le" : "utf-8").decode(data);
+  throw new TypeError(`${file} is not UTF-8 text: save it as UTF-8`);
 }

@@ -44,7 +44,7 @@ function readKeyset(file: string): Json {
     if (process.platform !== "win32" && found.isFile() && found.mode & 0o006) {
       throw new TypeError(`${file}: the keys are readable by all users: chmod 600 ${file}`);
     }
-    text = decodeText(readFileSync(opened));
+    text = decodeText(readFileSync(opened), file);
   } finally {
     closeSync(opened);
   }

@@ -31,7 +31,12 @@ export function readExport(history: object | string): Json {
 
 function parse(history: string | Uint8Array | URL): any {
   const isText = typeof history === "string" && /^\s*[[{]/.test(history);
-  const text = isText ? history : decodeText(history instanceof Uint8Array ? history : readFileSync(history));
+  let text: string;
+  if (history instanceof Uint8Array) {
+    text = decodeText(history, "the history");
+  } else {
+    text = isText ? history : decodeText(readFileSync(history), String(history));
+  }
   try {
     return JSON.parse(text.trim()); // which removes a byte order mark
   } catch (e) {

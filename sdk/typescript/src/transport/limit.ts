@@ -28,8 +28,8 @@ export interface CallOptions extends RequestOptions {
   warns?: boolean;
   /** @internal The response to this change is a bare record, so its warnings are in the header Taskraft-Warning. */
   warnsInHeader?: boolean;
-  /** @internal */
-  headers?: Record<string, string>;
+  /** @internal As in Exchange. */
+  upgrades?: boolean;
   /** @internal As in Exchange. */
   streams?: boolean;
   /** @internal `answerTime` and the default timeout count from the last progress of a body. */

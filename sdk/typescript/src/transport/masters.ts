@@ -1,7 +1,5 @@
 /** Calls to whichever master answers. */
 
-import { randomBytes } from "node:crypto";
-
 import { type NoMaster, Refused } from "../core/errors.js";
 import { notice, withWarnings } from "../core/log.js";
 import { now, type Signal } from "../core/pause.js";
@@ -18,7 +16,7 @@ import { type Address, addressesOf, type Settings } from "./settings.js";
 import { Submitter } from "./submitter.js";
 import { Turns } from "./turns.js";
 import { Watcher } from "./watcher.js";
-import { WebSocket } from "./websocket.js";
+import type { WebSocket } from "./websocket.js";
 import { type Answer, Lost, type Wire } from "./wire.js";
 
 const ANSWER_TIME = 10; // seconds for an answer, besides what the call itself waits
@@ -208,21 +206,19 @@ export class Masters {
 
   /** @internal Opens a stream, at the leader if possible. undefined: the master, or a proxy before it, has none. */
   async socket(path: string, options: CallOptions): Promise<WebSocket | undefined> {
-    const key = randomBytes(16).toString("base64");
-    const headers = { Connection: "Upgrade", Upgrade: "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": key };
     for (let moved = false; ; moved = true) {
       let answer: Answer;
       try {
-        answer = await this.call("GET", path, undefined, { ...options, headers, answerTime: HANDSHAKE_TIME });
+        answer = await this.call("GET", path, undefined, { ...options, upgrades: true, answerTime: HANDSHAKE_TIME });
       } catch (e) {
         if (e instanceof Refused && !(e.status === 401 && e.reason)) {
           return undefined;
         }
         throw e;
       }
-      const { upgraded, data, at } = answer;
+      const { upgraded, at } = answer;
       if (!upgraded || moved || this.#here.liveness.preferred === at) {
-        return upgraded && new WebSocket(upgraded, data, () => this.attend(at), at);
+        return upgraded && Object.assign(upgraded, { at, attend: () => this.attend(at) });
       }
       upgraded.close();
     }
@@ -283,9 +279,9 @@ export class Masters {
     number?: CallNumber,
   ): Promise<Answer> {
     let { wait = 0 } = options;
-    const { answerTime = ANSWER_TIME, contentType = "application/json", streams, outcome = { maybe: false } } = options;
+    const { answerTime = ANSWER_TIME, contentType = "application/json", streams, upgrades = false, outcome = { maybe: false } } = options;
     const { signal } = limit;
-    const headers: Record<string, string> = { "Content-Type": contentType, Accept: "application/json", "Taskraft-Blobs": "1", ...options.headers };
+    const headers: Record<string, string> = { "Content-Type": contentType, Accept: "application/json", "Taskraft-Blobs": "1" };
     let text = body === undefined || typeof body === "string" || (options.transfers && Buffer.isBuffer(body)) ? body : JSON.stringify(body);
     const here = this.#here;
     // A stated timeout takes the place of the client's patience.
@@ -322,7 +318,7 @@ export class Masters {
       let answer: Answer;
       outcome.maybe = true; // while it is under way
       try {
-        const what = { method, path: target, headers, body: text, seconds, signal, left: waiting.left, streams, moved: options.transfers ? moved : undefined };
+        const what = { method, path: target, headers, body: text, seconds, signal, left: waiting.left, streams, upgrades, moved: options.transfers ? moved : undefined };
         answer = await here.wires[search.at]!.exchange(what);
         waiting.end(true);
       } catch (e) {
@@ -339,7 +335,7 @@ export class Masters {
         here.wires[search.at]!.close(); // a new connection may reach another instance of the proxy
         const hasNewToken = answer.status === 401 && this.#proof.replace(token, false); // a proxy may check tokens too
         if (!hasNewToken) {
-          await search.intercepted(answer, "Upgrade" in headers, () => this.#probe(signal));
+          await search.intercepted(answer, upgrades, () => this.#probe(signal));
         }
         continue;
       }

@@ -30,7 +30,7 @@ export function readToken(path: string): string {
   try {
     const found = fstatSync(file);
     mode = process.platform !== "win32" && found.isFile() ? found.mode : 0;
-    text = decodeText(readFileSync(file));
+    text = decodeText(readFileSync(file), path);
   } finally {
     closeSync(file);
   }

@@ -37,12 +37,12 @@ export class Trust {
   readonly #verifiedByName = new Set<string>();
 
   constructor(settings: Settings) {
-    const own = settings.certFile ? readFileSync(settings.certFile) : undefined;
+    const own = settings.certFile ? decodeText(readFileSync(settings.certFile), settings.certFile) : undefined;
     this.#own = own ? { cert: own, key: own } : {};
     this.#pin = pinOf(settings);
     this.#proxies = trustedProxies(settings);
     if (settings.caFile) {
-      const authorities = decodeText(readFileSync(settings.caFile)).match(PEM);
+      const authorities = decodeText(readFileSync(settings.caFile), settings.caFile).match(PEM);
       if (!authorities) {
         throw new TypeError(`${settings.caFile} has no certificate`);
       }

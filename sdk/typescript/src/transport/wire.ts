@@ -1,22 +1,23 @@
-/**
- * Requests to one master, over connections that are kept.
- *
- * HTTP/1.1 is written and read here instead of by node:http, which takes several times the CPU time for a request.
- */
+/** Requests to one master, over connections that are kept. */
 
-import type { IncomingHttpHeaders } from "node:http";
-import { PassThrough, type Readable } from "node:stream";
+import { ClientRequest, type IncomingHttpHeaders, type IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+import type { Readable } from "node:stream";
 import { setImmediate } from "node:timers";
+
+import type WsClient from "ws";
 
 import { Refused } from "../core/errors.js";
 import { after, now, onAbort, type Signal } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { Connection } from "./connection.js";
+import loadWs from "./load-ws.cjs";
+import { openSocket, Pool, type PoolRequestArgs } from "./pool.js";
 import type { Proof } from "./proof.js";
-import { ResponseParser } from "./response.js";
 import type { Address } from "./settings.js";
+import { WebSocket } from "./websocket.js";
 
-const MAX_IDLE = 64; // connections that are kept for later requests
+const MAX_HEAD = 64 << 10; // bytes of the headers of a response
+const MAX_MESSAGE = 256 << 20; // bytes of a WebSocket message
 const SLICE = 64 << 10; // bytes of a blob that are written at once
 const MOVING = 1; // seconds after its last progress for which a transfer stays at its master
 
@@ -24,8 +25,8 @@ const MOVING = 1; // seconds after its last progress for which a transfer stays 
 export class Answer {
   /** @internal The body of a response that streams. Destroy it to close the connection. */
   stream?: Readable;
-  /** @internal After the status 101: the connection. `data` has what was read beyond the response. */
-  upgraded?: Connection;
+  /** @internal The open WebSocket, after the status 101. */
+  upgraded?: WebSocket;
   /** @internal Which master has answered. */
   at = 0;
 
@@ -68,6 +69,9 @@ function explain(error: NodeJS.ErrnoException): string {
   if (code === "ERR_SSL_WRONG_VERSION_NUMBER" || message.includes("wrong version number")) {
     return "speaks plain text, but https, a token or a certificate asks for TLS";
   }
+  if (code.startsWith("HPE_")) {
+    return "does not respond with HTTP: is it a master's HTTP port?";
+  }
   if (code === "ECONNRESET" || code === "EPIPE") {
     return "closes the connection without an answer: is it a master's HTTP port?";
   }
@@ -86,6 +90,8 @@ export interface Exchange {
   left?: Signal | undefined;
   /** A response with the status 200 is returned as soon as it begins, with `stream`. */
   streams?: boolean | undefined;
+  /** The request opens a WebSocket. */
+  upgrades?: boolean | undefined;
   /** Is called when a part of either body has passed, and returns the seconds for the next. */
   moved?: (() => number) | undefined;
 }
@@ -96,18 +102,20 @@ export class Wire {
   readonly authority: string;
   /** The cluster id that a learned address must report on each connection before it gets a request. */
   wantCluster = "";
-  readonly #idle: Connection[] = [];
+  readonly #hostHeader: string;
+  #pool: Pool | undefined;
 
   constructor(
     readonly address: Address,
     readonly proof: Proof,
   ) {
     this.authority = address.text.split("/")[2]!;
+    this.#hostHeader = this.authority.replace(address.tls ? /:443$/ : /:80$/, "");
   }
 
   /** Closes the connections that nobody uses. */
   close(): void {
-    this.#idle.splice(0).forEach((connection) => connection.close());
+    this.#pool?.closeIdle();
   }
 
   /** Sends a request and returns its answer. Throws Lost, or what the signal says. */
@@ -115,15 +123,13 @@ export class Wire {
     const { seconds, signal, left } = what;
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      const request = this.#format(what);
-      const trust = this.address.tls ? this.proof.trust : undefined;
-      let connection = this.#idle.pop();
-      for (; connection && (connection.closed || connection.trust !== trust); connection = this.#idle.pop()) {
-        connection.close();
+      if (/[^!-~]/.test(what.path)) {
+        throw new TypeError(`the path ${JSON.stringify(what.path)} has characters that must be escaped`);
       }
-      let connecting: AbortController | undefined;
+      const pool = this.#currentPool();
+      let connecting: AbortController | undefined; // set until a new connection is ready for the request
+      let isReused = true; // the pool has had an idle connection
       let over = false;
-      let sent = false;
       const end = (): void => {
         over = true;
         undo.forEach((one) => one());
@@ -131,11 +137,15 @@ export class Wire {
       const fail = (e: Error, timedOut = false): void => {
         if (!over) {
           end();
+          const lost = new Lost(e, !connecting, isReused && !timedOut);
           connecting?.abort();
-          connection?.close();
-          const stale = connection?.reused === true && !timedOut;
-          reject(signal?.aborted ? signal.reason : new Lost(e, sent, stale));
+          request.destroy();
+          reject(signal?.aborted ? signal.reason : lost);
         }
+      };
+      const finish = (answer: Answer): void => {
+        end();
+        resolve(answer);
       };
       // After the event loop was blocked, timers run before the answer that has arrived meanwhile is read.
       const arm = (time: number): (() => void) => after(time, () => setImmediate(() => fail(new Error(`no answer within ${time.toFixed(1)} s`), true)));
@@ -147,135 +157,145 @@ export class Wire {
           movedAt = now();
         }
       };
+      const dial = async (): Promise<Socket> => {
+        isReused = false;
+        connecting = new AbortController();
+        const socket = await openSocket(this.address, pool.trust, connecting.signal);
+        if (pool.cluster) {
+          await this.#checkCluster(socket, pool.cluster, what, connecting.signal, finish);
+        }
+        connecting = undefined;
+        return socket;
+      };
+      const listener = { finish, fail, moved };
+      const request = what.upgrades ? this.#upgrade(what, { agent: pool, dial }, listener) : this.#send(what, { agent: pool, dial }, listener);
       const undo = [
         arm(seconds),
         onAbort(left, () => now() - movedAt > MOVING && fail(new Error("does not answer"), true)), // a transfer can delay probes
         onAbort(signal, () => fail(new Error("nobody waits for the answer"))),
       ];
-      const finish = (answer: Answer): void => {
-        end();
-        resolve(answer);
-      };
-      const send = (open: Connection): void => {
-        connection = open;
-        if (open.cluster !== this.wantCluster) {
-          this.#checkCluster(open, what, fail, (rejection) => (rejection ? finish(rejection) : send(open)));
-          return;
-        }
-        sent = true;
-        this.#receive(open, what, fail, moved, finish);
-        open.socket.ref();
-        open.socket.write(request);
-        if (typeof what.body === "object") {
-          writeSlices(open, what.body, moved);
-        }
-      };
-      if (connection) {
-        send(connection);
-      } else {
-        connecting = new AbortController();
-        Connection.open(this.address, trust, connecting.signal).then((opened) => (over ? opened.close() : send(opened)), fail);
-      }
     });
   }
 
-  /** Fails unless a member of the wanted cluster answers. `checked` gets a rejection of the token, if there is one. */
-  #checkCluster(connection: Connection, what: Exchange, fail: (e: Error) => void, checked: (rejection?: Answer) => void): void {
+  /** Returns the pool, which is replaced when the certificates or the wanted cluster have changed. */
+  #currentPool(): Pool {
+    const trust = this.address.tls ? this.proof.trust : undefined;
+    if (!this.#pool || this.#pool.trust !== trust || this.#pool.cluster !== this.wantCluster) {
+      this.#pool?.retire();
+      this.#pool = new Pool(trust, this.wantCluster);
+    }
+    return this.#pool;
+  }
+
+  /** Closes a new connection and throws, unless a member of `cluster` answers on it. `rejected` gets a rejection of the token. */
+  async #checkCluster(socket: Socket, cluster: string, what: Exchange, signal: AbortSignal, rejected: (answer: Answer) => void): Promise<void> {
     const { Authorization } = what.headers;
     const headers: Record<string, string> = Authorization ? { Authorization } : {};
     const status = { ...what, method: "GET", path: "/v1/cluster/status", headers, body: undefined, streams: false };
-    const answered = (answer: Answer): void => {
+    // Node keeps a connection open only for an agent. This one serves a single request, and then gives the connection up.
+    const connection = { agent: new Pool(undefined, ""), dial: async () => socket, signal };
+    try {
+      const answer = await new Promise<Answer>((resolve, fail) => {
+        const finish = (received: Answer): void => {
+          socket.emit("agentRemove");
+          request.on("close", () => resolve(received));
+        };
+        const request = this.#send(status, connection, { finish, fail, moved: () => undefined });
+      });
       if (answer.status === 401 && Authorization) {
-        checked(answer);
-        connection.close();
-      } else if (answer.headers["taskraft-cluster"] === this.wantCluster) {
-        connection.cluster = this.wantCluster;
-        checked();
-      } else {
-        fail(new Error("is not a member of this cluster"));
+        rejected(answer);
+        throw new Error("rejects the token");
       }
-    };
-    this.#receive(connection, status, fail, () => undefined, answered);
-    connection.socket.ref();
-    connection.socket.write(this.#format(status));
+      if (answer.headers["taskraft-cluster"] !== cluster) {
+        throw new Error("is not a member of this cluster");
+      }
+    } catch (e) {
+      socket.destroy();
+      throw e;
+    }
   }
 
-  #format({ method, path, headers, body }: Exchange): string {
-    if (/[^!-~]/.test(path)) {
-      throw new TypeError(`the path ${JSON.stringify(path)} has characters that must be escaped`);
-    }
-    let text = `${method} ${this.address.prefix ?? ""}${path} HTTP/1.1\r\nHost: ${this.authority.replace(this.address.tls ? /:443$/ : /:80$/, "")}\r\n`;
-    for (const name in headers) {
-      text += `${name}: ${headers[name]}\r\n`;
+  #send(what: Exchange, connection: PoolRequestArgs, listener: Listener): ClientRequest {
+    const { method, body } = what;
+    // Node writes a list of headers faster than an object, which it first copies.
+    const headers = ["Host", this.#hostHeader];
+    for (const name in what.headers) {
+      headers.push(name, what.headers[name]!);
     }
     if (body !== undefined || method !== "GET") {
-      text += `Content-Length: ${Buffer.byteLength(body ?? "")}\r\n`;
+      headers.push("Content-Length", String(Buffer.byteLength(body ?? "")));
     }
-    return `${text}\r\n${typeof body === "string" ? body : ""}`;
-  }
-
-  #receive(connection: Connection, what: Exchange, fail: (e: Error) => void, moved: () => void, answered: (answer: Answer) => void): void {
-    const checking = connection.cluster !== this.wantCluster; // the connection is still needed for the request itself
-    const parts: Buffer[] = [];
-    let status = 0;
-    let headers: Record<string, string> = {};
-    let stream: PassThrough | undefined;
-    const head = (code: number, fields: Record<string, string>): void => {
-      [status, headers] = [code, fields];
-      if (what.streams && status === 200) {
-        stream = new PassThrough().on("drain", () => connection.socket.resume()).on("close", () => connection.close());
-        answered(Object.assign(new Answer(status, headers, Buffer.alloc(0)), { stream }));
+    const path = (this.address.prefix ?? "") + what.path;
+    // Tracing libraries patch http.request, and would record a span for every heartbeat and probe.
+    const request = new ClientRequest({ method, path, headers, maxHeaderSize: MAX_HEAD, ...connection });
+    request.on("error", listener.fail);
+    request.on("response", (response) => {
+      readResponse(response, what.streams, listener);
+      if (!request.writableEnded) {
+        response.on("end", () => request.destroy()); // an upload was answered early
       }
-    };
-    const body = (data: Buffer): void => {
-      if (!stream) {
-        parts.push(data);
-        moved();
-      } else if (!stream.write(data)) {
-        connection.socket.pause();
-      }
-    };
-    const end = (rest: Buffer, reusable: boolean): void => {
-      if (stream) {
-        connection.receiver = undefined;
-        stream.end();
-      } else if (status === 101) {
-        connection.receiver = undefined;
-        connection.socket.pause(); // until its next user is there
-        answered(Object.assign(new Answer(status, headers, rest), { upgraded: connection }));
-      } else {
-        if (!checking) {
-          this.#release(connection, reusable && connection.unsent === 0); // an upload can be answered early
-        }
-        answered(new Answer(status, headers, parts.length === 1 ? parts[0]! : Buffer.concat(parts)));
-      }
-    };
-    const parser = new ResponseParser({ head, body, end }, what.method === "HEAD");
-    connection.receiver = {
-      data: (data) => parser.push(data),
-      closed: (why) => parser.close() || (stream ? stream.end() : fail(why)),
-    };
-  }
-
-  #release(connection: Connection, reusable: boolean): void {
-    connection.receiver = { data: () => connection.close(), closed: () => undefined }; // nothing may come unasked
-    if (reusable && this.#idle.length < MAX_IDLE) {
-      connection.reused = true;
-      connection.socket.unref();
-      this.#idle.push(connection);
+    });
+    if (typeof body === "object") {
+      writeSlices(request, body, listener.moved);
     } else {
-      connection.close();
+      request.end(body);
     }
+    return request;
+  }
+
+  /** Starts the handshake of a WebSocket. */
+  #upgrade(what: Exchange, connection: PoolRequestArgs, listener: Listener): { destroy(): void } {
+    const Client = loadWs() as typeof WsClient;
+    const url = `ws://${this.authority}${this.address.prefix ?? ""}${what.path}`; // the connection decides about TLS
+    const headers = { Host: this.#hostHeader, ...what.headers };
+    const limits = { maxHeaderSize: MAX_HEAD, maxPayload: MAX_MESSAGE };
+    const options = { ...connection, ...limits, headers, perMessageDeflate: false, skipUTF8Validation: true };
+    const client = new Client(url, options);
+    client.on("error", listener.fail);
+    client.on("unexpected-response", (_, response) => {
+      readResponse(response, false, listener);
+      response.on("end", () => client.terminate());
+    });
+    client.on("upgrade", ({ headers, socket }) => {
+      client.on("open", () => listener.finish(Object.assign(new Answer(101, headers, Buffer.alloc(0)), { upgraded: new WebSocket(client, socket) })));
+    });
+    return { destroy: () => client.terminate() };
   }
 }
 
+/** Receives the outcome of a request, and the progress of its bodies. */
+interface Listener {
+  finish: (answer: Answer) => void;
+  fail: (error: Error) => void;
+  moved: () => void;
+}
+
+/** Reads the whole body of a response. With `streams`, the caller reads the body of a response with the status 200. */
+function readResponse(response: IncomingMessage, streams: boolean | undefined, { finish, fail, moved }: Listener): void {
+  const { statusCode = 0, headers } = response;
+  response.on("error", fail);
+  if (streams && statusCode === 200) {
+    finish(Object.assign(new Answer(statusCode, headers, Buffer.alloc(0)), { stream: response }));
+    return;
+  }
+  const parts: Buffer[] = [];
+  response.on("data", (data: Buffer) => {
+    parts.push(data);
+    moved();
+  });
+  response.on("end", () => finish(new Answer(statusCode, headers, parts.length === 1 ? parts[0]! : Buffer.concat(parts))));
+}
+
 /** Writes a body in parts, so that its progress shows. */
-function writeSlices(connection: Connection, rest: Buffer, moved: () => void): void {
-  connection.unsent = Math.max(rest.length - SLICE, 0);
-  connection.socket.write(rest.subarray(0, SLICE), () => {
-    if (rest.length > SLICE && !connection.closed) {
+function writeSlices(request: ClientRequest, rest: Buffer, moved: () => void): void {
+  if (rest.length <= SLICE) {
+    request.end(rest);
+    return;
+  }
+  request.write(rest.subarray(0, SLICE), (error) => {
+    if (!error && !request.destroyed) {
       moved();
-      writeSlices(connection, rest.subarray(SLICE), moved);
+      writeSlices(request, rest.subarray(SLICE), moved);
     }
   });
 }
