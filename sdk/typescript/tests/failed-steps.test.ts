@@ -7,7 +7,6 @@ import { setTimeout } from "node:timers/promises";
 import { type Attempt, Client, client, type Json, Refused, type Submitted, TaskDead } from "taskraft";
 import { flow, PATIENCE, serve, useMaster } from "./flows.js";
 import { inThread } from "./heavy.js";
-import { until } from "./mocks.js";
 import { MASTER } from "./places.js";
 
 useMaster();
@@ -70,25 +69,11 @@ test("the first failure names its step without asking for the level again", asyn
   assert.ok(!calls.mock.calls.some(({ arguments: [, path] }) => path.endsWith(":report")), "the reports use the stream");
 });
 
-test("details are sent only from level 6", async (t) => {
-  let level = 5;
-  const booking = afterAStep(({ step }) => step("book", fail));
-  serve(t, [booking], { client: withStatus(t, () => ({ feature_level: level })) });
-  assert.deepEqual(await detailsOf(await booking.submit()), [false, "", false]);
-  level = 6;
-  const hasDuration = async (): Promise<unknown> => {
-    await setTimeout(500); // the worker asks again after some seconds
-    return (await detailsOf(await booking.submit()))[0];
-  };
-  await until(hasDuration, "a duration");
-  assert.deepEqual(await detailsOf(await booking.submit()), [true, "book", true]);
-});
-
 test("steps and failures are sent although a proxy rejects the request for the level", async (t) => {
   const booking = afterAStep(({ step }) => step("book", fail));
   const rejected = (): never => {
     throw new Refused(403, {});
   };
   serve(t, [booking], { client: withStatus(t, rejected) });
-  assert.deepEqual(await detailsOf(await booking.submit()), [false, "", false]);
+  assert.deepEqual(await detailsOf(await booking.submit()), [true, "book", true]);
 });

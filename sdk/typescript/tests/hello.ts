@@ -2,7 +2,7 @@
 
 import { Client, fromEnvironment, task, Worker } from "taskraft";
 
-const client = new Client(fromEnvironment(), 5);
+const client = new Client({ ...fromEnvironment(), timeout: 5 });
 const next = task("next", { queue: "hello" }, async (n: number, { step, sleep, waitSignal }) => {
   const more = await step("add", async () => n + 1);
   void (async () => waitSignal("left behind", { timeout: 0.001 }))();

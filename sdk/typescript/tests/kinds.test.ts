@@ -5,7 +5,6 @@ import { test } from "node:test";
 
 import { connect, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
-import { Mock } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
 const check = task("check", { queue: "kinds", maxAttempts: 1 }, (ok: boolean) => assert.ok(ok));
@@ -30,10 +29,4 @@ test("queues.kinds() counts attempts", async (t) => {
   assert.deepEqual((await client.queues.kinds({ queue: "unused" })).kinds, []);
   await assert.rejects(client.queues.kinds({ window: 0 }), /window/);
   await assert.rejects(client.queues.kinds({ windows: 60 } as never), TypeError);
-});
-
-test("queues.kinds() explains an older master", async (t) => {
-  const old = await Mock.open(() => [404, { reason: "NO_ROUTE", detail: "no such path" }]);
-  t.after(() => old.close());
-  await assert.rejects(connect({ masters: [old.address] }).queues.kinds(), { reason: "NO_ROUTE", message: /older version/ });
 });

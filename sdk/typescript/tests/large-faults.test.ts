@@ -1,8 +1,6 @@
-/** Large values when the leader dies, limits are reached, a token lacks rights, or the masters have no blobs. */
+/** Large values when the leader dies, limits are reached, or a token lacks rights. */
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 
 import { call, type Client, connect, type Settings, task } from "taskraft";
@@ -10,7 +8,7 @@ import { Master } from "taskraft/testing";
 import { Cluster } from "./cluster.js";
 import { appenders, collect, effects, MIB, produce, range, same, shout, text, upper, working } from "./large.js";
 import { all, Mock, until } from "./mocks.js";
-import { MASTER, REPOSITORY, SECURE, TASKRAFT } from "./places.js";
+import { MASTER, SECURE, TASKRAFT } from "./places.js";
 import { SecureMaster } from "./secure.js";
 
 /** Connects with a worker, which stops before the servers do. */
@@ -21,8 +19,8 @@ function use(t: TestContext, servers: { close(): Promise<void> }, settings: Sett
   return client;
 }
 
-async function single(t: TestContext, program = TASKRAFT): Promise<Client> {
-  const master = await Master.open({ program, port: MASTER });
+async function single(t: TestContext): Promise<Client> {
+  const master = await Master.open({ program: TASKRAFT, port: MASTER });
   return use(t, master, { masters: [master.http] });
 }
 
@@ -110,20 +108,4 @@ test("damaged bytes are no result", async (t) => {
   await sent.result();
   t.mock.method(client.masters as any, "transfer", async () => Buffer.from(JSON.stringify(text(100_000, "b"))));
   await assert.rejects(sent.result(), /another digest/);
-});
-
-test("a released master", async (t) => {
-  const binary = `${REPOSITORY}bin/taskraft-1c673be`; // the last without blobs
-  execFileSync(`${REPOSITORY}scripts/released.sh`, [binary, "1c673be"]);
-  if (!existsSync(binary)) {
-    return t.skip("this clone lacks the release");
-  }
-  await single(t, binary);
-  await assert.rejects(shout.submit(text(100_000)), /at most 65536/);
-  await assert.rejects(shout.submit(text(5 * MIB)), /at most 1048576.*feature level 5/);
-  for (const run of [() => produce.run(100_000), () => produce.run(5 * MIB), () => collect.run({ count: 1, size: 100_000 })]) {
-    await assert.rejects(run(), /DEAD.*feature level 5/);
-  }
-  assert.ok(await collect.run({ count: 30, size: 50_000 }));
-  await assert.rejects(collect.run({ count: 50, size: 50_000 }), /"42" was not started.*2 MiB/);
 });

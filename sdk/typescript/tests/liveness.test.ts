@@ -26,6 +26,7 @@ for (const wait of [0, 20]) {
   test(`calls that may wait for ${wait} s leave a silent master`, async (t) => {
     const [one, two] = [await open(t), await open(t)];
     const call = masters(one, two);
+    await call.get("/v1/cluster/status"); // passes the version check
     one.awake = FROZEN;
     await Promise.all(Array.from({ length: 4 }, () => call.change("POST", "/v1/tasks", {}, { wait, answerTime })));
     assert.ok(one.probes < 4, "one probe serves all calls");
@@ -38,10 +39,20 @@ for (const wait of [0, 20]) {
   });
 }
 
+test("the version check leaves a silent master", async (t) => {
+  const [one, two] = [await open(t), await open(t)];
+  one.awake = FROZEN;
+  const call = masters(one, two);
+  await Promise.all(Array.from({ length: 4 }, () => call.change("POST", "/v1/tasks", {}, { answerTime })));
+  assert.deepEqual([one.requests.length, two.requests.length], [0, 4]);
+  assert.ok(two.requests.every(({ headers }) => !String(headers["taskraft-call"]).endsWith("again")));
+});
+
 test("a silent master is tried last", async (t) => {
   const [one, two] = [await open(t), await open(t)];
   const three = await open(t, (m) => (m.requests.length === 1 ? DONE : [503, { reason: "NO_LEADER" }]));
   const call = masters(one, two, three);
+  await call.get("/v1/cluster/status"); // passes the version check
   one.awake = FROZEN;
   two.leaderless = true;
   await call.get("/", { answerTime });

@@ -31,6 +31,7 @@ for (const [name, first, maybe] of firsts) {
   test(`after ${name} the next master gets the same number`, async (t) => {
     const [bad, good] = [await Mock.open(() => first), await Mock.open(() => DONE)];
     t.after(() => [bad, good].forEach((m) => m.close()));
+    bad.headers = { Connection: "close" }; // a call is repeated at the same master if a reused connection breaks
     const call = masters(nobody, bad.address, good.address);
     assert.deepEqual(await call.change("POST", "/v1/tasks", {}), DONE![1]);
     assert.deepEqual(await call.change("POST", "/v1/tasks", {}), DONE![1]);

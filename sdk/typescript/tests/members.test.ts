@@ -39,7 +39,7 @@ function announce(members: Mock[], by: Mock[], cluster = "ours"): void {
   }
 }
 
-const calls = (mock: Mock): number => mock.requests.filter(({ path }) => path !== "/v1/cluster/status").length;
+const calls = (mock: Mock): number => mock.requests.length;
 const reaches = async (client: Masters, mock: Mock): Promise<boolean> => (await client.get("/", { answerTime: 600 })).by === mock.address;
 
 test("calls follow the members", async (t) => {
@@ -74,7 +74,7 @@ test("a proxy stays in use", async (t) => {
   await until(async () => {
     rejections.set(proxy, 2);
     assert.ok(await reaches(client, proxy));
-    return foreign.requests.length > 1 && silent.requests.length > 0;
+    return foreign.statusReads > 1 && silent.statusReads > 0;
   }, "the members have been probed");
   assert.deepEqual([calls(silent), calls(foreign)], [0, 0]);
 });
@@ -97,7 +97,7 @@ test("learned members are verified", async (t) => {
   t.after(() => client.close());
   rejections.set(given, Infinity);
   await client.get("/");
-  assert.deepEqual(all.map(({ requests, probes }) => requests.length + probes > 0), [false, false, true]);
+  assert.deepEqual(all.map(({ requests, statusReads, probes }) => requests.length + statusReads + probes > 0), [false, false, true]);
   const addresses = memberAddresses({ cluster: "c", members: "http://a:1,,b,u@c:1,[::1]:2", tls: true });
   assert.deepEqual(addresses.map(({ text }) => text), ["https://[::1]:2"]);
 });

@@ -31,6 +31,9 @@ export class Mock {
   /** It answers nothing before this, like a frozen machine. */
   awake: Promise<unknown> = Promise.resolve();
   leaderless = false;
+  /** The answer to requests for the cluster's status, which are not among the requests. Without it, they get the test's answer. */
+  status: Said = [200, { feature_level: 8, newest_feature_level: 8 }];
+  statusReads = 0;
   /** false: like a proxy without a route. */
   passesProbes = true;
   /** Of every response. */
@@ -55,7 +58,7 @@ export class Mock {
       }
       if (incoming.headers.upgrade) {
         await this.awake;
-        response.writeHead(404).end(); // like a master of a release without streams
+        response.writeHead(404).end(); // like a proxy that passes no WebSockets
         return;
       }
       let body = "";
@@ -63,9 +66,14 @@ export class Mock {
         body += part;
       }
       const request = { method: incoming.method!, path: incoming.url!, headers: incoming.headers, body, port: incoming.socket.remotePort! };
-      this.requests.push(request);
+      const isStatus = request.path === "/v1/cluster/status";
+      if (isStatus) {
+        this.statusReads++;
+      } else {
+        this.requests.push(request);
+      }
       await this.awake;
-      const said = await answer(this, request);
+      const said = (isStatus && this.status) || (await answer(this, request));
       if (said) {
         response.writeHead(said[0], said[2]).end(JSON.stringify(said[1]));
       } else {
@@ -98,7 +106,7 @@ export class Mock {
 
 /** Stands before a real master. The first answer to each kind of change gets lost. */
 export async function lossy(master: string, lost: { has(kind: string): boolean; add(kind: string): unknown }): Promise<Mock> {
-  return Mock.open(async (_, { method, path, headers, body }) => {
+  const proxy = await Mock.open(async (_, { method, path, headers, body }) => {
     const sent: Record<string, string> = { "Content-Type": String(headers["content-type"]) };
     if (headers["taskraft-call"]) {
       sent["Taskraft-Call"] = String(headers["taskraft-call"]);
@@ -116,6 +124,8 @@ export async function lossy(master: string, lost: { has(kind: string): boolean; 
     }
     return [answer.status, said];
   });
+  proxy.status = undefined;
+  return proxy;
 }
 
 /** Waits until something is true. */
@@ -143,7 +153,7 @@ export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   return found;
 }
 
-/** Stands before a real master, like a proxy that does not pass WebSockets, or a release that has none. */
+/** Stands before a real master, like a proxy that does not pass WebSockets. */
 export function withoutStreams(master: string): Promise<Mock> {
   return lossy(master, { has: () => true, add: () => undefined });
 }

@@ -107,13 +107,6 @@ test("a handler that drains needs no temporary file, and one that does not fails
   }
 });
 
-test("earlier masters get output in heartbeats", async (t) => {
-  startWorker(t);
-  refuseOutput(t, 404);
-  const updates = await all((await onLoop.submit({ count: 1 })).follow());
-  assert.equal(textOf(updates.flatMap(({ output }) => output)), block(0));
-});
-
 test("complete output survives the leader", async (t) => {
   startWorker(t);
   const gate = join(mkdtempSync(join(tmpdir(), "taskraft-output-")), "gate");

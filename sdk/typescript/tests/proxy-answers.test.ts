@@ -16,9 +16,11 @@ async function behindProxy(t: TestContext, statuses: number[], passesProbes: boo
   const proxy = await Mock.open(answer, undefined, 0);
   t.after(() => proxy.close());
   proxy.passesProbes = passesProbes;
-  const { masters } = new Client({ masters: [proxy.address] }, patience);
+  const { masters } = new Client({ masters: [proxy.address], timeout: patience });
   if (statuses[0] === 0) {
     await masters.get("/v1/tasks/1");
+  } else {
+    proxy.status = [404, {}]; // no master has ever answered
   }
   return { proxy, masters };
 }

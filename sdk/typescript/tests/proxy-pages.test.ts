@@ -5,18 +5,18 @@ import { after, before, test } from "node:test";
 
 import { connect, task } from "taskraft";
 import { Master } from "taskraft/testing";
-import { Answer } from "../dist/transport/wire.js";
+import * as wire from "../dist/transport/wire.js";
 import { effect, effects, MIB, same, text, working } from "./large.js";
 import { until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
 let master: Master;
-let wires: any; // the prototype of all connections to masters
+const wires = (wire as any).Wire.prototype; // of all connections to masters; the class has no public type
 let mayFinish = false;
 
 before(async () => {
   master = await Master.open({ program: TASKRAFT, port: MASTER });
-  wires = Object.getPrototypeOf((connect({ masters: [master.http] }).masters as any).wires[0]);
+  connect({ masters: [master.http] });
 });
 after(() => master.close());
 
@@ -34,7 +34,7 @@ for (const status of [200, 403, 413]) {
     t.mock.method(wires, "exchange", async function (this: unknown, what: { path: string }) {
       if (failing) {
         answered.push(what.path);
-        return new Answer(status, {}, Buffer.from("<html>"));
+        return new wire.Answer(status, {}, Buffer.from("<html>"));
       }
       return exchange.call(this, what);
     });

@@ -273,12 +273,4 @@ describe("with a master", { concurrency: true }, () => {
     await assert.rejects(sent.value("map"), { reason: "BLOB_GONE", message: /the value "map" of task 7 is gone/ });
     await assert.rejects(sent.ask("book"), { reason: "BLOB_GONE", message: /the request "book" was carried out, but the answer of task 7 is gone/ });
   });
-
-  test("masters of earlier versions are named as the cause", async (t) => {
-    const old = await Mock.open((_, { path }) => (path === "/v1/cluster/status" ? [200, { feature_level: 5 }] : [404, { reason: "NO_ROUTE" }]));
-    t.after(() => old.close());
-    const sent = new Client({ masters: [old.address] }).task(7, flow(account));
-    await assert.rejects(sent.ask("q"), /ask needs feature level 6/);
-    await assert.rejects(sent.value("v"), /needs feature level 6/);
-  });
 });

@@ -63,7 +63,7 @@ for (const [name, runtime] of Object.entries(runtimes)) {
       const stranger = { TASKRAFT_HTTP: server.address, TASKRAFT_TOKEN: tokenFor(ours.pin) };
       assert.match(await hello(runtime, stranger), /no master of/);
       assert.match(await hello(runtime, { ...stranger, TASKRAFT_CA_FILE: ours.file }), /no master of/);
-      assert.equal(server.requests.length, 0);
+      assert.equal(server.requests.length + server.statusReads, 0);
     }
   });
 }

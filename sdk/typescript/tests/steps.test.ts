@@ -8,7 +8,6 @@ import { z } from "zod";
 
 import { type Attempt, connect, NotInTime, Permanent, RetryAfter, signal, TaskDead, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
-import { Attempt as BareAttempt } from "../dist/handler/attempt.js";
 import { until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
@@ -345,12 +344,6 @@ for (const [name, [act, effects]] of Object.entries(failures)) {
     assert.deepEqual(did.sort(), effects);
   });
 }
-
-test("a saga needs its feature level before any step", async () => {
-  const unfinalized = { cluster: "", record: async () => JSON.stringify({ level: 3 }) };
-  const { saga }: Attempt = Reflect.construct(BareAttempt, [{ task: "1", fence: "1" }, unfinalized]);
-  await assert.rejects(saga(() => assert.fail("the card was charged")), /a saga needs feature level 4/);
-});
 
 test("a corrected payload changes the task's key, and no step's key", async () => {
   const keys: string[] = [];

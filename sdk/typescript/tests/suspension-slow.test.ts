@@ -1,30 +1,19 @@
 /** Suspensions that take seconds: their timers, and isolates. */
 
 import assert from "node:assert/strict";
-import { describe, test, type TestContext } from "node:test";
+import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { Client, Parked } from "taskraft";
+import { Parked } from "taskraft";
 import { TIMES } from "../dist/workflow/times.js";
 import { flow, handMade, park, PATIENCE, serve, useMaster } from "./flows.js";
-import { echo } from "./generated.js";
 import { isolatedLatecomers, isolatedLoops } from "./looping.js";
 import { until } from "./mocks.js";
-import { MASTER } from "./places.js";
 
 useMaster();
 Object.assign(TIMES, { firstRun: 0.5, secondRun: 8, grace: 3 });
 
 const outlastTimer = (): Promise<void> => setTimeout(1000 * (TIMES.firstRun + TIMES.grace + 1));
-
-/** Returns a client for which the master seems to have a lower feature level. */
-function atLevel(t: TestContext, level: number): Client {
-  const client = new Client({ masters: [`127.0.0.1:${MASTER + 2}`] });
-  const { masters } = client;
-  const get = masters.get.bind(masters);
-  t.mock.method(masters, "get", async (...args: Parameters<typeof get>) => ({ ...(await get(...args)), feature_level: level }));
-  return client;
-}
 
 describe("timers", { concurrency: true }, () => {
   for (const maxKept of [0, 1]) {
@@ -41,26 +30,6 @@ describe("timers", { concurrency: true }, () => {
       const slow = flow(({ number, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => number)]));
       serve(t, [slow], { maxKept });
       assert.equal(await slow.run(undefined, PATIENCE), 2);
-    });
-  }
-
-  for (const [level, maxKept, attempts] of [[4, 1, 2], [5, 1, 3], [5, 0, 3]] as const) {
-    test(`level ${level}, maxKept ${maxKept}: a long wait costs ${attempts} attempts`, async (t) => {
-      const waiting = flow(({ waitSignal }) => waitSignal("go"));
-      serve(t, [waiting], { maxKept, client: atLevel(t, level) });
-      const sent = await waiting.submit();
-      await until(async () => (await sent.get()).attempts === attempts, "the last attempt");
-      await outlastTimer();
-      assert.equal((await sent.get()).attempts, attempts);
-      await sent.signal("go", 1);
-      assert.equal(await sent.result(PATIENCE), 1);
-    });
-
-    test(`level ${level}, maxKept ${maxKept}: slow I/O beside a wait finishes`, async (t) => {
-      const io = outlastTimer();
-      const slow = flow(({ callTask, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => callTask("child", echo.call("done")))]));
-      serve(t, [slow], { maxKept, client: atLevel(t, level) });
-      assert.equal(await slow.run(undefined, PATIENCE), "done");
     });
   }
 

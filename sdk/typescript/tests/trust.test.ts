@@ -48,7 +48,7 @@ for (const trust of [{ token }, { token, caFile: ours.file }]) {
       const server = await serve(t, tls);
       const refused = masters(server, trust).change("POST", "/v1/tasks", { secret: 1 });
       await assert.rejects(refused, (e) => e instanceof NotTrusted && /no master of/.test(e.message));
-      assert.equal(server.requests.length, 0);
+      assert.equal(server.requests.length + server.statusReads, 0);
     });
   }
 }
@@ -83,7 +83,7 @@ for (const given of ["company", "both", "both and a token"]) {
       server.address = server.address.replace("127.0.0.1", host);
       const client = masters(server, { token: given.includes("token") ? token : JWT, caFile });
       await client.get("/").catch((e) => assert.ok(e instanceof NotTrusted, e));
-      return server.requests.length > 0;
+      return server.requests.length + server.statusReads > 0;
     };
     const proxy = company.server({ name: "localhost" });
     assert.ok(await reaches({ ...proxy, SNICallback: (name, done) => done(name === "localhost" ? null : new Error("no such site")) }));
@@ -116,7 +116,7 @@ test("a token is not sent to a second cluster in the CA file, whatever the envir
   t.after(() => delete process.env.NODE_TLS_REJECT_UNAUTHORIZED);
   const server = await serve(t, other.server());
   await assert.rejects(masters(server, { token, caFile: caFileWith(other, ours) }).get("/"), NotTrusted);
-  assert.equal(server.requests.length, 0);
+  assert.equal(server.requests.length + server.statusReads, 0);
 });
 
 test("only a JWT may be world-readable", () => {
@@ -188,19 +188,19 @@ test("a server without TLS is named", async (t) => {
   const server = await Mock.open(() => DONE);
   t.after(() => server.close());
   await assert.rejects(masters(server, { token }).get("/", { patience: 0 }), /speaks plain text, but .* asks for TLS/);
-  assert.equal(server.requests.length, 0);
+  assert.equal(server.requests.length + server.statusReads, 0);
 });
 
 test("another kind of token goes only to servers that the system trusts", async (t) => {
   const server = await serve(t, ours.server({ name: "127.0.0.1" }));
   await assert.rejects(masters(server, { token: "of-a-proxy" }).get("/"), NotTrusted);
-  assert.equal(server.requests.length, 0);
+  assert.equal(server.requests.length + server.statusReads, 0);
 });
 
 test("who may call masters cannot stand between them and others", async (t) => {
   const server = await serve(t, ours.server({ usage: "clientAuth" }));
   await assert.rejects(masters(server, { token }).get("/"), NotTrusted);
-  assert.equal(server.requests.length, 0);
+  assert.equal(server.requests.length + server.statusReads, 0);
 });
 
 test("a master with a cluster key", async (t) => {

@@ -88,8 +88,8 @@ test("a poller acknowledges a short timeout before the handler begins", async (t
   const last = task("last", { queue: "acknowledged" }, () => proxy.requests.findLast(({ path }) => path.includes("/v1/workers/"))!.path);
   const poller = new Worker([last], { ...quiet, slots: 1, ttl: 600, client: new Client({ masters: [proxy.address] }) });
   t.after(() => poller.stop().finally(() => proxy.close()));
-  const hasPromised = (): boolean => proxy.requests.some(({ body }) => body.includes('"acknowledges":true'));
-  await until(async () => Boolean(await last.run()) && hasPromised(), "it knows the feature level");
+  await last.run();
+  assert.ok(proxy.requests.some(({ body }) => body.includes('"acknowledges":true')));
   assert.match(await last.using({ timeout: 1190 }).run(), /:heartbeat$/);
   assert.doesNotMatch(await last.using({ timeout: 1210 }).run(), /:heartbeat$/);
 });

@@ -75,12 +75,12 @@ export class Admin {
   /** Sets how many records of finished tasks the cluster keeps. 0 restores the default. `dryRun` only counts `deadLettersDeleted`. */
   async setRetention(count: number, options: RequestOptions & { dryRun?: boolean } = {}): Promise<Retention> {
     const request = checked("admin.setRetention()", options, { dryRun: boolean });
-    const body = { retainCount: String(count), validateOnly: options.dryRun || undefined }; // earlier releases reject the field
+    const body = { retainCount: String(count), validateOnly: options.dryRun };
     const answer = await this.#change("POST", "/v1/cluster:retention", body, request);
     return { retainCount: Number(answer.retain_count ?? 0), deadLettersDeleted: Number(answer.dead_letters_deleted ?? 0) };
   }
 
-  /** Limits the bytes of all large values, and returns the limit in effect. 0 is the default. Needs feature level 5. */
+  /** Limits the bytes of all large values, and returns the limit in effect. 0 is the default. */
   async setBlobBytes(limit: number, options: RequestOptions = {}): Promise<number> {
     const request = checked("admin.setBlobBytes()", options);
     return Number((await this.#change("POST", "/v1/cluster:retention", { blobBytes: String(limit) }, request)).blob_bytes);

@@ -3,7 +3,6 @@
 import { anyDate, anyDuration, anyText, boolean, converted } from "../core/checks.js";
 import { fromRecord, toRecord } from "../core/convert.js";
 import { type Duration, duration } from "../core/durations.js";
-import { Refused } from "../core/errors.js";
 import type { KindReportRecord, QueueRecord, QueueSettingsRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, list, type ListOptions, named, query } from "../transport/api.js";
@@ -84,15 +83,7 @@ export class Queues {
       window: window === undefined ? undefined : duration(window),
       consistency: stale ? "stale" : "linearizable",
     };
-    try {
-      return toRecord("KindReport", await this.#masters.get(`/v1/kinds?${query(parameters)}`, request));
-    } catch (e) {
-      if (e instanceof Refused && e.reason === "NO_ROUTE") {
-        const detail = "the master runs an older version without statistics of kinds: upgrade the masters";
-        throw new Refused(e.status, { reason: e.reason, detail });
-      }
-      throw e;
-    }
+    return toRecord("KindReport", await this.#masters.get(`/v1/kinds?${query(parameters)}`, request));
   }
 
   /** Changes the given settings, and creates the queue if it does not exist. `dryRun` only counts `deadLettersDeleted`. */

@@ -84,7 +84,7 @@ export class Tasks {
 
   /**
    * Retries the tasks that match a filter: DEAD ones, unless it names a state. The tasks that were cancelled for them follow,
-   * unless `dependents` is false. Needs feature level 4.
+   * unless `dependents` is false.
    */
   async retry(filter: string, options: RequestOptions & { changes?: Changes; dependents?: boolean; dryRun?: boolean } = {}): Promise<BulkChange> {
     const request = checked("tasks.retry()", options, { changes: changesRule, dependents: boolean, dryRun: boolean });

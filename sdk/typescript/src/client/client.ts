@@ -71,18 +71,18 @@ export class Client {
   readonly #places: Places;
   readonly #names: string[]; // of its clusters
 
-  /** `patience` is the older spelling of the setting `timeout`, in seconds. */
-  constructor(settings?: Settings | ClustersFile, patience?: number);
+  constructor(settings?: Settings | ClustersFile);
   /** @internal */
-  constructor(settings: undefined, patience: undefined, places: Places, names: string[]);
-  constructor(settings?: Settings | ClustersFile, patience?: number, places?: Places, names?: string[]) {
+  constructor(settings: undefined, shared: { places: Places; names: string[] });
+  constructor(settings?: Settings | ClustersFile, shared?: { places: Places; names: string[] }) {
+    let places = shared?.places;
     if (!places) {
       settings ??= fromEnvironment();
       is.requireOptionsOrNull("Client settings", settings, SETTINGS);
-      places = new Places(settings, toSeconds(patience ?? settings.timeout ?? 60));
+      places = new Places(settings, toSeconds(settings.timeout ?? 60));
     }
     this.#places = places;
-    this.#names = names ?? places.names;
+    this.#names = shared?.names ?? places.names;
   }
 
   /** Sends raw requests to the masters of the only cluster, for routes that have no method here. */
@@ -98,7 +98,7 @@ export class Client {
     if (!this.#names.includes(name)) {
       throw new TypeError(`there is no cluster "${name}": want ${this.#names.join(", ")}`);
     }
-    return new Client(undefined, undefined, this.#places, [name]);
+    return new Client(undefined, { places: this.#places, names: [name] });
   }
 
   /** @internal Returns the masters of each cluster that has some of these queues, with those. */
@@ -285,7 +285,7 @@ export class Client {
 
   /**
    * Signal-with-start: sends a signal to the unfinished task that has the call's `uniqueKey`, and submits the call first
-   * if there is none. It does both or neither. `existing` is false if the task is new. Needs feature level 5.
+   * if there is none. It does both or neither. `existing` is false if the task is new.
    */
   async signalWithStart<Result>(call: Call<Result>, name: string, value?: unknown, options?: SendSignalOptions): Promise<Submitted<Result>> {
     await checkInputs([call]);

@@ -51,8 +51,8 @@ export interface Host {
   late(request: LateRequest): void;
   /** Reports whether a handler needs an IoWatch from its start. */
   watchesIo(attempt: Attempt): boolean;
-  /** Makes `watchesIo` true for a kind, or only for its replays. */
-  watchKind?(kind: string, replays: boolean): void;
+  /** Makes `watchesIo` true for the replays of a kind. */
+  watchKind?(kind: string): void;
   log(text: string): void;
   stepFailed(attempt: Attempt, step: string, error: unknown): void;
   /** Set in a replay test, which is told of each new step instead of running it. */
@@ -182,12 +182,12 @@ export class Attempt {
     return this.#failures;
   }
 
-  /** How many attempts may fail. It is 0 with masters of earlier versions, which report no `failures` or `labels` either. */
+  /** How many attempts may fail. */
   get maxAttempts(): number {
     return this.assignment.max_attempts ?? 0;
   }
 
-  /** Whether the task would be DEAD if the handler failed now. It is false if `maxAttempts` is unknown. */
+  /** Whether the task would be DEAD if the handler failed now. */
   get isLast(): boolean {
     return this.maxAttempts > 0 && this.#failures + 1 >= this.maxAttempts;
   }
@@ -334,7 +334,7 @@ export class Attempt {
 
   /**
    * Waits as `nextSignal` does, and returns a request that you can answer or reject. Send requests with `ask`. One that
-   * does not fit the schema is rejected and skipped. Needs feature level 6.
+   * does not fit the schema is rejected and skipped.
    */
   get nextRequest(): <Value = any, Answer = unknown>(name: string, options?: SignalOptions<Value>) => Wait<IncomingRequest<Value, Answer>> {
     const flow = this.#watchedFlow;
@@ -345,7 +345,7 @@ export class Attempt {
    * Publishes a value, which replaces the one before it with this name, and resolves when it is recorded. Callers read it
    * with `value`, without a worker, also after the task has finished. A replay skips earlier calls, but a failed
    * attempt repeats those after its last step.
-   * You can publish inside a step. Needs feature level 6.
+   * You can publish inside a step.
    */
   get publish(): (name: string, value: unknown) => Promise<void> {
     return (name, value) => this.flow.publish(name, value);
@@ -353,7 +353,7 @@ export class Attempt {
 
   /**
    * Reports whether the handler has received all signals of a name. If so, the task succeeds only while that holds: when
-   * another signal arrives first, the handler runs again, and gets false. Call it just before returning. Needs feature level 5.
+   * another signal arrives first, the handler runs again, and gets false. Call it just before returning.
    */
   get mayFinish(): (name: string) => Promise<boolean> {
     const flow = this.#watchedFlow;
@@ -372,7 +372,7 @@ export class Attempt {
   /**
    * Runs child tasks, at most `limit` at once, and returns their results in order when all have finished. Throws
    * TaskDead or TaskCancelled for the first that did not succeed. The calls are named name/0, name/1 and so on.
-   * A replay may pass them in another order: from feature level 6, each input gets its own result.
+   * A replay may pass them in another order: each input gets its own result.
    */
   get fanOut(): {
     <Result>(name: string, calls: Iterable<Call<Result>>, options: FanOutOptions & { settled: true }): Wait<PromiseSettledResult<Result>[]>;
@@ -484,7 +484,7 @@ export class Attempt {
       return JSON.stringify(await this.host.suspend!(this, request as SuspendRequest));
     }
     if (request.ask === "watch") {
-      this.host.watchKind?.(this.kind, request.replays === true);
+      this.host.watchKind?.(this.kind);
     } else {
       await this.kept?.wake();
     }

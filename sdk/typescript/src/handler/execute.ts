@@ -176,7 +176,10 @@ export class Execution {
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));
       } else if (!this.settled) {
-        this.#settle(true, flow.replay.signals.reportable ? flow.reportSignals().then(() => outcome) : outcome);
+        if (flow.replay.signals.reportable) {
+          flow.reportSignals();
+        }
+        this.#settle(true, outcome);
       }
     }
   }

@@ -5,7 +5,7 @@ import { type Duration, duration, isNegative } from "../core/durations.js";
 import type { Json } from "../core/values.js";
 import type { Call } from "./call.js";
 
-/** What an update or a retry changes. See docs/guides/updating.md. Needs feature level 4. */
+/** What an update or a retry changes. See docs/guides/updating.md. */
 export interface Changes {
   /** Moves the task, which keeps its id and its other options. */
   queue?: string | undefined;
@@ -39,7 +39,7 @@ export function toChanges(where: string, changes: Changes): Json {
   requireOptions(where, changes, CHANGES);
   const { delay, timeout, runAt, keepStart, ...rest } = converted(changes, CHANGES);
   const write = (name: string, value: Duration | undefined): unknown => writeOption(name, value, anyDuration.want, duration);
-  const start = delay !== undefined && isNegative(delay) ? 0 : delay; // released masters reject a negative delay
+  const start = delay !== undefined && isNegative(delay) ? 0 : delay; // masters reject a negative delay
   const times = { delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString() };
   const hasStart = delay !== undefined || runAt !== undefined; // the API takes only one of the three
   return { ...rest, ...times, keepStart: hasStart ? keepStart || undefined : keepStart };

@@ -247,7 +247,7 @@ export function mergeOptions(defaults: Options, given: Options): Options {
 /** How the options are written whose JSON differs from their converted value. A falsy time or list counts as not given. */
 const WRITERS: Record<string, (value: any) => unknown> = {
   ...Object.fromEntries(DURATIONS.map((name) => [name, duration])),
-  delay: (delay) => (isNegative(delay) ? undefined : duration(delay)), // released masters reject a negative delay
+  delay: (delay) => (isNegative(delay) ? undefined : duration(delay)), // masters reject a negative delay
   runAt: (time) => (time ? time.toISOString() : undefined),
   backoff: (backoff) => (backoff ? toBackoff(backoff) : undefined),
   labels: (labels) => labels && texts(labels),

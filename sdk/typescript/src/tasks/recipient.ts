@@ -3,7 +3,6 @@
 import { type Shape, text } from "../core/checks.js";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestRejected } from "../core/errors.js";
-import { lacks, VALUES } from "../core/feature.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
 import { absent, checkInline, SEALED } from "../core/sizes.js";
 import { waitingForTask } from "../core/tracking.js";
@@ -147,7 +146,7 @@ export class Recipient {
       const ask = (): Promise<Json> => inScope(this.#scope, (fields) => masters.change("POST", "/v1/tasks:ask", { ...body, ...fields }, { limit, wait }));
       return payloads.supply(await payloads.refer(start ? [start] : []), ask);
     };
-    const response = await this.#found(send(), "ask");
+    const response = await this.#found(send());
     return { ...response, value: response.answer };
   }
 
@@ -195,24 +194,18 @@ export class Recipient {
   }
 
   /** Notes the task of a response, or explains its error. */
-  async #found(responding: Promise<Json>, feature = "reading a published value"): Promise<Json> {
+  async #found(responding: Promise<Json>): Promise<Json> {
     try {
       const response = await responding;
       this.#id = Number(response.id);
       return response;
     } catch (e) {
-      throw e instanceof Refused ? await this.#explained(e, feature) : e;
+      if (e instanceof Refused && (e.reason === "REQUEST_REJECTED" || e.reason === "NO_ANSWER")) {
+        const { status, reason, detail, metadata } = e;
+        throw new (reason === "NO_ANSWER" ? NoAnswer : RequestRejected)(status, { reason, detail, metadata });
+      }
+      throw e;
     }
-  }
-
-  /** Masters of earlier versions lack these routes, and say so in several ways. */
-  async #explained(refusal: Refused, feature: string): Promise<Refused> {
-    const { status, reason, detail, metadata } = refusal;
-    if (reason === "REQUEST_REJECTED" || reason === "NO_ANSWER") {
-      return new (reason === "NO_ANSWER" ? NoAnswer : RequestRejected)(status, { reason, detail, metadata });
-    }
-    const cluster = reason === "TASK_NOT_FOUND" ? undefined : await this.masters.get("/v1/cluster/status", { timeout: 3 }).catch(() => undefined);
-    return cluster && (cluster.feature_level ?? 1) < VALUES ? new Refused(status, { reason, detail: lacks(feature, VALUES) }) : refusal;
   }
 
   /** It is outside the timeout, or a short one would never get the value. */

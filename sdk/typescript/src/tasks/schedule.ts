@@ -49,7 +49,7 @@ export const POLICIES: is.Shape<SchedulePolicies> = {
 /** @internal */
 export const SCHEDULE: is.Shape<ScheduleOptions> = { ...REQUEST, ...POLICIES, paused: is.boolean, replace: is.boolean };
 
-/** @internal Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields. */
+/** @internal Returns a ScheduleSpec. It omits unused options, so that a new option does not change the revision of a declared schedule. */
 export function scheduleSpec(cron: string, call: Call<unknown>, options: SchedulePolicies): Json {
   const namesZone = typeof cron === "string" && /^\s*(CRON_)?TZ=/.test(cron);
   const { timeZone = namesZone ? undefined : "UTC", misfire = "last", maxMisfires, overlap, jitter, start, end, runAtCreate } = is.converted(options, POLICIES);

@@ -42,16 +42,16 @@ export interface RetryOptions extends RequestOptions {
   dependents?: boolean | undefined;
   /** Run without waiting for the task's own dependencies. */
   atOnce?: boolean | undefined;
-  /** Redo the workflow step with this name, and all that the handler did after it. Needs feature level 4. */
+  /** Redo the workflow step with this name, and all that the handler did after it. */
   fromStep?: string | undefined;
   /**
    * Whether a workflow keeps its recorded steps, as it does by default. With false it runs from its start, which needs feature
    * level 8. A new payload for a workflow with recorded steps needs this option or `fromStep`.
    */
   keepSteps?: boolean | undefined;
-  /** Options for the new attempts. Needs feature level 4. */
+  /** Options for the new attempts. */
   changes?: Changes | undefined;
-  /** A call with a new input, such as `send.call({ to: "ada@example.org" })`. Options from `using` count as changes. Needs feature level 4. */
+  /** A call with a new input, such as `send.call({ to: "ada@example.org" })`. Options from `using` count as changes. */
   payload?: Call<unknown> | undefined;
 }
 
@@ -60,7 +60,7 @@ const RETRY: Shape<RetryOptions> = { ...REQUEST, dependents: boolean, atOnce: bo
 
 /** How to send a signal. */
 export interface SendSignalOptions extends RequestOptions {
-  /** An idempotency key: a task takes one signal with this name and this key. Needs feature level 4. */
+  /** An idempotency key: a task takes one signal with this name and this key. */
   requestId?: string | undefined;
 }
 
@@ -162,7 +162,7 @@ export class Submitted<Result> {
 
   /**
    * Gives the task what its handler waits for, or will wait for. The handler receives the signals of one name in
-   * order. Below feature level 4 a task takes one signal for each name, and another is Refused with SIGNAL_TAKEN.
+   * order.
    */
   async signal(name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
     const request = bounds("signal()", options, SEND_SIGNAL);
@@ -172,7 +172,7 @@ export class Submitted<Result> {
 
   /**
    * Returns the latest value that the task has published under a name. With a timeout, it waits for the first one. Throws
-   * NoValue if there is none by then, or when the task has finished. Needs feature level 6.
+   * NoValue if there is none by then, or when the task has finished.
    */
   async value<Value = unknown>(name: string, options: ValueOptions = {}): Promise<Value> {
     requireOptions("value()", options, REQUEST);
@@ -190,7 +190,7 @@ export class Submitted<Result> {
 
   /**
    * Sends a request, which the handler gets from `nextRequest`, and returns its answer. Throws RequestRejected, NoAnswer if
-   * the task finishes without answering, and AskTimeout. Needs feature level 6.
+   * the task finishes without answering, and AskTimeout.
    */
   async ask<Answer = unknown>(name: string, value?: unknown, options: AskOptions = {}): Promise<Answer> {
     requireOptions("ask()", options, ASK);

@@ -442,8 +442,8 @@ export class InlineCluster {
       }
     } else if (record.attempts >= MAX_RUNS) {
       await endless(`${MAX_RUNS} runs`);
-    } else if (body.park || body.suspend) {
-      const { start = [body.park], cancel = [] } = body.suspend ?? {};
+    } else if (body.suspend) {
+      const { start = [], cancel = [] } = body.suspend;
       await this.#cancelAll(task.giveUp(cancel));
       this.#start(task, start);
       task.suspend();

@@ -1,7 +1,7 @@
 /** What a client needs of Masters, answered by an InlineCluster. */
 
 import { NotYet, Refused, TaskraftError } from "../core/errors.js";
-import { VALUES } from "../core/feature.js";
+import { OLDEST_LEVEL } from "../core/feature.js";
 import { after, onAbort, pause } from "../core/pause.js";
 import { checkSpecs } from "../core/spec-checks.js";
 import type { Json } from "../core/values.js";
@@ -34,7 +34,7 @@ export class InlineMasters implements InlineHost {
 
   async get(path: string): Promise<Json> {
     if (path === "/v1/cluster/status") {
-      return { feature_level: VALUES, blobs: { max_payload: Infinity } }; // so that no payload is uploaded
+      return { feature_level: OLDEST_LEVEL, blobs: { max_payload: Infinity } }; // so that no payload is uploaded
     }
     const [, of, parameters] = /^\/v1\/tasks(?:\/(\d+))?:value\?(.*)$/.exec(path) ?? [];
     if (parameters) {

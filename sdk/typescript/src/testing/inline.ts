@@ -43,7 +43,8 @@ export function inline(tasks: readonly Task<any, unknown>[] = [], options: Inlin
   const byKind = new Map(tasks.map((task) => [task.kind, task]));
   const cluster = new InlineCluster(byKind, new Runner(options.middleware ?? [], new Emitter(() => undefined)));
   const masters = new InlineMasters(cluster, options.maxPayload ?? 64 << 10) as unknown as Masters;
-  const client = new Client(undefined, undefined, { masters: () => masters, close: () => undefined } as unknown as Places, [""]);
+  const places = { masters: () => masters, close: () => undefined } as unknown as Places;
+  const client = new Client(undefined, { places, names: [""] });
   const before = shared.client;
   shared.client = client;
   return {

@@ -9,7 +9,7 @@ export const TOO_LARGE = new Set([413, 414, 431]); // the request exceeds a limi
 const NOT_SUPPORTED = new Set([501, 505]);
 const OPENING_BRACE = 0x7b;
 
-/** Reports whether a master has sent an answer. Masters before feature level 6 have no header that says so. */
+/** Reports whether a master has sent an answer. Not every answer of a master has the header Taskraft-Cluster. */
 export function isFromMaster(answer: Answer, path: string): boolean {
   const { status, headers, data } = answer;
   if (status >= 300) {
@@ -29,6 +29,11 @@ export function isFromMaster(answer: Answer, path: string): boolean {
 /** Reports whether a proxy's status says that there is a server behind it, which is down or busy. */
 export function isBackendFailure(status: number): boolean {
   return BUSY.has(status) || (status >= 500 && !NOT_SUPPORTED.has(status));
+}
+
+/** Reports whether a proxy may have a rule against a request. */
+export function isBlocked(answer: Answer, path: string): boolean {
+  return !isFromMaster(answer, path) && !isBackendFailure(answer.status);
 }
 
 /** Describes the answer of anything but a master. */

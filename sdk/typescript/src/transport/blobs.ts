@@ -8,14 +8,11 @@
 import { webcrypto } from "node:crypto";
 
 import { Refused, TaskraftError } from "../core/errors.js";
-import { BLOBS } from "../core/feature.js";
-import { absent, decodedSize, DEFAULT_SIZE, largest, MAX_INLINE, SEALED, tooLarge } from "../core/sizes.js";
+import { absent, decodedSize, DEFAULT_SIZE, largest, SEALED, tooLarge } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import { query } from "./api.js";
 import type { CallOptions } from "./limit.js";
 import type { Masters } from "./masters.js";
-
-export const NO_BLOBS = `a larger value needs feature level ${BLOBS}: upgrade the masters and run taskraft cluster finalize`;
 
 const PREPARE_ABOVE = 768 << 10; // bytes; a proxy may reject a much larger request
 const TRIES = 4; // of an upload in parts
@@ -31,8 +28,8 @@ export interface Blob {
 
 const statuses = new WeakMap<Masters, Json | undefined>();
 
-/** Returns the API's BlobStatus, or undefined if the cluster has no blobs yet. */
-export async function blobStatus(masters: Masters, options: CallOptions): Promise<Json | undefined> {
+/** Returns the API's BlobStatus, or undefined if the master has yet to replay its log. */
+async function blobStatus(masters: Masters, options: CallOptions): Promise<Json | undefined> {
   if (!statuses.get(masters)) {
     statuses.set(masters, (await masters.get("/v1/cluster/status", options)).blobs);
   }
@@ -52,11 +49,7 @@ export async function toBlob(
     throw tooLarge(role, size, largest(contentType), "above 16 MiB, store it elsewhere and pass its location");
   }
   const status = await blobStatus(masters, options);
-  const most = role === "step" ? DEFAULT_SIZE : MAX_INLINE;
-  if (!status && size > most) {
-    throw tooLarge(role, size, most, NO_BLOBS);
-  }
-  if (!status || (role !== "step" && size <= status[`max_${role}`])) {
+  if (role !== "step" && size <= (status?.[`max_${role}`] ?? DEFAULT_SIZE)) {
     return undefined;
   }
   const data = Buffer.from(value, "base64");

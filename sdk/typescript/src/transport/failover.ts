@@ -18,6 +18,8 @@ function retryAfter(answer: Answer): number {
 export class Search {
   at: number;
   maybe = false; // a master may have carried the call out
+  /** The failures so far are those of the version check, so the call itself has not been sent. */
+  unsent = true;
   #forwarded = false; // as `maybe`, but a proxy that refuses a request is taken at its word
   #othersPass = false; // since the first failure, a master has answered another request
   readonly #why = new Map<number, Error>(); // by the place of the address
@@ -41,8 +43,8 @@ export class Search {
 
   /** Goes on after a connection that could not be made, or broke. */
   async lost(error: Lost): Promise<void> {
-    this.#forwarded ||= error.sent;
-    this.maybe ||= this.#forwarded;
+    this.#forwarded ||= error.sent && !this.unsent;
+    this.maybe ||= this.#forwarded && !this.unsent;
     if (error.stale) {
       this.masters.wires[this.at]!.close();
       return;
@@ -68,7 +70,7 @@ export class Search {
       throw refusal;
     }
     this.#forwarded ||= !NOT_CARRIED_OUT.has(refusal.reason);
-    this.maybe ||= this.#forwarded;
+    this.maybe ||= this.#forwarded && !this.unsent;
     this.#why.set(this.at, refusal);
     if (!this.masters.expired) {
       this.masters.liveness.turnRoute(this.at);
@@ -90,7 +92,7 @@ export class Search {
     }
     masters.expired = undefined;
     this.#forwarded ||= isBackendFailure(status) || (masters.hasReachedMaster && status < 300);
-    this.maybe ||= this.#forwarded || masters.hasReachedMaster;
+    this.maybe ||= (this.#forwarded || masters.hasReachedMaster) && !this.unsent;
     this.#why.set(this.at, error);
     masters.liveness.turnRoute(this.at); // the route may lead to a master that is down
     await this.#next(BUSY.has(status) ? retryAfter(answer) : 0);

@@ -9,6 +9,7 @@ import type { Proof } from "./proof.js";
 import { Refresher } from "./refresher.js";
 import { memberAddresses, NO_ROSTER, type Roster, updatedRoster } from "./roster.js";
 import type { Address } from "./settings.js";
+import { VersionCheck } from "./version-check.js";
 import { type Answer, Lost, Wire } from "./wire.js";
 
 const WARN_AFTER = 3; // seconds without a master; an election takes less
@@ -22,6 +23,7 @@ export class Local {
   readonly #configured: number;
   readonly #refresher = new Refresher(this);
   readonly liveness: Liveness;
+  readonly versionCheck = new VersionCheck();
   numbers = new Numbers();
   /** Each address with the reason why it has failed, until a master answers again. */
   trouble = "";

@@ -4,7 +4,7 @@ import { type NoMaster, Refused } from "../core/errors.js";
 import { notice, withWarnings } from "../core/log.js";
 import { now, type Signal } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { isFromMaster } from "./answers.js";
+import { isBlocked, isFromMaster } from "./answers.js";
 import { type CallOptions, Limit } from "./limit.js";
 import type { Waiting } from "./liveness.js";
 import { type CallNumber, Numbers } from "./numbers.js";
@@ -15,9 +15,10 @@ import type { Roster } from "./roster.js";
 import { type Address, addressesOf, type Settings } from "./settings.js";
 import { Submitter } from "./submitter.js";
 import { Turns } from "./turns.js";
+import { isTooOld, STATUS_PATH } from "./version-check.js";
 import { Watcher } from "./watcher.js";
 import type { WebSocket } from "./websocket.js";
-import { type Answer, Lost, type Wire } from "./wire.js";
+import { type Answer, Lost } from "./wire.js";
 
 const ANSWER_TIME = 10; // seconds for an answer, besides what the call itself waits
 const MOST_CALLS = 64; // at once; and as many that wait for the end of something
@@ -75,19 +76,9 @@ export class Masters {
     return this.#local;
   }
 
-  /** @internal The connections to each master. Released programs may use it, and `at`. */
-  get wires(): Wire[] {
-    return this.#here.wires;
-  }
-
   /** @internal The master that the next call goes to. */
   get at(): number {
     return this.#here.liveness.preferred;
-  }
-
-  /** @internal */
-  set at(index: number) {
-    this.#here.liveness.preferred = index;
   }
 
   /** @internal The members that the cluster has named. */
@@ -128,7 +119,7 @@ export class Masters {
 
   /** @internal Returns the error of a call whose time is over while it waits for others. */
   late({ seconds }: Limit, maybe = false): NoMaster | Refused {
-    const why = this.trouble || `${this.wires[this.at]!.address.text}: no answer within ${seconds} s`;
+    const why = this.trouble || `${this.#here.wires[this.at]!.address.text}: no answer within ${seconds} s`;
     return this.#here.late(why, maybe);
   }
 
@@ -211,7 +202,7 @@ export class Masters {
       try {
         answer = await this.call("GET", path, undefined, { ...options, upgrades: true, answerTime: HANDSHAKE_TIME });
       } catch (e) {
-        if (e instanceof Refused && !(e.status === 401 && e.reason)) {
+        if (e instanceof Refused && !(e.status === 401 && e.reason) && !isTooOld(e)) {
           return undefined;
         }
         throw e;
@@ -284,11 +275,12 @@ export class Masters {
     const headers: Record<string, string> = { "Content-Type": contentType, Accept: "application/json", "Taskraft-Blobs": "1" };
     let text = body === undefined || typeof body === "string" || (options.transfers && Buffer.isBuffer(body)) ? body : JSON.stringify(body);
     const here = this.#here;
+    const { versionCheck } = here;
     // A stated timeout takes the place of the client's patience.
     const patience = options.patience ?? (limit.seconds < Infinity ? Infinity : this.patience);
     const search = new Search(here, patience, signal, limit.end, outcome, options.warns ?? patience >= PATIENT);
     let cuts = 0;
-    for (let isRetry = false; ; isRetry = true) {
+    for (;;) {
       signal?.throwIfAborted();
       const sent = now();
       if (sent >= limit.end) {
@@ -297,7 +289,7 @@ export class Masters {
       if (typeof body === "function" && !search.maybe) {
         text = body();
       }
-      if (isRetry && typeof path === "function") {
+      if (!search.unsent && typeof path === "function") {
         wait = Math.min(wait, NO_WAIT);
       }
       const target = typeof path === "function" ? path(`${wait.toFixed(3)}s`) : path;
@@ -316,10 +308,20 @@ export class Masters {
         return Math.min(answerTime, limit.end - now());
       };
       let answer: Answer;
-      outcome.maybe = true; // while it is under way
+      let isStatus = false; // the answer is to the version check
       try {
         const what = { method, path: target, headers, body: text, seconds, signal, left: waiting.left, streams, upgrades, moved: options.transfers ? moved : undefined };
-        answer = await here.wires[search.at]!.exchange(what);
+        const wire = here.wires[search.at]!;
+        const status = versionCheck.passed || target === "/livez" ? undefined : await versionCheck.readStatus(wire, what);
+        // If a proxy has a rule against the status, the call goes without the check.
+        if (status && !isBlocked(status, STATUS_PATH)) {
+          isStatus = true;
+          answer = status;
+        } else {
+          search.unsent = false;
+          outcome.maybe = true; // while it is under way
+          answer = await wire.exchange(what);
+        }
         waiting.end(true);
       } catch (e) {
         waiting.end(false);
@@ -330,12 +332,12 @@ export class Masters {
         await search.lost(e);
         continue;
       }
-      if (!isFromMaster(answer, target)) {
+      if (!isFromMaster(answer, isStatus ? STATUS_PATH : target)) {
         answer.stream?.destroy();
         here.wires[search.at]!.close(); // a new connection may reach another instance of the proxy
         const hasNewToken = answer.status === 401 && this.#proof.replace(token, false); // a proxy may check tokens too
         if (!hasNewToken) {
-          await search.intercepted(answer, upgrades, () => this.#probe(signal));
+          await search.intercepted(answer, upgrades && !isStatus, () => this.#probe(signal));
         }
         continue;
       }
@@ -344,6 +346,13 @@ export class Masters {
         answer.at = search.at;
         here.answered(answer);
         this.#proof.accepted = token;
+        if (isStatus) {
+          versionCheck.verify(answer);
+        }
+        versionCheck.passed ||= target !== "/livez";
+        if (isStatus && target !== STATUS_PATH) {
+          continue;
+        }
         return answer;
       }
       if (answer.status === 401 && this.#proof.replace(token, answer.data.includes('"TOKEN_EXPIRED"'))) {

@@ -6,6 +6,7 @@ import { Refused } from "../core/errors.js";
 import { after, now, Trigger } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type CallOptions, Limit } from "./limit.js";
+import { isTooOld } from "./version-check.js";
 
 export const MAX_TASKS = 1000; // in one request
 export const MAX_BYTES = 900 << 10; // of one request, which may have 1 MiB
@@ -199,7 +200,7 @@ export class Submitter {
 }
 
 function mayBeOneTask(error: unknown): boolean {
-  if (!(error instanceof Refused)) {
+  if (!(error instanceof Refused) || isTooOld(error)) {
     return false;
   }
   return error.status === 413 || (error.status < 500 && error.status !== 401 && !GENERAL.test(error.reason));

@@ -9,7 +9,6 @@ import { seconds } from "../tasks/options.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
 import { Keeper } from "./keeper.js";
-import type { Requests } from "./requests.js";
 import { RunningSteps } from "./running.js";
 import { MAX_BYTES, type Table } from "./table.js";
 import { MAX_FENCES } from "./vitals.js";
@@ -32,7 +31,7 @@ export class Heart {
   readonly keeper: Keeper;
   readonly #closed = new AbortController();
   readonly #wake = new Bell();
-  readonly #runningSteps: RunningSteps;
+  readonly #runningSteps = new RunningSteps();
   #last: Promise<unknown> = Promise.resolve(); // one heartbeat at a time
   #fenceCount = 0; // in the keeper's memory
   #compactAt = 0; // the count at which the fences of finished attempts are removed
@@ -43,9 +42,7 @@ export class Heart {
   constructor(
     readonly me: Identity,
     readonly table: Table,
-    requests: Requests,
   ) {
-    this.#runningSteps = new RunningSteps(requests);
     this.known = new Promise((resolve) => (this.#setKnown = resolve));
     this.keeper = new Keeper(me);
     this.keeper.vitals.contact = now();

@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 
 import { NoMaster, type TaskraftError } from "../core/errors.js";
-import { APP_SCHEDULES, COMPENSATIONS, DECLARATIONS, SUPERVISION } from "../core/feature.js";
+import { COMPENSATIONS, DECLARATIONS, OLDEST_LEVEL, SUPERVISION } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type Amounts, seconds } from "../tasks/options.js";
@@ -15,9 +15,6 @@ import type { Emitter } from "./events.js";
 
 export const GONE = new Set(["NO_SESSION", "BOOT_REPLACED"]); // the tasks are others' by now
 export const BAD = new Set(["INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"]); // it is a report's own fault
-
-/** The feature levels that change a request for tasks, the highest first. */
-export const LEVELS = [SUPERVISION, APP_SCHEDULES];
 
 /** What a worker says of itself when it asks for tasks. */
 export interface Hello {
@@ -68,9 +65,8 @@ export class Identity {
   }
 
   /** Returns the fields of a request for tasks that depend on the cluster's feature level. */
-  async announcement(allows: (level: number) => Promise<boolean>): Promise<Json> {
-    const allowed = await Promise.all(LEVELS.map(allows));
-    this.level = LEVELS[allowed.indexOf(true)] ?? 0;
+  announcement(hasSupervision: boolean): Json {
+    this.level = hasSupervision ? SUPERVISION : OLDEST_LEVEL;
     const { app = "", announced } = this.declarer ?? {};
     const fields: Json = {};
     if (this.level >= SUPERVISION) {
@@ -82,7 +78,7 @@ export class Identity {
     if (announced && this.level >= DECLARATIONS) {
       fields.declarations = { schedules: announced };
     }
-    if (announced && app && this.level >= APP_SCHEDULES) {
+    if (announced && app) {
       fields.app = app;
       fields.schedules = Object.fromEntries(announced.map(({ name, revision }) => [name, revision]));
     }

@@ -4,6 +4,7 @@ import type { Refused } from "../core/errors.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
+import { isTooOld } from "../transport/version-check.js";
 import type { Heart } from "./heart.js";
 import type { Identity } from "./identity.js";
 import { released } from "./report.js";
@@ -125,7 +126,7 @@ export class Intake {
       if (now() - this.#refused > BEAR) {
         return false;
       }
-    } else if (FOR_GOOD.has(reason) || status === 401 || status === 403 || !reason) {
+    } else if (FOR_GOOD.has(reason) || isTooOld(refusal) || status === 401 || status === 403 || !reason) {
       return false; // no reason: a wrong address
     }
     if (!QUIET.has(reason) && message !== this.#refusal) {

@@ -53,7 +53,6 @@ export class Link implements Host {
   readonly #recorder: Recorder;
   readonly #reporter: Reporter;
   readonly #uploaders: [ordinary: Uploader, complete: Uploader];
-  readonly #level4Kinds = new Set<string>(); // workflows, until the cluster has a higher level
   readonly #changedKinds = new Set<string>(); // workflows whose code no longer asks for a recorded step
   #source: "stream" | "poll" | "none" = "stream"; // where tasks come from
 
@@ -68,7 +67,7 @@ export class Link implements Host {
     const table = (this.table = new Table(slots));
     this.#recorder = new Recorder(me);
     const { requests } = this.#recorder;
-    const heart = (this.heart = new Heart(me, table, requests));
+    const heart = (this.heart = new Heart(me, table));
     const intake = (this.intake = new Intake(me, table, heart, this, (attempts) => start(this, attempts)));
     this.clock = new Clock(table, heart, () => {
       this.#stream?.update();
@@ -78,7 +77,7 @@ export class Link implements Host {
     this.#stream = streams ? new Stream(me, table, heart, intake, requests, exitWhenDone) : undefined;
     this.#poller = new Poller(me, table, heart, intake, requests, exitWhenDone);
     this.transfers = new Transfers(me, table, this.#recorder);
-    this.#reporter = new Reporter(me, table, heart, this.#stream, requests);
+    this.#reporter = new Reporter(me, table, heart, this.#stream);
     this.#uploaders = [new Uploader(me, table, false), new Uploader(me, table, true)];
     this.crashed = new Promise((resolve) => {
       this.crash = (cause) => resolve(new TaskraftError(`an internal error has stopped the worker: ${describe(cause)}`, { cause }));
@@ -102,7 +101,6 @@ export class Link implements Host {
   }
 
   suspend(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
-    this.#level4Kinds.clear();
     return this.suspensions.suspend(attempt, request);
   }
 
@@ -113,11 +111,11 @@ export class Link implements Host {
   watchesIo(attempt: Attempt): boolean {
     const { kind, assignment } = attempt;
     const expectsGaps = (assignment.steps?.length > 0 && this.#changedKinds.has(kind)) || mayHaveRetryGaps(assignment) || isCompensatingRun(assignment);
-    return expectsGaps || this.#level4Kinds.has(kind) || this.suspensions.isSecondRun(attempt);
+    return expectsGaps || this.suspensions.isSecondRun(attempt);
   }
 
-  watchKind(kind: string, replays: boolean): void {
-    (replays ? this.#changedKinds : this.#level4Kinds).add(kind);
+  watchKind(kind: string): void {
+    this.#changedKinds.add(kind);
   }
 
   log(text: string): void {

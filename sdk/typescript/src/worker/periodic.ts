@@ -4,8 +4,7 @@ import { createHash } from "node:crypto";
 
 import { type Client, client } from "../client/client.js";
 import * as is from "../core/checks.js";
-import { APP_SCHEDULES, DECLARATIONS, lacks } from "../core/feature.js";
-import { notice } from "../core/log.js";
+import { DECLARATIONS } from "../core/feature.js";
 import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
 import type { Task } from "../handler/task.js";
@@ -104,13 +103,7 @@ export async function featureLevel(masters: Masters, request: RequestOptions): P
 
 /** @internal Returns an application if a cluster of this feature level can record it, and otherwise "". */
 export function storableApp(app: string, level: number): string {
-  if (level >= (app === ANY_APP ? DECLARATIONS : APP_SCHEDULES)) {
-    return app;
-  }
-  if (app && app !== ANY_APP) {
-    notice(`schedules are stored without their application: ${lacks("the option app", APP_SCHEDULES)}`);
-  }
-  return "";
+  return app === ANY_APP && level < DECLARATIONS ? "" : app;
 }
 
 /** @internal Creates a schedule or updates it, and returns the stored schedule. A paused schedule stays paused. */

@@ -1,7 +1,7 @@
 /** Asking for tasks. */
 
 import { NoMaster, Refused } from "../core/errors.js";
-import { ACKNOWLEDGEMENTS } from "../core/feature.js";
+import { SUPERVISION } from "../core/feature.js";
 import { onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { duration } from "../tasks/options.js";
@@ -76,12 +76,12 @@ export class Poller {
       this.intake.full = !(await this.table.roomy(0.25));
       return true;
     }
+    await this.requests.requireOldestLevel(signal);
     // A request that waits keeps the session alive, also that of a machine which is gone.
     let wait = this.exitWhenDone ? 0.5 : Math.min(this.me.ttl / 2, LONG_WAIT);
     const { slots } = this.table;
     const poll_seq = String(++this.#seq);
-    const acknowledges = this.requests.allowsNow(ACKNOWLEDGEMENTS) || undefined;
-    const announcement = await this.me.announcement((level) => this.requests.allows(level));
+    const announcement = this.me.announcement(await this.requests.allows(SUPERVISION));
     this.intake.epoch = this.heart.keeper.vitals.epoch;
     let answer: Json | undefined;
     let patience = 0;
@@ -89,7 +89,7 @@ export class Poller {
       // What is held is said anew each time: a master that knows this worker no more goes by it.
       // Another cluster may have filled the last slot meanwhile, and the masters reject a request for no task.
       const body = { ...this.me.hello, ...announcement, slots, max: Math.max(this.table.room(), 1), held: this.table.held() };
-      this.#asking = { ...body, poll_seq, acknowledges, wait: duration(wait) };
+      this.#asking = { ...body, poll_seq, acknowledges: true, wait: duration(wait) };
       try {
         answer = await this.me.ask("poll", this.#asking, { wait, patience, answerTime: ANSWER_TIME, signal });
       } catch (e) {
@@ -113,7 +113,7 @@ export class Poller {
     this.intake.answered();
     this.me.noteSession(answer);
     const fresh = this.intake.take(answer.assignments);
-    if (acknowledges && this.me.needsAcknowledgement(answer.assignments)) {
+    if (this.me.needsAcknowledgement(answer.assignments)) {
       // One try, whatever becomes of it, because the timeouts are running.
       await this.me.ask("heartbeat", { held: this.table.held() }, { patience: 0, answerTime: ACKNOWLEDGE_TIME }).catch(() => undefined);
     }

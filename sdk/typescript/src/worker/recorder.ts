@@ -1,7 +1,6 @@
 /** Recording what handlers have done. */
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
-import { STEP_DETAILS } from "../core/feature.js";
 import { pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Bell } from "./bell.js";
@@ -79,21 +78,12 @@ export class Recorder {
     }
   }
 
-  /** Returns steps without their durations, unless every master knows that field. */
-  async #forLevel(steps: Json[]): Promise<Json[]> {
-    if (!steps.some((step) => step.elapsed) || (await this.requests.allows(STEP_DETAILS))) {
-      return steps;
-    }
-    return steps.map((step) => ({ ...step, elapsed: undefined }));
-  }
-
   /** Returns the answer to each step; undefined: one of several is wrong in itself. */
   async #ask(steps: Json[]): Promise<string[] | undefined> {
     const { signal } = this.#closed;
     while (!signal.aborted) {
-      const sent = await this.#forLevel(steps);
       try {
-        const { outcomes = [] } = await this.me.ask("steps", { steps: sent }, { signal });
+        const { outcomes = [] } = await this.me.ask("steps", { steps }, { signal });
         return outcomes.length === steps.length ? outcomes : steps.map(() => `${outcomes.length} answers for ${steps.length} steps`);
       } catch (e) {
         if (e instanceof NoMaster) {

@@ -101,7 +101,7 @@ export function failed(attempt: Attempt, error: string, more: Json = {}): Report
   return { to: "failures", body: { ...name(attempt), error: cut(error, MAX_ERROR), ...more } };
 }
 
-/** Reports whether a failure makes the task DEAD. Masters of earlier versions do not say which attempt is the last. */
+/** Reports whether a failure makes the task DEAD. */
 export function isFatal(attempt: Attempt, permanent: boolean): boolean {
   const stopping = attempt.stopReason;
   if (stopping === "cancelled" || stopping === "lost") {

@@ -3,23 +3,15 @@
 import { setImmediate } from "node:timers";
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
-import { HOLDS, lacks, STEP_DETAILS } from "../core/feature.js";
-import { notice } from "../core/log.js";
 import { pause } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
 import { BAD, GONE, type Identity } from "./identity.js";
 import { failed } from "./report.js";
-import type { Requests } from "./requests.js";
 import type { Stream } from "./stream.js";
 import { type Ended, sizeOf, type Table, toBody } from "./table.js";
 
 const MAX_STREAMED = 64 << 10; // bytes of a report; a larger one may be too large, which would end the stream
-// The optional fields of failures, with their feature levels.
-const OPTIONAL_FIELDS = [
-  { field: "step", level: STEP_DETAILS, omitted: { step: undefined, step_elapsed: undefined } },
-  { field: "hold", level: HOLDS, omitted: { hold: undefined } },
-];
 
 /** Sends everything that has ended since its last request, until a master has answered. */
 export class Reporter {
@@ -30,7 +22,6 @@ export class Reporter {
     readonly table: Table,
     readonly heart: Heart,
     readonly stream: Stream | undefined,
-    readonly requests: Requests,
   ) {}
 
   /** Gives up what no master has confirmed. */
@@ -48,25 +39,12 @@ export class Reporter {
         if (ended.some(([attempt]) => attempt.live?.fresh)) {
           await this.#tellLastNews(ended.map(([attempt]) => attempt));
         }
-        if (ended.some(([, { body }]) => sizeOf(body) > MAX_STREAMED) || !this.stream?.report(await this.#forLevel(ended))) {
+        if (ended.some(([, { body }]) => sizeOf(body) > MAX_STREAMED) || !this.stream?.report(ended)) {
           await this.#send(ended);
           this.table.settle(ended.map(([, { body }]) => body.fence));
         }
       }
     }
-  }
-
-  /** Returns reports without the optional fields that some master may not know. */
-  async #forLevel(ended: Ended[]): Promise<Ended[]> {
-    for (const { field, level, omitted } of OPTIONAL_FIELDS) {
-      if (ended.some(([, { body }]) => body[field]) && !(await this.requests.allows(level))) {
-        if (field === "hold") {
-          notice(`a snooze delays only its own task: ${lacks("the option hold", HOLDS)}`);
-        }
-        ended = ended.map(([attempt, report]) => [attempt, { ...report, body: { ...report.body, ...omitted } }]);
-      }
-    }
-    return ended;
   }
 
   /** Sends the last progress of handlers, in as many heartbeats as it takes. */
@@ -83,9 +61,8 @@ export class Reporter {
   async #send(ended: Ended[], last = false): Promise<void> {
     const { signal } = this.#closed;
     while (!signal.aborted) {
-      const body = toBody(await this.#forLevel(ended));
       try {
-        await this.me.ask("report", body, { signal });
+        await this.me.ask("report", toBody(ended), { signal });
         return;
       } catch (e) {
         if (e instanceof NoMaster) {

@@ -4,15 +4,18 @@
  */
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
+import { OLDEST_LEVEL } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { fill } from "../transport/blobs.js";
-import type { RequestOptions } from "../transport/limit.js";
+import type { CallOptions, RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import { isTooOld, STATUS_PATH, tooOld } from "../transport/version-check.js";
 import { GONE, type Identity } from "./identity.js";
 
 const RECHECK = 10; // seconds for which an optional feature is taken to be missing
-const PATIENCE = 3; // seconds for which a report waits for the feature level
+const PATIENCE = 3; // seconds for which a request for tasks waits for the feature level
+const FOLLOWER_PAUSE = 0.25; // seconds after a follower has reported a level that is too low
 
 /** Sends requests until a master has answered, or the signal is aborted. */
 export class Requests {
@@ -25,6 +28,46 @@ export class Requests {
     readonly me: Identity,
     readonly signal: AbortSignal,
   ) {}
+
+  /**
+   * Waits until the cluster is known to have OLDEST_LEVEL, and throws Refused if the leader says that it has not. A
+   * follower's level may be outdated. After any other rejection it returns, and the request for tasks meets that error.
+   */
+  async requireOldestLevel(signal: AbortSignal): Promise<void> {
+    const { me } = this;
+    const began = now();
+    while (this.#level < OLDEST_LEVEL && now() >= this.#refused + RECHECK && !signal.aborted) {
+      const { at } = me.masters;
+      let status: Json;
+      try {
+        status = await this.#readStatus({ patience: PATIENCE, signal });
+      } catch (e) {
+        if (isTooOld(e)) {
+          throw e;
+        }
+        if (e instanceof NoMaster) {
+          me.silence(e);
+        } else {
+          this.#refused = now();
+        }
+        continue;
+      }
+      if (this.#level >= OLDEST_LEVEL) {
+        return;
+      }
+      const why = `the cluster is at feature level ${status.feature_level ?? 0}, and this SDK needs level ${OLDEST_LEVEL}: run taskraft cluster finalize`;
+      if (status.serving) {
+        throw tooOld(why);
+      }
+      if (now() - began > PATIENCE) {
+        me.silence(new NoMaster(`no leader answers, and master ${status.name} reports that ${why}`));
+      }
+      await pause(FOLLOWER_PAUSE, signal);
+      if (me.masters.at === at) {
+        me.masters.leave(at); // the client does not know the leader's address, but another address or route may lead there
+      }
+    }
+  }
 
   /**
    * Reports whether the cluster is known to have a feature level, for a field that can be left out. It asks first if the
@@ -45,10 +88,10 @@ export class Requests {
     return this.#level >= level;
   }
 
-  /** Reads the level once. It does not retry, because a report must not depend on the answer. */
+  /** Reads the level once. It does not retry, because a request for tasks must not depend on the answer. */
   async #refreshLevel(): Promise<void> {
     try {
-      await this.#readLevel({ patience: PATIENCE });
+      await this.#readStatus({ patience: PATIENCE });
     } catch (e) {
       // Without a master, the caller's own request fails too, and its retry asks again.
       if (!(e instanceof NoMaster)) {
@@ -58,10 +101,12 @@ export class Requests {
     this.#refresh = undefined;
   }
 
-  async #readLevel(options: { patience?: number } = {}): Promise<void> {
-    const status = await this.me.masters.get("/v1/cluster/status", { ...options, signal: this.signal });
-    this.#level = Math.max(this.#level, status.feature_level ?? 1);
+  /** Returns a master's status, and notes its feature level. */
+  async #readStatus(options: CallOptions = {}): Promise<Json> {
+    const status = await this.me.masters.get(STATUS_PATH, { signal: this.signal, ...options });
+    this.#level = Math.max(this.#level, status.feature_level ?? 0);
     this.#asked = now();
+    return status;
   }
 
   /** Returns the answer. For an error, it has `refused` and `permanent`. */
@@ -99,7 +144,7 @@ export class Requests {
       return readInput(me.masters, request, { signal });
     }
     if (this.#level < level && !(optional && now() < this.#asked + RECHECK)) {
-      await this.#readLevel();
+      await this.#readStatus();
     }
     return { level: this.#level };
   }

@@ -1,11 +1,9 @@
 /** The steps whose functions are running, which a heartbeat lists. */
 
 import { duration } from "../core/durations.js";
-import { STEP_DETAILS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
-import type { Requests } from "./requests.js";
 
 const MAX_OF_ATTEMPT = 16; // the leader keeps no more
 const MAX_LISTED = 1000; // fit into a request beside the progress
@@ -14,8 +12,6 @@ const MAX_LISTED = 1000; // fit into a request beside the progress
 export class RunningSteps {
   #leaderHasSome = false;
 
-  constructor(readonly requests: Requests) {}
-
   /** Returns the API's RunningSteps, if the heartbeat needs them. */
   report(attempts: readonly Attempt[]): Json | undefined {
     const time = now();
@@ -23,10 +19,6 @@ export class RunningSteps {
       [...runningSteps].slice(0, MAX_OF_ATTEMPT).map(([name, began]) => ({ assignment, name, began })),
     );
     if (running.length === 0 && !this.#leaderHasSome) {
-      return undefined;
-    }
-    // It does not wait for the level, because a late heartbeat could cost the session.
-    if (!this.requests.allowsNow(STEP_DETAILS)) {
       return undefined;
     }
     this.#leaderHasSome = true; // even if the response is lost

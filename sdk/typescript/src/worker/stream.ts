@@ -4,11 +4,12 @@ import { hostname } from "node:os";
 import { setImmediate } from "node:timers";
 
 import { NoMaster, Refused } from "../core/errors.js";
+import { SUPERVISION } from "../core/feature.js";
 import { after, now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { WebSocket } from "../transport/websocket.js";
 import type { Heart } from "./heart.js";
-import { type Identity, LEVELS } from "./identity.js";
+import type { Identity } from "./identity.js";
 import type { Intake } from "./intake.js";
 import type { Requests } from "./requests.js";
 import { type Ended, type Table, toBody } from "./table.js";
@@ -70,7 +71,7 @@ export class Stream {
 
   /** Attaches again if the cluster has reached a feature level that the attach has left out, or the keeper has ended the stream's use. */
   reattachIfOutdated(): void {
-    const isOutdated = (): boolean => this.heart.isOutdated(this.intake.epoch) || LEVELS.some((level) => level > this.me.level && this.requests.allowsNow(level));
+    const isOutdated = (): boolean => this.heart.isOutdated(this.intake.epoch) || (this.me.level < SUPERVISION && this.requests.allowsNow(SUPERVISION));
     if (this.#attached && isOutdated()) {
       this.#socket!.close();
     }
@@ -120,8 +121,9 @@ export class Stream {
     for (let failures = 0; !signal.aborted; failures++) {
       let why: unknown;
       try {
+        await this.requests.requireOldestLevel(signal);
         const socket = await this.#open(signal);
-        const announcement = socket && (await me.announcement((level) => this.requests.allows(level)));
+        const announcement = socket && me.announcement(await this.requests.allows(SUPERVISION));
         if (!socket || signal.aborted) {
           socket?.close();
           return this.#finish(signal.aborted);

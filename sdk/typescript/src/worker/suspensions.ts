@@ -18,7 +18,6 @@ import { HandlerReports } from "./handler-reports.js";
 import type { Identity } from "./identity.js";
 import type { Claim, KeptLimits } from "./kept-limits.js";
 import { KeptHandler } from "./kept.js";
-import { KeepTimes } from "./level5.js";
 import { parked, type Report } from "./report.js";
 
 /** @internal How suspensions reach the masters. */
@@ -49,10 +48,8 @@ export class Suspensions {
   readonly #firstWaits = new WeakMap<Attempt, number>();
   /** The kept handlers that have used a part of their time in earlier waits, and so are dropped before they settle. */
   readonly #earlyDrops = new ExpiringNotes<KeptHandler>((_task, handler) => handler.drop());
-  readonly #keepTimes = new KeepTimes((task) => this.#forget(task));
   readonly #reports: HandlerReports;
   readonly #checker = setInterval(() => this.#check(), 1000 * TIMES.check).unref();
-  #reporting = false; // whether the masters take reports
   #draining = false;
 
   constructor(
@@ -71,21 +68,19 @@ export class Suspensions {
   /** Keeps a waiting handler, drops it, or lets it hold its slot. */
   suspend(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
     const { task, assignment, isolate } = attempt;
-    this.#reporting ||= request.reporting;
     const ioTime = this.#expectedIoTime(attempt);
     const secondRun = ioTime !== undefined;
     const advice = seconds(assignment.keep) || 0;
     const claim = { bytes: request.bytes, isolated: isolate !== undefined, yieldsAt: now() + Math.max(advice, ioTime ?? 0) };
     const keepFor = Math.max(advice, this.#timeLeft(attempt, secondRun));
     const mayStay = request.mayStay && keepFor > 0 && !attempt.stopReason && !attempt.finished && !this.#draining;
-    const allowed = !assignment.no_keep || Boolean(assignment.resumes); // at level 5, a lapse sets no_keep too
-    const kept = mayStay && allowed && this.limits.admits(claim, secondRun);
+    const kept = mayStay && !assignment.no_keep && this.limits.admits(claim, secondRun);
     if (secondRun && mayStay && !kept) {
-      return this.#holdSlot(attempt, request, ioTime);
+      return this.#holdSlot(attempt, ioTime);
     }
     this.#delays.delete(task);
     const time = secondRun && kept ? TIMES.secondRun : Math.max(TIMES.firstRun, advice);
-    const fields = this.#describe(attempt, request, time, { kept });
+    const fields = handlerFields(time, { kept });
     if (!attempt.finished) {
       this.#unsettled.set(task, { fence: assignment.fence, secondRun, isolate }, time);
     }
@@ -111,26 +106,22 @@ export class Suspensions {
     }
   }
 
-  /** Ends the suspension of an assigned task. It returns the attempt of a resumed handler, or a report that needs none. */
-  assigned(attempt: Attempt): { resumed?: Attempt; report?: Report } | undefined {
+  /** Ends the suspension of an assigned task. It returns the attempt of a resumed handler. */
+  assigned(attempt: Attempt): Attempt | undefined {
     const { task, assignment } = attempt;
     if (attempt.number === 1 && !this.#kept.has(task)) {
       return undefined; // as for most plain tasks
     }
     const handler = this.#kept.get(task);
     const resumes = handler !== undefined && handler.attempt.assignment.fence === assignment.resumes && !handler.attempt.stopReason;
-    if (this.#postponed.get(task) !== undefined) {
-      this.#keepTimes.interrupt(task);
-    }
-    const suspend = this.#keepTimes.end(attempt, resumes);
-    if (suspend || !resumes) {
+    if (!resumes) {
       this.#forget(task);
-      return suspend && { report: parked(attempt, { suspend }) };
+      return undefined;
     }
     this.#unsettled.delete(task);
     handler.resume(assignment);
     this.me.events.emit("started", { attempt: handler.attempt });
-    return { resumed: handler.attempt };
+    return handler.attempt;
   }
 
   /** Notes that an attempt has freed its slot. */
@@ -159,7 +150,6 @@ export class Suspensions {
     }
     this.#unsettled.clear();
     this.#delays.clear();
-    this.#keepTimes.clear();
     await this.#reports.close(patience);
   }
 
@@ -188,14 +178,6 @@ export class Suspensions {
     return (secondRun ? TIMES.secondRun : TIMES.firstRun) - (time - firstWait);
   }
 
-  /** Returns the fields of a suspension that gives its handler so many seconds. */
-  #describe(attempt: Attempt, { changes }: SuspendRequest, time: number, handler: Json): Json {
-    if (!this.#reporting) {
-      return this.#keepTimes.begin(attempt, changes.start, time === TIMES.secondRun);
-    }
-    return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };
-  }
-
   #keep(attempt: Attempt, suspend: Json, claim: Claim, secondRun: boolean): Promise<SuspendAnswer> {
     const { task, assignment } = attempt;
     this.#kept.get(task)?.drop();
@@ -209,7 +191,7 @@ export class Suspensions {
           this.#earlyDrops.delete(task);
           this.limits.remove(handler);
           if (needed && answer.dropped) {
-            this.#report(task, assignment.fence, { dropped: true });
+            this.#reports.add(task, assignment.fence, { dropped: true });
           }
           resolve({ ...answer, outOfTime: secondRun && attempt.finished });
         },
@@ -224,14 +206,14 @@ export class Suspensions {
     });
   }
 
-  #holdSlot(attempt: Attempt, request: SuspendRequest, ioTime: number): SuspendAnswer {
+  #holdSlot(attempt: Attempt, ioTime: number): SuspendAnswer {
     if (this.limits.freeHolds > 0) {
       this.limits.slotHolders.add(attempt);
       return { hold: ioTime };
     }
     this.#rememberDelay(attempt.task, 0);
     this.#postponed.set(attempt.task, attempt.assignment.fence, TIMES.secondRun + TIMES.grace);
-    return { dropped: this.#describe(attempt, request, TIMES.secondRun, { cut_off: true }) };
+    return { dropped: handlerFields(TIMES.secondRun, { cut_off: true }) };
   }
 
   #replayPostponed(count: number): void {
@@ -250,7 +232,7 @@ export class Suspensions {
       this.late({ task, fence, delay: 0 }); // the handler's I/O has ended with its thread or process
       return;
     }
-    this.#report(task, fence, { settled: true });
+    this.#reports.add(task, fence, { settled: true });
     this.#kept.get(task)?.drop(); // what it has fetched outside steps, such as a token, may expire during a longer wait
   }
 
@@ -271,7 +253,7 @@ export class Suspensions {
   }
 
   #check(): void {
-    if (this.#reporting && this.#kept.size > 0) {
+    if (this.#kept.size > 0) {
       this.#reports.check(this.#kept.keys());
     }
     this.#replayPostponed(this.limits.freeHolds); // the last ones may have gone to other workers
@@ -279,24 +261,17 @@ export class Suspensions {
 
   /** Wakes a task whose handler was dropped. */
   #replay(task: number, fence: string): void {
-    const level5Fence = this.#keepTimes.interrupt(task);
-    if (level5Fence) {
-      void this.#resume(task, level5Fence);
-    } else {
-      this.#report(task, fence, { cut_off: true, resume: true });
-    }
+    this.#reports.add(task, fence, { cut_off: true, resume: true });
   }
 
   /** Wakes a task, and reports whether an assignment will follow. */
   async #resume(task: number, fence: string): Promise<boolean> {
-    this.#keepTimes.interrupt(task);
     const answer = await this.sender.record({ ask: "waits", task, fence, resume: true });
     return JSON.parse(answer).outcome === "STEP_RECORDED";
   }
+}
 
-  #report(task: number, fence: string, news: Json): void {
-    if (this.#reporting) {
-      this.#reports.add(task, fence, news);
-    }
-  }
+/** Returns the fields of a suspension that gives its handler so many seconds. */
+function handlerFields(time: number, handler: Json): Json {
+  return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };
 }

@@ -213,5 +213,5 @@ export class Table {
 
 /** Returns about how many bytes of a request a report takes. */
 export function sizeOf(body: Json): number {
-  return body.result?.length ?? (body.error || body.park || body.suspend || body.restart || body.detail ? Buffer.byteLength(JSON.stringify(body)) : 0);
+  return body.result?.length ?? (body.error || body.suspend || body.restart || body.detail ? Buffer.byteLength(JSON.stringify(body)) : 0);
 }

@@ -10,12 +10,11 @@ import { pause } from "../core/pause.js";
 import { absent, isLarge } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
-import { type Blob, blobStatus, download, stepBlobs, toBlob, unbundle, upload } from "../transport/blobs.js";
+import { type Blob, download, stepBlobs, toBlob, unbundle, upload } from "../transport/blobs.js";
 import { REJECTED } from "../workflow/session.js";
 import type { Identity } from "./identity.js";
 import type { Recorder } from "./recorder.js";
 import { failed, released, type Report } from "./report.js";
-import { ResultLimit } from "./result-limit.js";
 import type { Table } from "./table.js";
 
 const PATIENCE = 3; // seconds without a master, after which a transfer checks whether its attempt is over
@@ -31,14 +30,12 @@ export class Transfers {
   readonly #options = { patience: PATIENCE, signal: this.#closed.signal };
   /** By fence: the answer to the latest step that had to wait for an upload. */
   readonly #uploading = new Map<string, Promise<string>>();
-  readonly #resultLimit: ResultLimit;
 
   constructor(
     readonly me: Identity,
     readonly table: Table,
     readonly recorder: Recorder,
   ) {
-    this.#resultLimit = new ResultLimit(me);
   }
 
   close(): void {
@@ -107,10 +104,7 @@ export class Transfers {
 
   async #report(attempt: Attempt, report: Report): Promise<Report> {
     try {
-      const body = await this.#shrink(report.body);
-      const unchecked = body.result && !(await this.#retry(body, () => blobStatus(this.me.masters, this.#options)));
-      const tooLarge = unchecked && (await this.#resultLimit.check(body.task, body.result));
-      return tooLarge ? failed(attempt, tooLarge, { permanent: true }) : { to: report.to, body };
+      return { to: report.to, body: await this.#shrink(report.body) };
     } catch (e) {
       attempt.kept?.drop();
       return failure(attempt, e, "upload a large value", e instanceof Permanent);

@@ -17,7 +17,6 @@ const REQUEST = 512 << 10; // bytes of output; with one more chunk and in base64
 const ALL_WINDOWS = 64 << 20; // bytes, of all slots together
 const PATIENCE = 10; // seconds for which a report waits for output that need not be complete
 const PAUSE = 0.25; // seconds after a request that has failed
-const RECHECK = 60; // seconds after which masters that lacked WriteOutput are tried again
 
 type Batch = [attempt: Attempt, pieces: Piece[]][];
 
@@ -29,7 +28,6 @@ export class Uploader {
   readonly #closed = new AbortController();
   readonly #wake = new Bell();
   readonly #reports = new Map<Attempt, { report: Report; since: number }>();
-  #oldUntil = 0;
   #refusal = ""; // that was logged
 
   constructor(
@@ -108,7 +106,8 @@ export class Uploader {
   async #send(batch: Batch): Promise<boolean> {
     let answer: Json;
     try {
-      answer = await this.#ask(batch.flatMap(([attempt, pieces]) => pieces.map((piece) => toChunk(attempt, piece))));
+      const output = batch.flatMap(([attempt, pieces]) => pieces.map((piece) => toChunk(attempt, piece)));
+      answer = await this.me.ask("output", { output }, { signal: this.#closed.signal });
     } catch (e) {
       this.#failed(batch, e);
       return false;
@@ -138,24 +137,6 @@ export class Uploader {
       this.me.silence(error);
     }
     batch.forEach(([{ output }, pieces]) => output!.putBack(pieces));
-  }
-
-  async #ask(output: Json[]): Promise<Json> {
-    const { signal } = this.#closed;
-    if (now() >= this.#oldUntil) {
-      try {
-        return await this.me.ask("output", { output }, { signal });
-      } catch (e) {
-        if (this.complete || !(e instanceof Refused) || ![404, 405, 501].includes(e.status) || e.reason === "NO_SESSION") {
-          throw e;
-        }
-        this.#oldUntil = now() + RECHECK;
-      }
-    }
-    // Masters of earlier versions take output in heartbeats, and store none.
-    const answer = await this.me.ask("heartbeat", { held: this.table.held(), output }, { signal });
-    this.table.abort(answer.aborts);
-    return { ...answer, limits: output.map(({ fence }) => ({ fence })) };
   }
 
   #releaseReports(failing: boolean): void {

@@ -44,8 +44,8 @@ export interface WorkerOptions<Time extends Duration = number> {
   maxKept?: number;
   /** The total size of their payloads, histories and buffered output; default 64 MiB. The oldest are dropped first. */
   maxKeptBytes?: number;
-  /** Queues with their weights; default: those that its tasks are submitted to. */
-  queues?: Readonly<Record<string, number>>;
+  /** Queues with their weights, or a list of names; default: those that its tasks are submitted to. */
+  queues?: Readonly<Record<string, number>> | readonly string[];
   /** The worker's name; default: the host's with a random part. */
   id?: string;
   /**
@@ -394,11 +394,9 @@ export class Worker {
       link.table.finish(attempt, released(attempt));
       return;
     }
-    const continued = link.suspensions.assigned(attempt);
-    if (continued?.resumed) {
-      link.table.replace(continued.resumed);
-    } else if (continued?.report) {
-      link.table.finish(attempt, continued.report);
+    const resumed = link.suspensions.assigned(attempt);
+    if (resumed) {
+      link.table.replace(resumed);
     } else if (attempt.assignment.resumes) {
       link.table.finish(attempt, released(attempt)); // the next assignment has the whole history
     } else if (task) {
@@ -406,7 +404,7 @@ export class Worker {
       running.then((report) => report && this.#finish(link, attempt, report)).catch(link.crash);
     } else {
       const why = `worker ${this.id} has no handler for kind "${attempt.kind}"`;
-      this.#finish(link, attempt, released(attempt, "CANNOT_RUN", why)); // masters of earlier versions do not know
+      this.#finish(link, attempt, released(attempt, "CANNOT_RUN", why));
     }
   }
 
@@ -448,7 +446,6 @@ hintAtMethods(Worker, {
   resume: "a new Worker, or client().queues.resume(name)",
 });
 
-/** JavaScript may give a list of names. The type cannot allow that: released programs may read the option. */
 function weights(queues: Readonly<Record<string, number>> | readonly string[]): Readonly<Record<string, number>> {
   if (typeof queues !== "object") {
     throw new TypeError(`queues: got ${is.show(queues)}, want ${WORKER.queues.want}`);

@@ -9,9 +9,6 @@ import { HistorySize } from "./size.js";
 
 export const SIGNAL = "STEP_SIGNAL";
 export const MAX_NAME = 128; // bytes
-// Bytes. Unless the masters bundle results, a long history keeps only small results inline.
-const LONG_HISTORY = 1 << 20;
-const SMALL_RESULT = 1 << 10;
 
 /** The result of the failed try after which a step gave up. All SDKs write it alike. */
 export const FINAL = Buffer.from('{"final":true}').toString("base64");
@@ -54,9 +51,8 @@ export function keyOf(step: Json): string {
  * Reports whether an assignment shows a manual retry, and has a wait that has ended. A retry drops steps but keeps the
  * signals that followed them, and the sleeps that followed a failure. Unchanged code reaches those late, or never.
  */
-export function mayHaveRetryGaps({ retried, attempt, steps = [] }: Json): boolean {
-  // Earlier masters do not set `retried`, but a retry counts attempts from 1 again.
-  return (retried || attempt === 1) && steps.some(({ since }: Json) => since !== undefined);
+export function mayHaveRetryGaps({ retried, steps = [] }: Json): boolean {
+  return Boolean(retried) && steps.some(({ since }: Json) => since !== undefined);
 }
 
 /** Returns for each name how many signals a handler is known to have received. Only an answer or a later wait reveals that of an early one. */
@@ -153,9 +149,8 @@ export class History {
   }
 
   /** Counts the bytes of a new step, and returns it. An empty `result_blob` has the worker upload the result. */
-  weigh(step: Json, mastersBundle: boolean): Json {
-    const crowded = this.size.inline > LONG_HISTORY && !mastersBundle;
-    if (decodedSize(step.result) > (crowded ? SMALL_RESULT : DEFAULT_SIZE)) {
+  weigh(step: Json): Json {
+    if (decodedSize(step.result) > DEFAULT_SIZE) {
       step = { ...step, result_blob: "" };
     }
     this.recordedBytes += memoryOf(step);

@@ -66,7 +66,6 @@ export class Input<Payload = unknown, Result = unknown> {
 
 /** @internal Returns a page of the task's inputs, or of some of its children. */
 export async function listInputs(session: Session, token: string, children: string[] = []): Promise<{ records: Json[]; next: string }> {
-  await session.need("reading a task's inputs");
   const { inputs = [], next_page_token = "" } = await session.ask({ ask: "inputs", children, token });
   return { records: inputs, next: next_page_token };
 }

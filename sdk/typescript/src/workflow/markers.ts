@@ -68,10 +68,8 @@ export class Markers {
       await session.reserve(name, 1);
       await this.record({ name: this.fresh("STEP_RUN", name, "started"), result: "", content_type: "" });
     };
-    if (failures > this.#followed && (await session.has())) {
-      while (failures > this.#followed) {
-        await (this.#marking ??= mark().finally(() => (this.#marking = undefined)));
-      }
+    while (failures > this.#followed) {
+      await (this.#marking ??= mark().finally(() => (this.#marking = undefined)));
     }
   }
 

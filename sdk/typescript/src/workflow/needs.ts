@@ -16,8 +16,6 @@ export interface SuspendRequest {
   bytes: number;
   /** Whether the handler may be kept, or hold its slot. */
   mayStay: boolean;
-  /** Whether the masters take reports on handlers. */
-  reporting: boolean;
 }
 
 /** The worker's answer has `assignment`, `dropped` or `hold`. */

@@ -2,7 +2,6 @@
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped } from "../core/errors.js";
-import { VALUES, VERDICTS } from "../core/feature.js";
 import { decodedSize, isLarge, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Admission } from "./admission.js";
@@ -212,16 +211,15 @@ export class Publisher {
   }
 
   async #recordReply(signal: Json, outcome: Json): Promise<void> {
-    const { session, admission } = this.flow;
+    const { admission } = this.flow;
     // A replay skips a reply inside a step, and so could not repeat it. Nor could it repeat the cleanup of a cancelled task.
-    const binding = !runningStep() && admission.unrecorded.blocking() === undefined && (await session.has(VERDICTS, true));
+    const binding = !runningStep() && admission.unrecorded.blocking() === undefined;
     await this.#record({ name: signal.name, answers: signal.request_id, ...outcome, ...(binding && { binding }) });
   }
 
   async #record(message: Json): Promise<void> {
     const { session, replay } = this.flow;
     const { attempt } = session;
-    await session.need("publish", VALUES);
     if (replay.over) {
       throw new Stopped(attempt.stopping ?? "lost");
     }

@@ -169,7 +169,7 @@ export class Replay {
     const { began, deadline } = this.session.attempt;
     this.#codeChanged = this.stalled(Math.min(TIMES.stall, (deadline - began) / 2));
     if (this.#codeChanged) {
-      this.session.ask({ ask: "watch", replays: true }).catch(() => undefined); // so that others need not wait as long
+      this.session.ask({ ask: "watch" }).catch(() => undefined); // so that others need not wait as long
     }
     return this.#codeChanged;
   }

@@ -1,6 +1,5 @@
 /** Checking that a restart loses no work, and repeats none. Its input is fixed, so no other branch is waited for. */
 
-import { VERDICTS } from "../core/feature.js";
 import type { Json } from "../core/values.js";
 import { countReceived, type History, isSignal, keyOf } from "./history.js";
 import { cutOffError, describeAbandoned, type Disagreement, owedDisagreement, restartDisagreement, signalDisagreement } from "./outcomes.js";
@@ -21,7 +20,7 @@ export async function checkRestart(session: Session, replay: Replay, cutOff: Jso
   if (finding) {
     await session.disagree(finding.error, finding.isBinding);
   }
-  if (cutOff && (await replay.preparing(session.has(VERDICTS, true)))) {
+  if (cutOff) {
     session.fail(cutOffError(cutOff));
     return never();
   }

@@ -1,7 +1,7 @@
 /** What a workflow asks of the masters, and the limits that it checks beforehand. */
 
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
-import { lacks, LONG_HISTORIES, WORKFLOWS } from "../core/feature.js";
+import { lacks, OLDEST_LEVEL } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
@@ -43,7 +43,6 @@ export class Session {
   #flushing: Promise<void> | undefined;
   #sagaSteps: SagaSteps | undefined;
   #announcing: Promise<void> | undefined;
-  #sendsAhead = true;
   #warnedOfDisagreement = false;
 
   constructor(readonly attempt: Owner) {
@@ -113,20 +112,21 @@ export class Session {
   }
 
   /** Reports whether the cluster is known to have a feature level, without a request. */
-  knows(level = WORKFLOWS): boolean {
-    return (levels.get(this.attempt.host) ?? 0) >= level;
+  knows(level: number): boolean {
+    return (levels.get(this.attempt.host) ?? OLDEST_LEVEL) >= level;
   }
 
   /** Reports whether the cluster has a feature level. For an `optional` feature, a recent answer is enough. */
-  async has(level = WORKFLOWS, optional = false): Promise<boolean> {
+  async has(level: number, optional = false): Promise<boolean> {
     if (!this.knows(level)) {
-      levels.set(this.attempt.host, (await this.ask({ ask: "level", level, optional })).level);
+      const answer = await this.ask({ ask: "level", level, optional });
+      levels.set(this.attempt.host, Math.max(answer.level, OLDEST_LEVEL));
     }
     return this.knows(level);
   }
 
   /** Fails permanently if the cluster lacks a feature. */
-  async need(feature: string, level = WORKFLOWS): Promise<void> {
+  async need(feature: string, level = OLDEST_LEVEL): Promise<void> {
     if (!(await this.has(level))) {
       throw new Permanent(lacks(feature, level));
     }
@@ -137,20 +137,14 @@ export class Session {
     if (seconds > 100 * YEAR) {
       throw new Permanent(`wait "${name}" lasts ${Math.round(seconds / 86400)} days, want at most 100 years`);
     }
-    if (seconds > YEAR) {
-      await this.need("a wait of more than a year");
-    }
   }
 
   /** Makes room for more steps or waits, before any of them has an effect. */
   async reserve(name: string, count: number): Promise<void> {
     const { history } = this;
-    if (count > 0 && !this.compensating && history.size.exceeded(history.count + count, 0)) {
-      await this.has(LONG_HISTORIES, true);
-      const limit = history.size.exceeded(history.count + count, levels.get(this.attempt.host)!);
-      if (limit) {
-        throw new Permanent(`step "${name}" was not started: a task can have ${limit}; continue with a restart`);
-      }
+    const limit = count > 0 && !this.compensating && history.size.exceeded(history.count + count);
+    if (limit) {
+      throw new Permanent(`step "${name}" was not started: a task can have ${limit}; continue with a restart`);
     }
     history.count += count;
   }
@@ -199,7 +193,7 @@ export class Session {
     }
   }
 
-  /** Starts waits while the attempt continues, if the feature level allows it. */
+  /** Starts waits while the attempt continues. */
   flush(): Promise<void> | undefined {
     if (this.history.starts.size > 0) {
       this.#flushing ??= this.#flush().finally(() => (this.#flushing = undefined));
@@ -209,7 +203,7 @@ export class Session {
 
   async #flush(): Promise<void> {
     const { starts, open } = this.history;
-    while ((await this.has()) && starts.size > 0) {
+    while (starts.size > 0) {
       if (this.history.lacksSagaWait) {
         starts.set(keyOf(SAGA_WAIT), SAGA_WAIT); // a child task may have an effect that the saga has to undo
       }
@@ -236,8 +230,8 @@ export class Session {
   /** Returns a request that has to end before a suspension, if there is one: a report has room for few waits. */
   sendAhead(): Promise<unknown> | undefined {
     const { starts } = this.history;
-    const tooMany = this.#sendsAhead && fitting(starts, MAX_REPORTED_BYTES).length < starts.size;
-    return tooMany ? this.flush()!.then(() => (this.#sendsAhead = this.knows())) : this.#flushing;
+    const tooMany = fitting(starts, MAX_REPORTED_BYTES).length < starts.size;
+    return tooMany ? this.flush() : this.#flushing;
   }
 }
 

@@ -1,10 +1,8 @@
 /** The size of a history, and its limits. */
 
-import { BLOBS, LONG_HISTORIES, WORKFLOWS } from "../core/feature.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 
-const BASIC_LIMITS = { steps: 1000, bytes: 1 << 20 }; // below WORKFLOWS
 export const LIMITS = { steps: 20_000, bytes: 2 << 20 };
 export const MAX_RESULT_BYTES = 64 << 20; // of all steps
 const REFERENCE = 73; // bytes of the longest reference of a blob
@@ -43,23 +41,14 @@ export class HistorySize {
     }
   }
 
-  /** Returns the limit that keeps a history of `count` steps from growing at a feature level, if there is one. */
-  exceeded(count: number, level: number): string | undefined {
-    const most = level >= WORKFLOWS ? LIMITS : BASIC_LIMITS;
-    let size = this.inline;
-    let results = this.blobs;
-    let what = "results";
-    if (level < BLOBS) {
-      size += this.blobs; // the worker has sent them inline
-    } else if (level >= LONG_HISTORIES) {
-      count -= this.earlySignals;
-      size -= this.earlyBytes + this.results;
-      results += Math.max(this.results - most.bytes, 0); // that much has always fitted beside the blobs
-      what = "names, errors and signals";
-    }
+  /** Returns the limit that keeps a history of `count` steps from growing, if there is one. */
+  exceeded(count: number): string | undefined {
+    const steps = count - this.earlySignals;
+    const size = this.inline - this.earlyBytes - this.results;
+    const results = this.blobs + Math.max(this.results - LIMITS.bytes, 0); // that much has always fitted beside the blobs
     if (results >= MAX_RESULT_BYTES) {
       return `${MAX_RESULT_BYTES >> 20} MiB of results`;
     }
-    return count > most.steps || size >= most.bytes ? `${most.steps} steps and ${most.bytes >> 20} MiB of ${what}` : undefined;
+    return steps > LIMITS.steps || size >= LIMITS.bytes ? `${LIMITS.steps} steps and ${LIMITS.bytes >> 20} MiB of names, errors and signals` : undefined;
   }
 }

@@ -5,7 +5,6 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
 import { intentionIn, permanentIn } from "../core/intentions.js";
-import { LONG_HISTORIES } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
@@ -191,9 +190,9 @@ export class Step {
   }
 
   /** Returns why the task has to be suspended for a moment before a try, if it has to. */
-  async #reasonToCatchUp(): Promise<string | undefined> {
+  #reasonToCatchUp(): string | undefined {
     const { flow } = this;
-    const { session, replay } = flow;
+    const { replay } = flow;
     if (this.#nested || !flow.attempt.running) {
       return undefined;
     }
@@ -201,7 +200,7 @@ export class Step {
       return "after cancelling"; // the child must not run on beside a step that undoes its work
     }
     const mayHaveLost = !this.compensation && flow.stale && replay.onlyWaiting;
-    return mayHaveLost && (await replay.preparing(session.has())) ? "checking waits" : undefined;
+    return mayHaveLost ? "checking waits" : undefined;
   }
 
   /** Makes a try, and further ones if the handler lives until their backoff ends. */
@@ -222,7 +221,7 @@ export class Step {
         await admission.admit(`step "${this.name}"`, this.promise, this.name);
         await this.#wanted();
       }
-      const reason = this.#isOwedToSaga ? undefined : await this.#reasonToCatchUp();
+      const reason = this.#isOwedToSaga ? undefined : this.#reasonToCatchUp();
       if (!reason) {
         break;
       }
@@ -294,9 +293,6 @@ export class Step {
   async #try(index: number, earlier: number): Promise<{ step: Json; turn: Promise<void>; error?: unknown } | undefined> {
     const { flow, name, policy } = this;
     const { session } = flow;
-    if (policy) {
-      await session.need("a step's retry policy");
-    }
     await session.reserve(name, 1);
     if (session.history.failures > 0) {
       await flow.markers.start(name);
@@ -360,7 +356,7 @@ export class Step {
       if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
         const frontier = this.#nested || this.compensation ? undefined : new Frontier(session, flow.replay.signals);
-        if (returned || !frontier || !(await this.#recordsError(e, frontier))) {
+        if (returned || !frontier || !this.#recordsError(e, frontier)) {
           this.#leaveUnrecorded(step, e, frontier);
           throw e;
         }
@@ -380,10 +376,10 @@ export class Step {
    * Reports whether the error of a step without a policy is recorded. A replay can make an equal Permanent, but no instance
    * of another class. If the history goes further, the record would follow the results that have depended on it.
    */
-  async #recordsError(error: unknown, frontier: Frontier): Promise<boolean> {
+  #recordsError(error: unknown, frontier: Frontier): boolean {
     const { session } = this.flow;
     const isPlain = error instanceof Permanent && error.name === "Permanent";
-    return isPlain && frontier.isEmpty && !this.#wasContinued && !session.attempt.stopping && session.has();
+    return isPlain && frontier.isEmpty && !this.#wasContinued && !session.attempt.stopping;
   }
 
   /** Whether an earlier SDK has recorded that the handler continued from this step's error. */
@@ -518,7 +514,7 @@ export async function record(flow: Workflow, step: Json, endDeferral?: () => voi
   replay.unconfirmed.add(position);
   try {
     const sealed = step.error ? step : (attempt.sealer?.seal(step) ?? step);
-    const outcome = await attempt.request(history.weigh(sealed, session.knows(LONG_HISTORIES)));
+    const outcome = await attempt.request(history.weigh(sealed));
     if (session.sagaSteps.mayBeCancellation(outcome)) {
       if (runningStep()) {
         return { turn: replay.turn(position) }; // the step around this one has to run to its end

@@ -6,12 +6,10 @@
  */
 
 import { Permanent } from "../core/errors.js";
-import { HANDLER_REPORTS, KEPT_HANDLERS } from "../core/feature.js";
 import { now, onAbort } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { keyOf, SAGA_WAIT } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
-import * as level4 from "./level4.js";
 import type { Run, SuspendAnswer, SuspendRequest } from "./needs.js";
 import type { Session } from "./session.js";
 import type { Match, Signals } from "./signals.js";
@@ -46,7 +44,6 @@ export class Suspender {
   /** Whether the handler must not be kept. */
   mustReplay = false;
   readonly #blocked = new Map<Durable<any>, Blocked>();
-  #levelChecked = false; // in this attempt
   #waitingSince = 0;
   #hold: number | undefined; // see SuspendAnswer
   #resuming = false;
@@ -108,11 +105,6 @@ export class Suspender {
     const sending = session.sendAhead();
     if (sending) {
       replay.preparing(sending).catch((e) => running.fail(e));
-    } else if (!this.#levelChecked && !session.knows(HANDLER_REPORTS)) {
-      this.#levelChecked = true;
-      void replay.preparing(session.has(HANDLER_REPORTS, true).catch(() => false));
-    } else if (!session.knows(KEPT_HANDLERS)) {
-      return this.#suspendAtLevel4(running, first.name, matches);
     } else if (this.#holdsSlot(running)) {
       return false;
     } else {
@@ -188,23 +180,6 @@ export class Suspender {
     return { start: [...starts.values(), ...start], cancel: [...cancels, ...cancel] };
   }
 
-  #suspendAtLevel4(running: Run, name: string, matches: Match[]): boolean {
-    if (level4.wouldCutOff(running, [...this.#blocked.values()].map(({ parks }) => parks[0]!))) {
-      if (!this.replay.stalled(TIMES.stall)) {
-        return false;
-      }
-      this.#warnOfCutOff(running);
-    }
-    const racing = [...this.#blocked.keys(), ...matches.map(({ wait }) => wait.promise)].some((promise) => promise.racing);
-    this.replay.over = true;
-    this.#spareSteps(running);
-    level4.suspension(this.session, running, this.#changes(matches), racing).then(
-      (failure) => running.suspend(name, failure),
-      (e) => running.fail(e),
-    );
-    return true;
-  }
-
   async #askWorker(running: Run, name: string, matches: Match[]): Promise<void> {
     const { session, replay } = this;
     const { history } = session;
@@ -212,7 +187,6 @@ export class Suspender {
       changes: this.#changes(matches),
       bytes: history.loadedBytes + history.recordedBytes,
       mayStay: !this.mustReplay && this.#hold === undefined,
-      reporting: session.knows(HANDLER_REPORTS),
     };
     const cancels = history.cancels.splice(0);
     const started = request.changes.start.filter((park) => !history.open.has(keyOf(park)));
@@ -233,7 +207,6 @@ export class Suspender {
     this.#resuming = false;
     this.#hold = hold;
     if (assignment) {
-      this.#levelChecked = false;
       session.resume(assignment);
     } else {
       started.forEach((park) => history.open.delete(keyOf(park)));

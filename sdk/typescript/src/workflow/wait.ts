@@ -100,11 +100,6 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     return this.#followers.some((next) => (#followers in next ? next.outdone : next.any && next.decided));
   }
 
-  /** Whether it is in an undecided race with another durable wait. */
-  get racing(): boolean {
-    return this.#followers.some((next) => (#followers in next ? next.racing : next.members > 1 && !isOver(next)));
-  }
-
   /** Whether another promise was resolved with it, as a limiter does. */
   get forwarded(): boolean {
     return this.#followers.some((next) => !(#followers in next) && !next.combined && next.members === 1);

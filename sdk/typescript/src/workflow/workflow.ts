@@ -4,7 +4,6 @@ import { nextTick } from "node:process";
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotDecrypt, NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
-import { HANDLER_REPORTS, KEPT_HANDLERS, VALUES } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
 import { decodedSize, SEALED } from "../core/sizes.js";
@@ -79,7 +78,7 @@ export interface ChildOptions {
   inherit?: boolean | undefined;
   /**
    * When the caller finishes or cancels the call, a child that has started gets a signal of this name instead of being
-   * cancelled, so that it can compensate. Needs feature level 5.
+   * cancelled, so that it can compensate.
    */
   cancelSignal?: string | undefined;
 }
@@ -231,8 +230,7 @@ export class Workflow {
         return never();
       }
     }
-    const checked = Promise.all([session.checkWait(name, seconds ?? 0), isRequest && session.need("nextRequest", VALUES)]);
-    replay.preparing(checked).catch((e) => (promise.cancel(), promise.fail(e)));
+    replay.preparing(session.checkWait(name, seconds ?? 0)).catch((e) => (promise.cancel(), promise.fail(e)));
     const [step, skipped] = await new Promise<[Json, Json[]]>((resolve) => {
       const deliver = (...delivered: [Json, Json[]]): void => resolve(delivered);
       replay.signals.add({ name, timeout: seconds, promise, made, takesUndecodable: isRequest, decode: decodeOnce, deliver });
@@ -258,21 +256,18 @@ export class Workflow {
   mayFinish(name: string): Durable<any> {
     return this.#sideOperation(async () => {
       this.#check(SIGNAL, name);
-      await this.replay.preparing(this.session.need("mayFinish", KEPT_HANDLERS));
       return this.replay.signals.mayFinish(name);
     });
   }
 
   /** Has the completion say how far the handler has read its signals, and warns of the rest. */
-  async reportSignals(): Promise<void> {
+  reportSignals(): void {
     const { attempt, session } = this;
     const { signals, dropped } = this.replay.signals.summary(attempt.assignment);
     if (dropped.length > 0) {
       session.warn(`the handler has returned without receiving the signals ${JSON.stringify(dropped)}`);
     }
-    if (await session.has(KEPT_HANDLERS, true).catch(() => false)) {
-      attempt.signals = signals;
-    }
+    attempt.signals = signals;
   }
 
   /**
@@ -350,8 +345,7 @@ export class Workflow {
 
   callTask(name: string, call: Call<unknown>, { inherit = true, cancelSignal }: ChildOptions): Durable<any> {
     return this.#work("child task", name, async (promise) => {
-      const level = inherit ? undefined : "a call without inheritance";
-      const [done] = await this.#call(promise, name, [[name, call]], { no_inherit: !inherit || undefined, cancel_signal: cancelSignal }, level);
+      const [done] = await this.#call(promise, name, [[name, call]], { no_inherit: !inherit || undefined, cancel_signal: cancelSignal });
       return this.#called(done!, call);
     });
   }
@@ -363,13 +357,13 @@ export class Workflow {
         throw new Permanent(`the limit of fan-out "${name}" is ${limit}, want a whole number`);
       }
       const options = { group: name, limit: Math.min(limit, calls.length), no_inherit: !inherit || undefined, cancel_signal: cancelSignal };
-      const steps = await this.#call(promise, name, calls.map((call, i) => [fanOutName(name, i), call]), options, "a fan-out");
+      const steps = await this.#call(promise, name, calls.map((call, i) => [fanOutName(name, i), call]), options);
       const result = (done: Json, i: number): unknown => this.#called(done, calls[i]!);
       return settled ? Promise.allSettled(steps.map(async (done, i) => result(done, i))) : steps.map(result);
     });
   }
 
-  async #call(promise: Durable<any>, name: string, calls: [string, Call<unknown>][], options: Json, feature?: string): Promise<Json[]> {
+  async #call(promise: Durable<any>, name: string, calls: [string, Call<unknown>][], options: Json): Promise<Json[]> {
     const { session, replay } = this;
     const { sealer } = this.attempt;
     const digests = calls.map(([each, call]) => {
@@ -388,8 +382,6 @@ export class Workflow {
       this.#digests.check(each, input_digest, call);
       return { kind: "STEP_CALL", name: each, ...(session.history.has(key) ? {} : { call: this.attempt.callSpec(call), input_digest, ...options }) };
     });
-    const checked = options.cancel_signal ? session.need("cancelSignal", KEPT_HANDLERS) : feature ? session.need(feature) : undefined;
-    const prepared = session.knows(HANDLER_REPORTS) ? checked : Promise.resolve(checked).then(() => this.#omitUnknownDigests(parks));
     if (this.#newCalls.size === 0) {
       queueMicrotask(() => nextTick(() => this.#newCalls.clear()));
     }
@@ -397,7 +389,7 @@ export class Workflow {
     this.#openCalls.set(promise, () => parks.filter((park) => !session.history.positions.has(keyOf(park))));
     let steps: Json[];
     try {
-      steps = await this.wait(promise, name, parks, prepared);
+      steps = await this.wait(promise, name, parks);
     } finally {
       this.#openCalls.delete(promise);
     }
@@ -411,14 +403,6 @@ export class Workflow {
       session.history.loadedBytes += done.result_blob ? decodedSize(done.result) : 0;
     }
     return steps;
-  }
-
-  /** Removes the digests of calls if the masters would reject that field. */
-  async #omitUnknownDigests(parks: Json[]): Promise<void> {
-    const known = await this.session.has(HANDLER_REPORTS, true).catch(() => false);
-    if (!known) {
-      parks.forEach((park) => delete park.input_digest);
-    }
   }
 
   /** Returns the result of a child task, or throws why it has none. */
@@ -576,10 +560,6 @@ export class Workflow {
       const cutOff = session.requests.cutOff();
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
       this.sagas.closing = true;
-      await replay.preparing(session.need("a restart")).catch((e: unknown) => {
-        this.sagas.closing = false;
-        throw e;
-      });
       const forgotten = this.checkOpenCalls("restarted") ?? (cutOff ? undefined : this.checkFloatingSteps("restarted"));
       if (forgotten) {
         session.fail(forgotten);

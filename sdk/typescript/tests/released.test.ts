@@ -1,0 +1,65 @@
+/** This SDK with the real masters of releases: the previous one works, and an older one is rejected. */
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdtempSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+
+import { Client, task, Worker } from "taskraft";
+import { endProcess, startMaster } from "../dist/testing.js";
+import { MASTER, REPOSITORY } from "./places.js";
+
+const PORTS = [MASTER, MASTER + 1, MASTER + 2];
+const [GRPC, RAFT, HTTP] = PORTS.map((port) => `127.0.0.1:${port}`);
+
+function build(commit: string): string {
+  const binary = `${REPOSITORY}bin/taskraft-${commit}`;
+  execFileSync(`${REPOSITORY}scripts/released.sh`, [binary, commit]);
+  return binary;
+}
+
+const LEVEL_6 = build("5ea68c9");
+const LEVEL_7 = build("7b74943");
+const skip = existsSync(LEVEL_6) && existsSync(LEVEL_7) ? false : "this clone lacks the release";
+
+const trip = task("trip", async (size: number, { saga, sleep, step }) => {
+  const booking = await saga(() => step("book", () => "x".repeat(size)));
+  await sleep("nap", 0.05);
+  return booking.length;
+});
+
+/** Starts a master on a data directory, and returns a function that stops it. */
+async function start(t: TestContext, binary: string, directory: string): Promise<() => Promise<void>> {
+  const flags = ["--name", "n1", "--data-dir", join(directory, "n1"), "--peers", `n1=${RAFT}`, "--grpc-addr", GRPC!, "--raft-addr", RAFT!, "--http-addr", HTTP!];
+  const master = await startMaster(binary, flags, PORTS, join(directory, "log"));
+  const stop = (): Promise<void> => endProcess(master, "SIGKILL");
+  t.after(stop);
+  return stop;
+}
+
+test("masters are rejected until they are upgraded and finalized", { skip }, async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "taskraft-released-"));
+  const client = new Client({ masters: [HTTP!] });
+  const newWorker = (): Worker => new Worker([trip], { client, log: () => undefined }).on("error", () => undefined);
+  const assertWorkerStops = async (detail: RegExp): Promise<void> => {
+    const worker = newWorker();
+    await assert.rejects(worker.done, { reason: "LEVEL_REFUSED", detail });
+    await worker.stop().catch(() => undefined);
+  };
+
+  const stopOld = await start(t, LEVEL_6, directory);
+  const tooOld = /^master n1 runs version 5ea68c9, which is too old for this SDK/;
+  await assert.rejects(client.submit(trip.call(1)), { reason: "LEVEL_REFUSED", detail: tooOld });
+  await assertWorkerStops(tooOld);
+  assert.equal(execFileSync(LEVEL_6, ["task", "list", "--masters", GRPC!, "-o", "name"], { encoding: "utf8", stdio: "pipe" }), "");
+  await stopOld();
+
+  await start(t, LEVEL_7, directory);
+  await assertWorkerStops(/^the cluster is at feature level 6, and this SDK needs level 7/);
+  await client.admin.finalize(7);
+  const worker = newWorker();
+  const sent = await client.submit(trip.call(100_000));
+  assert.equal(await sent.result({ timeout: 60 }).finally(() => worker.stop()), 100_000);
+});
