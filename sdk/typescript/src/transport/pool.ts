@@ -28,9 +28,9 @@ export class Pool extends Agent {
     super({ keepAlive: true, maxFreeSockets: MAX_IDLE });
   }
 
-  override createConnection(options: ClientRequestArgs, callback: unknown): undefined {
-    const done = callback as (error: Error | null, socket?: net.Socket) => void; // Node's types want a socket with an error too
-    (options as PoolRequestArgs).dial().then((socket) => done(null, socket), done);
+  override createConnection(options: ClientRequestArgs, handOver: unknown): undefined {
+    const settle = handOver as (error: Error | null, socket?: net.Socket) => void; // Node's types want a socket with an error too
+    (options as PoolRequestArgs).dial().then((socket) => settle(null, socket), settle);
   }
 
   /** Lets the process exit while a connection is idle. Node's own method also has TCP send a probe every second. */

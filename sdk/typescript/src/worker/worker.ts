@@ -44,8 +44,8 @@ export interface WorkerOptions<Time extends Duration = number> {
   maxKept?: number;
   /** The total size of their payloads, histories and buffered output; default 64 MiB. The oldest are dropped first. */
   maxKeptBytes?: number;
-  /** Queues with their weights, or a list of names; default: those that its tasks are submitted to. */
-  queues?: Readonly<Record<string, number>> | readonly string[];
+  /** Queues with their weights; default: those that its tasks are submitted to. */
+  queues?: Readonly<Record<string, number>>;
   /** The worker's name; default: the host's with a random part. */
   id?: string;
   /**
@@ -446,6 +446,7 @@ hintAtMethods(Worker, {
   resume: "a new Worker, or client().queues.resume(name)",
 });
 
+/** JavaScript may give a list of names. The type cannot allow that: released programs may read the option. */
 function weights(queues: Readonly<Record<string, number>> | readonly string[]): Readonly<Record<string, number>> {
   if (typeof queues !== "object") {
     throw new TypeError(`queues: got ${is.show(queues)}, want ${WORKER.queues.want}`);
