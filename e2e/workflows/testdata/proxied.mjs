@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 
-import { Client, task, Worker } from "../../../sdk/typescript/dist/index.js";
+import { Client, fromEnvironment, task, Worker } from "../../../sdk/typescript/dist/index.js";
 
 const nap = task("nap", { queue: process.env.QUEUE, maxAttempts: 1 }, (seconds) => setTimeout(1000 * seconds, seconds));
-const client = new Client(undefined, Number(process.env.PATIENCE));
+const client = new Client({ ...fromEnvironment(), timeout: Number(process.env.PATIENCE) });
 
 async function quick(i, timeout) {
   await setTimeout(200 * i);
