@@ -3,7 +3,6 @@
 from typing import Final
 
 FLOOR: Final = 7  # the lowest level that this SDK works with
-WORKFLOWS: Final = 4  # below FLOOR, so every cluster has it
 SUPERVISION: Final = 8  # workers report hung handlers and blocked processes, and a late success counts
 DECLARATIONS: Final = 8  # a declared schedule has an owner without an application, and belongs to its queue
 COMPENSATIONS: Final = 8  # a task that is cancelled inside a saga runs again to compensate

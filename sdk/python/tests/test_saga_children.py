@@ -14,11 +14,19 @@ effects = []
 is_booking = threading.Event()
 
 
+def respond_after(has_parent_ended, delay):
+    """Is a slow request, which fails if the child task has been interrupted meanwhile."""
+    client, attempt = taskraft.client(), taskraft.attempt()
+    parent = client.task(client.task(attempt.task).record_sync().caller)
+    until(lambda: has_parent_ended(parent.record_sync()), "the end of the saga")
+    time.sleep(delay)
+    attempt.check()
+
+
 @taskraft.task(queue="saga-children")
 def book_hotel_late() -> None:
     is_booking.set()
-    own = taskraft.client().task(taskraft.attempt().task)
-    until(lambda: own.record_sync().state == "STOPPING", "the child's cancellation")
+    respond_after(lambda parent: "flight" in [step.name for step in parent.steps], 0.2)
     effects.append("hotel")
 
 
@@ -60,7 +68,7 @@ def run_to_its_end(workflow, *args):
 
 @pytest.mark.parametrize("charges", [False, True])
 @pytest.mark.parametrize("uses_task_group", [False, True])
-def test_a_child_that_succeeds_after_its_cancellation_is_compensated(taskraft_master, uses_task_group, charges):
+def test_a_child_that_succeeds_after_the_failure_is_compensated(taskraft_master, uses_task_group, charges):
     assert run_to_its_end(book_side_by_side, uses_task_group, charges) == "DEAD"
     assert effects == ["hotel", "undo hotel", *["refund"] * charges]
 
@@ -144,3 +152,120 @@ async def book_nested(nesting: str, uses_children: bool) -> None:
 def test_a_branch_that_a_task_group_cancels_adds_its_compensation(taskraft_master, nesting, uses_children):
     assert run_to_its_end(book_nested, nesting, uses_children) == "DEAD"
     assert effects == ["hotel", "undo hotel"]
+
+
+@taskraft.task(queue="saga-children")
+def book(delay: float, fails: bool) -> None:
+    if not fails:
+        effects.append("book")
+    respond_after(lambda parent: parent.compensating or "approve" in [step.name for step in parent.steps], delay)
+    if fails:
+        raise ConnectionError
+
+
+async def book_all(combine, sibling):
+    async def branch(name, delay, fails=False):
+        await book.step(name, delay, fails)
+        saga.on_failure(f"undo {name}", effects.append, "undo")
+
+    async with taskraft.Saga() as saga:
+        await combine(branch("quick", 0.1), branch("slow", 0.4), branch("failing", 0.1, fails=True), sibling())
+
+
+async def never():
+    await taskraft.wait_signal("never")
+
+
+async def decline():
+    await taskraft.wait_signal("approve")
+    raise taskraft.Permanent("declined")
+
+
+async def leave_behind(saga):
+    left = asyncio.create_task(saga)
+    await taskraft.wait_signal("approve")
+    assert not left.done()
+
+
+async def decline_in_a_saga():
+    async with taskraft.Saga() as saga:
+        saga.on_failure("inner", lambda: None)
+        await decline()
+
+
+async def clean_up_in_a_step():
+    try:
+        await never()
+    except asyncio.CancelledError:
+        await taskraft.step("clean up", lambda: None)
+        raise
+
+
+endings = {
+    "cancelled": ("CANCELLED", lambda combine: book_all(combine, never)),
+    "failed": ("DEAD", lambda combine: book_all(combine, decline)),
+    "failed in an inner saga": ("DEAD", lambda combine: book_all(combine, decline_in_a_saga)),
+    "lost a race": ("SUCCEEDED", lambda combine: taskraft.wait_any(book_all(combine, never), taskraft.wait_signal("approve"))),
+    "lost a race, with a clean-up": (
+        "SUCCEEDED",
+        lambda combine: taskraft.wait_any(book_all(combine, clean_up_in_a_step), taskraft.wait_signal("approve")),
+    ),
+    "left behind": ("SUCCEEDED", lambda combine: leave_behind(book_all(combine, never))),
+}
+
+
+@taskraft.task(queue="saga-children")
+async def book_until(ending: str, uses_task_group: bool, history: int) -> None:
+    for i in range(history):
+        await taskraft.step(f"fill {i}", lambda: None)
+    await taskraft.sleep("filled", 0.01)
+    await endings[ending][1](in_a_group if uses_task_group else gathered)
+
+
+@pytest.mark.parametrize("history", [0, 25], ids=["replayed", "kept"])
+@pytest.mark.parametrize("uses_task_group", [False, True])
+@pytest.mark.parametrize("ending", endings)
+def test_a_saga_undoes_the_children_that_were_running_at_its_end(taskraft_master, ending, uses_task_group, history):
+    effects.clear()
+    worker = taskraft.Worker(book_until, book, slots=8)
+    worker.start()
+    try:
+        task = book_until.submit_sync(ending, uses_task_group, history)
+        until(lambda: len(effects) == 2, "the bookings")
+        if ending == "cancelled":
+            task.cancel_sync()
+        else:
+            task.signal_sync("approve")
+        assert task.wait_sync(30).state == endings[ending][0]
+    finally:
+        worker.stop()
+    assert effects == ["book", "book", "undo", "undo"]
+
+
+@taskraft.task(queue="saga-children")
+async def book_forever() -> None:
+    is_booking.set()
+    await asyncio.Event().wait()
+
+
+@taskraft.task(queue="saga-children")
+async def give_up_on_a_child() -> None:
+    async with taskraft.Saga() as saga:
+        saga.on_failure("refund", effects.append, "refund")
+        await taskraft.wait_any(book_forever.step("slow"), taskraft.wait_signal("give up"))
+        raise taskraft.Permanent("too slow")
+
+
+def test_a_child_that_loses_a_race_inside_a_saga_is_interrupted(taskraft_master):
+    effects.clear()
+    is_booking.clear()
+    worker = taskraft.Worker(give_up_on_a_child, book_forever, slots=2)
+    worker.start()
+    try:
+        task = give_up_on_a_child.submit_sync()
+        assert is_booking.wait(30)
+        task.signal_sync("give up")
+        assert task.wait_sync(30).state == "DEAD"
+    finally:
+        worker.stop()
+    assert effects == ["refund"]

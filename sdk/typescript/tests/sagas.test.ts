@@ -623,26 +623,6 @@ test("a cancelled saga passes a validator, to add the compensation after it", as
   assert.deepEqual(shop.effects, ["refund"]);
 });
 
-test("a failed saga compensates a child that succeeds after its cancellation", async (t) => {
-  const shop = new Shop();
-  const hotel = flow(async ({ task: id }) => {
-    shop.effects.push("hotel");
-    await until(async () => (await client().task(id).get()).state === "STOPPING", "the cancellation");
-  });
-  const trip = flow((a) =>
-    a.saga(async (onFailure) => {
-      const booking = a.callTask("hotel", hotel.call()).then(() => onFailure("undo hotel", () => shop.effects.push("undo hotel")));
-      await Promise.all([booking, a.waitSignal("fail").then(() => Promise.reject(new Permanent("sold out")))]);
-    }),
-  );
-  serve(t, [trip, hotel]);
-  const sent = await trip.submit();
-  await until(() => shop.effects.length > 0, "the child");
-  await sent.signal("fail");
-  await assert.rejects(sent.result(PATIENCE), TaskDead);
-  assert.deepEqual(shop.effects, ["hotel", "undo hotel"]);
-});
-
 test("a saga's step records a large result after the cancellation", async (t) => {
   const shop = new Shop();
   const order = flow((a) =>

@@ -81,6 +81,11 @@ class Block:
         """Whether it is inside an argument of wait_any that another one has beaten."""
         return any(racer.has_lost for racer in self.context.get(racers_of, ()))
 
+    def surrounds_lost_race(self) -> bool:
+        """Reports whether the running branch has lost a wait_any that began inside this block."""
+        around = self.context.get(racers_of, ())
+        return any(racer.has_lost and racer not in around for racer in racers_of.get())
+
     @property
     def note(self) -> str:
         """What the name of its marker says."""

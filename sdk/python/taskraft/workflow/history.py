@@ -136,7 +136,7 @@ class History:
         self.rerun_markers: list[int] = []  # the positions of the markers of reruns.py
         self.compensations: Counter[str] = Counter()  # how often each name was added
         self.starts: dict[Key, Json] = {}  # not sent yet
-        self.cancels: dict[Key, None] = {}  # sent with the suspension
+        self.cancels: dict[Key, bool] = {}  # sent with the suspension. True: a running child task may finish its attempt.
         self.failures = 0  # given to the handler, with no step after them in the history
         self.followed = 0  # how many of those a marker of this attempt has followed
         self._acted = -1  # the position of the last step that began after all failures before it
@@ -168,7 +168,7 @@ class History:
         self.open = {key_of(w): w for w in assignment.get("waits", ())}
         deferred = {key: park for key, park in self._sent.items() if not self.has(key) and key not in self.cancels}
         self.starts, self._sent = deferred | self.starts, {}
-        self.cancels = {key: None for key in self.cancels if key in self.open}
+        self.cancels = {key: lets_finish for key, lets_finish in self.cancels.items() if key in self.open}
         self.count = len(self.steps) + len(self.open) + len(self.starts)  # with running steps
         self.size = replace(self._steps_size)  # with the steps of this attempt
         self.recorded = 0  # by this attempt
@@ -337,7 +337,7 @@ class History:
             if not self.has(CANCELLATION):
                 self.starts[CANCELLATION] = park_of(CANCELLATION)
         elif not self.starts.pop(CANCELLATION, None) and CANCELLATION in self.open:
-            self.cancels[CANCELLATION] = None
+            self.cancels[CANCELLATION] = False
 
     def _time_of(self, moment: Moment) -> str:
         known, key = moment
@@ -355,14 +355,14 @@ class History:
         self.used.add(key)
         return key
 
-    def cancel(self, key: Key) -> None:
-        """Gives up a wait."""
+    def cancel(self, key: Key, lets_finish: bool = False) -> None:
+        """Gives up a wait. With lets_finish, the masters do not interrupt a running child task, so that it gets an outcome."""
         if key[0] == SIGNAL:
             self._abandoned.add(key[1])
         elif self.starts.pop(key, None):
             self.count -= 1
         elif key in self.open:
-            self.cancels[key] = None
+            self.cancels[key] = self.cancels.get(key, False) or (lets_finish and key[0] == CALL)
 
     def match(self, waits: Iterable[SignalWait]) -> list[Match]:
         """Pairs signal waits, oldest first, with the signals that have not been received."""
@@ -451,20 +451,21 @@ class History:
         names = sorted(self._signals.keys() | self.closing)
         return [{"name": name, "count": self._first.get(name, 0), "none_pending": name in self.closing} for name in names]
 
-    def changes(self, signals: list[Match]) -> tuple[list[Json], list[Key]]:
+    def changes(self, signals: list[Match]) -> tuple[list[Json], list[Json]]:
         """Returns the waits that a suspension starts and cancels. A signal wait that gets a new timer is in both."""
         awaited = {key_of(m.park): m for m in signals if m.position is None}
         cancel = dict(self.cancels)
         for key, timer in self.open.items():
             given_up = key[0] == SIGNAL and key[1] in self._abandoned
             if given_up and (key not in awaited or self._replaces(awaited[key].wait, timer)):
-                cancel[key] = None
+                cancel[key] = False
         start = [m.park for key, m in awaited.items() if key not in self.open or key in cancel]
-        return [*self.starts.values(), *start], list(cancel)
+        parks = [park_of(key) | {"let_finish": True} if lets_finish else park_of(key) for key, lets_finish in cancel.items()]
+        return [*self.starts.values(), *start], parks
 
-    def send(self, start: Iterable[Json], cancel: Iterable[Key] = ()) -> None:
+    def send(self, start: Iterable[Json], cancel: Iterable[Json] = ()) -> None:
         """Notes that the masters are getting these changes."""
-        for key in cancel:
+        for key in map(key_of, cancel):
             for waits in (self.cancels, self.open, self._sent):
                 waits.pop(key, None)
         for park in start:

@@ -16,7 +16,7 @@ from typing import Any, ParamSpec
 from ..background import may_block
 from ..convert import to_function, to_step_name, to_text
 from ..errors import Permanent
-from ..feature import COMPENSATIONS, WORKFLOWS
+from ..feature import COMPENSATIONS
 from ..tracebacks import MAX_ERROR, cut, final_in, headline, is_permanent, permanent_in
 from ..twins import finish
 from . import execute, idle, waits
@@ -44,7 +44,7 @@ class Saga:
     that compensation. One that fails permanently does not keep the others from running. A `def`
     handler uses `with`.
 
-    Before the first compensation, the block's running steps end, and its waits and child tasks are
+    Before the first compensation, the block's running steps and child tasks end, and its other waits are
     cancelled. From then on it starts no other step or wait, even after a manual retry.
 
     A saga also compensates if it loses a race, if the handler succeeds without completing its block,
@@ -104,7 +104,6 @@ class Saga:
 
     async def _begin(self, blocking: bool) -> Saga:
         steps, block = current(), self._block
-        await steps.need_level(WORKFLOWS, "a saga", blocking)  # else a retry could continue after the compensations
         self._blocking, self._is_inside_step = blocking, bool(inside.get())
         if not self._is_inside_step:
             reports_to_masters = steps.attempt._feature_level >= COMPENSATIONS or await steps.has_level(COMPENSATIONS, blocking)
@@ -299,7 +298,7 @@ class Saga:
         history = steps.history
         with steps.lock:
             for key in self._block.waits:
-                history.cancel(key)
+                history.cancel(key, lets_finish=steps.sagas.reports_to_masters)
             # Only a replay brings back the branch of a child that has succeeded unnoticed.
             steps.keepable &= not any(key[0] == CALL for key in history.cancels)
             if blocking and not inside.get():

@@ -19,7 +19,6 @@ from concurrent.futures import Future
 from typing import Any, NoReturn
 
 from ..errors import Parked, Permanent, Stopped, TaskraftError
-from ..feature import lacks
 from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
@@ -601,18 +600,13 @@ class Steps:
             raise (Permanent if said["permanent"] else TaskraftError)(said["refused"])
         return said
 
-    async def has_level(self, level: int, blocking: bool, recent: bool = True) -> bool:
-        """Reports whether the cluster has a feature level. recent accepts a refusal of a moment ago."""
+    async def has_level(self, level: int, blocking: bool) -> bool:
+        """Reports whether the cluster has a feature level."""
         known = self.attempt._has_level(level)
-        if known or (known is False and recent):
+        if known is not None:
             return known
         found: int = (await self.ask({"ask": "level", "want": level}, blocking))["level"]
         return found >= level
-
-    async def need_level(self, level: int, feature: str, blocking: bool) -> None:
-        """Fails permanently if the cluster lacks a feature."""
-        if not await self.has_level(level, blocking, recent=False):
-            raise Permanent(lacks(feature, level))
 
     def receive(self, match: Match) -> Json:
         """Notes that the handler gets a signal, and returns its step. It needs lock."""

@@ -128,7 +128,7 @@ class Suspension:
         """Returns the fields of the report for a handler that has unwound."""
         await self._fit_into_report(blocking)
         start, cancel = self._steps.history.changes(self._signals)
-        suspend: Json = {"start": start, "cancel": list(map(park_of, cancel))}
+        suspend: Json = {"start": start, "cancel": cancel}
         if self._replay_after:
             suspend["handler"] = {"cut_off": True, "replay_after": duration(self._replay_after)}
         return {"suspend": suspend}
@@ -161,7 +161,7 @@ class Suspension:
         self._activity = activity
         self._fence = steps.attempt.fence
         self._woken = False
-        suspend = {"start": start, "cancel": list(map(park_of, cancel)), "handler": handler}
+        suspend = {"start": start, "cancel": cancel, "handler": handler}
         if steps.running or not self.can_keep or not steps.attempt._keep(suspend):
             return False
         history.send(start, cancel)

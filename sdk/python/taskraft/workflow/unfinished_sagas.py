@@ -34,7 +34,7 @@ class UnfinishedSagas:
         self._cancelled: dict[Block, None] = {}  # they compensate before the handler goes on
         self._interrupted: dict[Block, None] = {}  # by a retryable error. They compensate if the handler ends without one.
         self._completed: list[tuple[Block, Undos, float]] = []  # in a cancelled task, with History.progress at their ends
-        self._reports_to_masters = False  # the cluster lets a cancelled task compensate
+        self.reports_to_masters = False  # the cluster lets a cancelled task compensate
         self._has_handler_ended = False
         self._handler_error: Exception | None = None
         self._compensating_thread = threading.RLock()
@@ -51,7 +51,7 @@ class UnfinishedSagas:
         steps = self._steps
         with steps.lock:
             self._entered[block] = None
-            self._reports_to_masters |= reports_to_masters
+            self.reports_to_masters |= reports_to_masters
             self._update_wait()
         if block.owner is not None and self.awaits_cancellation and (self._watcher is None or self._watcher.done()):
             # The block may be waiting for something that is not durable, which would keep the replay from noticing its end.
@@ -107,13 +107,13 @@ class UnfinishedSagas:
 
     def _update_wait(self) -> None:
         steps = self._steps
-        if self._reports_to_masters and not steps.park:
+        if self.reports_to_masters and not steps.park:
             steps.history.await_cancellation(bool(self))
 
     @property
     def would_compensate(self) -> bool:
         """Whether a compensating run would follow a cancellation of the task."""
-        return self._reports_to_masters and bool(self)
+        return self.reports_to_masters and bool(self)
 
     @property
     def has_cancelled(self) -> bool:

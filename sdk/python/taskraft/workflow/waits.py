@@ -34,9 +34,7 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
     except asyncio.CancelledError:
         if blocking or not await _awaits_results_anyway(steps, keys):
             if not steps.park and not steps.attempt.stopping:
-                with steps.lock:
-                    for key in missing:
-                        history.cancel(key)
+                _give_up(steps, missing)
             raise
     done = [history.steps[history.positions[k]] for k in keys]
     for step in done:
@@ -44,6 +42,19 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
         if is_replayed(step):
             steps.consume(step["name"])
     return done
+
+
+def _give_up(steps: Steps, keys: Collection[Key]) -> None:
+    """Cancels the waits of a cancelled branch. A saga that is ending needs the outcomes of its running child tasks."""
+    here, is_saga_ending = block_of.get(), False
+    with steps.lock:
+        for block in () if here is None else here.outwards():
+            if block.surrounds_lost_race():
+                block.waits.difference_update(keys)  # the loser is interrupted, even if the saga fails next
+            else:
+                is_saga_ending |= block.stopped or block.is_leaving
+        for key in keys:
+            steps.history.cancel(key, lets_finish=is_saga_ending and steps.sagas.reports_to_masters)
 
 
 def _was_cancelled_with_task(steps: Steps, key: Key) -> bool:

@@ -212,13 +212,13 @@ export class History {
     return this.inSaga === false && this.hasSagaWait && this.unreached().length === 0;
   }
 
-  /** Gives up a sleep or a call. */
-  cancel({ kind, name, index }: Json): void {
+  /** Gives up a sleep or a call. With `letsFinish`, the masters do not interrupt a running child task, so that it gets an outcome. */
+  cancel({ kind, name, index }: Json, letsFinish: boolean): void {
     const key = keyOf({ kind, name, index });
     if (this.starts.delete(key)) {
       this.count--;
     } else if (this.open.has(key)) {
-      this.cancels.push({ kind, name, index });
+      this.cancels.push({ kind, name, index, let_finish: (letsFinish && kind === "STEP_CALL") || undefined });
     }
   }
 }

@@ -159,8 +159,6 @@ export class Saga implements OpenSaga {
 
   async #checkLevel(): Promise<void> {
     const { session, sagas } = this.flow;
-    // Without that level, a retry could continue after the compensations.
-    await session.need("a saga");
     await session.has(COMPENSATIONS, true);
     sagas.noteWhetherOpen();
   }

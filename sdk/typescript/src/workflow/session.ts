@@ -1,7 +1,7 @@
 /** What a workflow asks of the masters, and the limits that it checks beforehand. */
 
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
-import { lacks, OLDEST_LEVEL } from "../core/feature.js";
+import { OLDEST_LEVEL } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
@@ -123,13 +123,6 @@ export class Session {
       levels.set(this.attempt.host, Math.max(answer.level, OLDEST_LEVEL));
     }
     return this.knows(level);
-  }
-
-  /** Fails permanently if the cluster lacks a feature. */
-  async need(feature: string, level = OLDEST_LEVEL): Promise<void> {
-    if (!(await this.has(level))) {
-      throw new Permanent(lacks(feature, level));
-    }
   }
 
   /** Rejects a duration that the masters would reject. */

@@ -31,7 +31,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   resolve!: (value: T) => void;
   reject!: (error: unknown) => void;
   cancel = (): void => undefined;
-  /** Cancels it unless the history has its result. */
+  /** Cancels it for a saga that is about to compensate, unless the history has its result. */
   abandon = (): void => undefined;
   /** The saga in which it was made. */
   block: Block | undefined;
@@ -93,6 +93,12 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   /** Whether it has lost a race, and nothing else depends on it. */
   get abandoned(): boolean {
     return this.lost && !this.awaited;
+  }
+
+  /** Whether another step or wait has decided its Promise.race or Promise.any, and nothing else depends on it. */
+  get beaten(): boolean {
+    const isBeatenIn = (next: Group | Durable<unknown>): boolean => (#followers in next ? next.beaten : next.members > 1 && next.decided);
+    return this.#followers.some(isBeatenIn) && !this.awaited;
   }
 
   /** Whether it has been in a Promise.any that a step or a wait has won. */

@@ -4,6 +4,7 @@ import { nextTick } from "node:process";
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotDecrypt, NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
+import { COMPENSATIONS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
 import { decodedSize, SEALED } from "../core/sizes.js";
@@ -424,16 +425,21 @@ export class Workflow {
     const fresh = parks.filter((park) => !history.has(keyOf(park)));
     let cancelled = false;
     parks.forEach((park) => history.asked.add(keyOf(park)));
-    promise.cancel = () => {
+    const giveUp = (letsFinish: boolean): void => {
       if (!cancelled) {
-        missing().forEach((park) => history.cancel(park));
+        missing().forEach((park) => history.cancel(park, letsFinish));
       }
       cancelled = true;
       this.#openCalls.delete(promise);
       this.branches.forget(promise);
       replay.suspender.cancel(promise);
     };
-    promise.abandon = () => void (missing().length > 0 && promise.cancel());
+    promise.cancel = () => giveUp(false);
+    promise.abandon = () => {
+      if (missing().length > 0) {
+        giveUp(session.knows(COMPENSATIONS) && !promise.beaten);
+      }
+    };
     checked?.catch(() => undefined); // it is awaited below
     if (fresh[0]?.call) {
       await this.checkType("STEP_CALL", fresh.map((park) => park.name));
