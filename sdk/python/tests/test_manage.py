@@ -316,6 +316,7 @@ def test_workers_and_the_cluster(client, taskraft_master):
     assert client.digest_sync().index >= status.applied_index and client.state_hash_sync().hash
     assert client.finalize_sync(status.feature_level, dry_run=True) == status.feature_level
     for refused in (
+        lambda: client.hold_upgrade_sync(),  # there is no upgrade
         lambda: client.set_lock_sync(True, dry_run=True),  # it has no cluster key
         lambda: client.remove_member_sync("n1"),
         lambda: client.transfer_leadership_sync("n9"),

@@ -247,6 +247,7 @@ EXPECTED = {
     "Client.remove_member": understood("name force timeout"),
     "Client.transfer_leadership": understood("to timeout"),
     "Client.finalize": understood("level dry_run timeout"),
+    "Client.hold_upgrade": understood("held timeout"),
     "Client.set_lock": understood("locked dry_run timeout"),
     "Client.set_retention": understood("count dry_run timeout"),
     "Client.set_blob_bytes": understood("limit timeout"),

@@ -181,6 +181,8 @@ test("workers and masters", async () => {
   const { leader, featureLevel } = await client.admin.status();
   assert.deepEqual([leader!.name, (await client.admin.members()).map(({ name }) => name)], ["n1", ["n1"]]);
   assert.equal(await client.admin.finalize(featureLevel, { dryRun: true }), featureLevel);
+  await assert.rejects(client.admin.holdUpgrade(), /there is no upgrade to hold/);
+  await client.admin.holdUpgrade(false);
   await assert.rejects(client.admin.removeMember("n9"), Refused);
   await client.submit(call("a", 1, { requestId: "early" }));
   assert.equal(await client.tasks.forgetRequests(["early"]), 1);

@@ -90,6 +90,10 @@ class ClusterCalls(Calls):
         answer = await self._change("POST", "/v1/cluster:finalize", body, timeout)
         return int(answer.get("feature_level", 0))
 
+    async def hold_upgrade(self, held: bool = True, *, timeout: Duration | None = None) -> None:
+        """Keeps the leader from finalizing the current upgrade by itself. False allows that again."""
+        await self._change("POST", "/v1/cluster:finalize", {"hold": bool(held)}, timeout)
+
     async def set_lock(
         self, locked: bool, *, dry_run: bool = False, timeout: Duration | None = None
     ) -> None:
@@ -138,6 +142,7 @@ class ClusterCalls(Calls):
     remove_member_sync = blocking(remove_member)
     transfer_leadership_sync = blocking(transfer_leadership)
     finalize_sync = blocking(finalize)
+    hold_upgrade_sync = blocking(hold_upgrade)
     set_lock_sync = blocking(set_lock)
     set_retention_sync = blocking(set_retention)
     set_blob_bytes_sync = blocking(set_blob_bytes)

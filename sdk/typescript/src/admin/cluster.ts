@@ -72,6 +72,15 @@ export class Admin {
     return (await this.#change("POST", "/v1/cluster:finalize", { level, validateOnly: options.dryRun }, request)).feature_level;
   }
 
+  /** Keeps the leader from finalizing the current upgrade by itself. `false` allows that again. */
+  async holdUpgrade(isHeld = true, options: RequestOptions = {}): Promise<void> {
+    const request = checked("admin.holdUpgrade()", options, {});
+    if (!boolean.accepts(isHeld)) {
+      throw new TypeError(`admin.holdUpgrade(): got ${show(isHeld)}, want ${boolean.want}`);
+    }
+    await this.#change("POST", "/v1/cluster:finalize", { hold: isHeld }, request);
+  }
+
   /** Sets how many records of finished tasks the cluster keeps. 0 restores the default. `dryRun` only counts `deadLettersDeleted`. */
   async setRetention(count: number, options: RequestOptions & { dryRun?: boolean } = {}): Promise<Retention> {
     const request = checked("admin.setRetention()", options, { dryRun: boolean });
