@@ -32,8 +32,8 @@ func issuerAllowCommand(a *app.App) *cobra.Command {
 of all matching rules. A new rule applies from the person's next sign-in, and a change to a
 rule applies immediately.
 
-A * in the value matches any text, as in 'email=*@example.com'. A rule that was added below
-feature level 6 is marked "literal *": to make it a pattern, revoke it and add it again.
+A * in the value matches any text, as in 'email=*@example.com'. A rule from a release without
+patterns is marked "literal *": to make it a pattern, revoke it and add it again.
 
 The roles are:` + rolesHelp,
 		Example: "  taskraft issuer allow corp --claim groups=oncall --may operate\n  taskraft issuer allow corp --claim groups=billing --may read:invoices",
