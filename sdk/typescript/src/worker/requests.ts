@@ -134,7 +134,7 @@ export class Requests {
   }
 
   async #ask(request: Json): Promise<Json> {
-    const { ask, task, fence, start, resume, level, optional } = request;
+    const { ask, task, fence, start, resume, level } = request;
     const { me, signal } = this;
     if (ask === "waits") {
       const foreign = me.checkChildren(start ?? []);
@@ -143,7 +143,7 @@ export class Requests {
     if (ask === "inputs" || ask === "blob") {
       return readInput(me.masters, request, { signal });
     }
-    if (this.#level < level && !(optional && now() < this.#asked + RECHECK)) {
+    if (this.#level < level && now() >= this.#asked + RECHECK) {
       await this.#readStatus();
     }
     return { level: this.#level };

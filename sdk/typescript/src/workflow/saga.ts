@@ -159,7 +159,7 @@ export class Saga implements OpenSaga {
 
   async #checkLevel(): Promise<void> {
     const { session, sagas } = this.flow;
-    await session.has(COMPENSATIONS, true);
+    await session.has(COMPENSATIONS);
     sagas.noteWhetherOpen();
   }
 

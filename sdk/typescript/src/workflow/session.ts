@@ -1,7 +1,6 @@
 /** What a workflow asks of the masters, and the limits that it checks beforehand. */
 
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
-import { OLDEST_LEVEL } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
@@ -113,14 +112,13 @@ export class Session {
 
   /** Reports whether the cluster is known to have a feature level, without a request. */
   knows(level: number): boolean {
-    return (levels.get(this.attempt.host) ?? OLDEST_LEVEL) >= level;
+    return (levels.get(this.attempt.host) ?? 0) >= level;
   }
 
-  /** Reports whether the cluster has a feature level. For an `optional` feature, a recent answer is enough. */
-  async has(level: number, optional = false): Promise<boolean> {
+  /** Reports whether the cluster has a feature level. A recent answer is enough. */
+  async has(level: number): Promise<boolean> {
     if (!this.knows(level)) {
-      const answer = await this.ask({ ask: "level", level, optional });
-      levels.set(this.attempt.host, Math.max(answer.level, OLDEST_LEVEL));
+      levels.set(this.attempt.host, (await this.ask({ ask: "level", level })).level);
     }
     return this.knows(level);
   }
