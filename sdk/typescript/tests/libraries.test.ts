@@ -40,6 +40,11 @@ for (const ws of ["ws-oldest", "ws"]) {
   });
 }
 
+test("importing the package does not load Node's fetch engine", async () => {
+  const program = 'await import("taskraft"); console.log(process.moduleLoadList.filter((name) => name.includes("undici")).length)';
+  assert.equal(await run(PACKAGE, [process.execPath, "--input-type=module", "-e", program], {}), "0\n");
+});
+
 test("the oldest ws of the tests is the oldest that the package accepts", () => {
   assert.equal(manifest(PACKAGE).dependencies.ws.replace("x", "0.0"), manifest(join(PACKAGE, "node_modules", "ws-oldest")).version);
 });

@@ -1,8 +1,9 @@
 /** The connections to one master. */
 
-import { Agent, type ClientRequestArgs } from "node:http";
+import type { ClientRequestArgs } from "node:http";
 import * as net from "node:net";
 
+import { http } from "../core/http.js";
 import { connected } from "./connected.js";
 import type { Address } from "./settings.js";
 import type { Trust } from "./trust.js";
@@ -19,7 +20,7 @@ export interface PoolRequestArgs extends ClientRequestArgs {
  * An HTTP agent whose requests open their own connections, so that each request's timeout and signal also bound the
  * handshake. The agent serves TLS connections too, because `https.Agent` would differ only in how it connects.
  */
-export class Pool extends Agent {
+export class Pool extends http.Agent {
   /** Every connection of the pool was verified with `trust`, and has reported the id `cluster` unless that is empty. */
   constructor(
     readonly trust: Trust | undefined,

@@ -1,6 +1,6 @@
 /** Requests to one master, over connections that are kept. */
 
-import { ClientRequest, type IncomingHttpHeaders, type IncomingMessage } from "node:http";
+import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { setImmediate } from "node:timers";
@@ -8,6 +8,7 @@ import { setImmediate } from "node:timers";
 import type WsClient from "ws";
 
 import { Refused } from "../core/errors.js";
+import { http } from "../core/http.js";
 import { after, now, onAbort, type Signal } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import loadWs from "./load-ws.cjs";
@@ -227,7 +228,7 @@ export class Wire {
     }
     const path = (this.address.prefix ?? "") + what.path;
     // Tracing libraries patch http.request, and would record a span for every heartbeat and probe.
-    const request = new ClientRequest({ method, path, headers, maxHeaderSize: MAX_HEAD, ...connection });
+    const request = new http.ClientRequest({ method, path, headers, maxHeaderSize: MAX_HEAD, ...connection });
     request.on("error", listener.fail);
     request.on("response", (response) => {
       readResponse(response, what.streams, listener);

@@ -5,6 +5,7 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 
 import { TaskraftError } from "../core/errors.js";
+import { http } from "../core/http.js";
 
 const CLIENT_TIMEOUT = 5000; // milliseconds for which a probe client may be silent
 
@@ -51,8 +52,7 @@ export class HealthServer {
   }
 
   async #listen(where: ReturnType<typeof parseAddress>, checks: Checks, log: (text: string) => void): Promise<void> {
-    const { createServer } = await import("node:http"); // slow to load, and nothing else in the package needs it
-    const server = createServer((request, response) => respond(checks, request, response));
+    const server = http.createServer((request, response) => respond(checks, request, response));
     server.timeout = CLIENT_TIMEOUT;
     await once(server.listen(where), "listening");
     server.on("error", (e) => log(`the health server cannot accept a connection: ${e.message}`));
