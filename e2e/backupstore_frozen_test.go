@@ -80,7 +80,7 @@ func writeFrozenStore(t *testing.T, released string) {
 	startAndSubmit(frozenStoreTasks/2 + 1)
 	status, err := m.Status(ctx)
 	must(t, err)
-	time.Sleep(3 * time.Second) // the log is shipped meanwhile, as the restore then shows
+	time.Sleep(3 * time.Second) // simulates an idle cluster, which ships its log; the restore shows that it has
 	must(t, m.Stop())
 	must(t, os.CopyFS(fmt.Sprint("testdata/stores/v", status.GetFeatureLevel()), os.DirFS(store)))
 }

@@ -148,10 +148,10 @@ var layers = []layer{
 	{dir: "internal/command/stepport", local: []string{}, external: []string{}, reason: "both ends of a socket speak it"},
 	{dir: "internal/input/suggest", local: []string{}, external: []string{}, std: []string{"iter"}, reason: "it compares words"},
 	{dir: "internal/command/cmdpayload", local: []string{"internal/codec/blobref"}, external: []string{}, reason: "masters and workers read commands alike"},
-	{dir: "internal/input/textfile", local: []string{}, external: []string{}, reason: "SDKs read their token and key files with it"},
+	{dir: "internal/input/textfile", local: []string{}, external: []string{"golang.org/x/text"}, reason: "SDKs read their token and key files with it"},
 	{dir: "internal/input/syntaxhint", local: []string{}, external: []string{}, reason: "it explains errors, and parses nothing"},
-	{dir: "internal/input/records", local: []string{"internal/input/syntaxhint"}, reason: "it reads files, and knows nothing of tasks"},
-	{dir: "internal/input/argsource", local: []string{"internal/input/records"}, external: []string{}, reason: "it yields values, and knows nothing of commands"},
+	{dir: "internal/input/records", local: []string{"internal/input/syntaxhint", "internal/input/textfile"}, reason: "it reads files, and knows nothing of tasks"},
+	{dir: "internal/input/argsource", local: []string{"internal/input/records", "internal/input/textfile"}, external: []string{}, reason: "it yields values, and knows nothing of commands"},
 	{dir: "internal/input/placeholder", local: []string{"internal/input/argsource", "internal/input/suggest", "internal/input/records"}, external: []string{"mvdan.cc/sh/v3/syntax"}, reason: "it builds commands, and starts nothing"},
 	{dir: "internal/input/retryafter", local: []string{}, external: []string{}, reason: "it reads a header"},
 	{dir: "internal/input/tasklimit", local: []string{}, external: []string{}, reason: "masters and clients share the limits"},
@@ -212,7 +212,7 @@ var layers = []layer{
 		reason: "it measures what callers see, by every protocol",
 	},
 	{
-		dir: "e2e/rollout", local: []string{"internal/security/trust", "client", "worker", "rpc/taskraftv1", "lab/localcluster"},
+		dir: "e2e/rollout", local: []string{"internal/clock/sleep", "internal/security/trust", "client", "worker", "rpc/taskraftv1", "lab/localcluster"},
 		reason: "it replaces masters and workers as users do",
 	},
 	{

@@ -7,7 +7,7 @@ import (
 )
 
 // definitionPackages are the packages outside internal/ that only define messages and constants.
-var definitionPackages = []string{"rpc/taskraftv1", "rpc/reason", "fsm/fsmpb", "fsm/rights"}
+var definitionPackages = []string{"rpc/taskraftv1", "rpc/reason", "fsm/feature", "fsm/fsmpb", "fsm/rights"}
 
 func TestInternalDoesNotImportItsUsers(t *testing.T) {
 	for _, p := range loadTree(t).pkgs {
