@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import contextvars
 import time
 from collections.abc import Awaitable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -275,3 +277,21 @@ def _run_sync(ledger: Ledger, form: str) -> None:
 
 run_sync = taskraft.task(kind="interrupted_in_a_def", queue=QUEUE, backoff=(0.01, 0.01))(_run_sync)
 run_in_a_pool = taskraft.task(kind="interrupted_in_a_pool", queue=QUEUE, backoff=(0.01, 0.01), process=True)(_run_sync)
+
+
+@taskraft.task(queue=QUEUE, backoff=(0.01, 0.01))
+def run_on_threads(ledger: Ledger, form: str) -> None:
+    def pay() -> None:
+        time.sleep(0.2)  # simulates a thread that a replay leaves behind
+        taskraft.step_sync("charge", ledger.do, "charge")
+        saga.on_failure("refund", ledger.do, "refund")
+
+    def rival() -> None:
+        taskraft.step_sync("rival", lambda: asyncio.run(refuse(ledger) if form == "failed" else ledger.await_effect("charge")))
+        if form == "waiting":
+            taskraft.wait_signal_sync("never")
+        taskraft.step_sync("further", ledger.do, "further")
+
+    with taskraft.Saga() as saga, ThreadPoolExecutor() as pool:
+        for future in [pool.submit(contextvars.copy_context().run, branch) for branch in (rival, pay)]:
+            future.result()

@@ -67,6 +67,7 @@ def test_a_cancellation_at_any_position(tmp_path, definition):
 
 @pytest.mark.parametrize("definition", [generated_on_loop, generated_on_thread], ids=lambda task: task.kind)
 def test_a_crash_and_a_cancellation_at_any_position(tmp_path, definition, monkeypatch):
+    monkeypatch.setattr("taskraft.workflow.unfinished_sagas._THREAD_LAG", 0)  # these handlers start no threads
     assignment = History.assignment
 
     def mark_cut_off(history):

@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from interrupted_sagas import QUEUE, Ledger, interrupted_form, interrupted_form_in_a_def, run_in_a_pool, run_sync
+from interrupted_sagas import QUEUE, Ledger, interrupted_form, interrupted_form_in_a_def, run_in_a_pool, run_on_threads, run_sync
 from workers import Workers, until
 
 import taskraft
@@ -278,3 +278,18 @@ def test_other_branches_do_not_hide_that_a_saga_was_waiting_for_a_step(worker, l
     ledger.release("charge")
     worker.start()
     assert (task.wait_sync(30).state, [one for one in ledger.effects() if one != "aside"]) == (state, ["charge", "charge", "refund"])
+
+
+@pytest.mark.parametrize(("form", "state"), [("failed", "DEAD"), ("running", "CANCELLED"), ("waiting", "CANCELLED")])
+def test_a_step_that_was_cut_off_on_another_thread_runs_again(worker, ledger, form, state):
+    ledger.hold("further")
+    task = start_charging(run_on_threads, ledger, form)
+    await_step(task, "rival")
+    worker.kill()
+    if state == "CANCELLED":
+        task.cancel_sync()
+    ledger.release("charge")
+    ledger.release("further")
+    worker.start()
+    ended, effects = outcome(task, ledger)
+    assert (ended, [effect for effect in effects if effect != "further"]) == (state, ["charge", "charge", "refund"])

@@ -225,6 +225,8 @@ class _Step:
         steps, block = self._steps, block_of.get()
         assert block is not None
         with steps.sagas.repeating(self._name), awaiting_result(is_running_step=True):
+            if self._blocking:
+                steps.sagas.await_slower_threads()
             try:
                 if self._policy is not None and index > first:
                     await self._back_off(index - 1, _delay(self._policy, index - 1 - first))

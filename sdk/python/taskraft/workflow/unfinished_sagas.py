@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NoReturn
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from .state import Steps
 
 _POLL_INTERVAL = 0.25  # seconds between two checks whether a handler that waits for its threads has to stop
+_THREAD_LAG = 1.0  # seconds by which a handler's thread may be behind the others in a replay
 
 
 class UnfinishedSagas:
@@ -38,6 +40,7 @@ class UnfinishedSagas:
         self._has_handler_ended = False
         self._handler_error: Exception | None = None
         self._compensating_thread = threading.RLock()
+        self._threads_due: float | None = None  # when all threads are taken to have reached their cut-off steps
         self._watcher: asyncio.Task[None] | None = None
         self.has_met_cancellation = False  # the replay of a cancelled task has got as far as the task had come
         self.repeats: set[str] = set()  # the steps of a cancelled task that are being called again, or are in their backoffs
@@ -148,6 +151,15 @@ class UnfinishedSagas:
             with steps.lock:
                 self.repeats.discard(step)
             steps.notify()
+
+    def await_slower_threads(self) -> None:
+        """Blocks before a cancelled task gets past its cancellation, so that other threads can ask for their cut-off steps.
+
+        Unlike an asyncio task, a thread is unknown to the SDK until it calls a step.
+        """
+        if self._steps.attempt.assignment.get("cut_off"):
+            self._threads_due = self._threads_due or time.monotonic() + _THREAD_LAG
+            time.sleep(max(self._threads_due - time.monotonic(), 0))
 
     def await_repeats(self) -> None:
         """Blocks until the repeats of other threads have ended. Raises Parked if one has suspended the task or failed the attempt."""
@@ -300,6 +312,7 @@ class UnfinishedSagas:
             if not blocking:
                 await steps.replay().until(lambda: self.has_met_cancellation)
             else:
+                self.await_slower_threads()
                 await steps.come_to_rest(blocking=True)
                 self.await_repeats()
                 error = self.find_unreached() if threading.get_ident() == steps.thread else self.find_failed_repeat()
