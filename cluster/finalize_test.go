@@ -154,9 +154,14 @@ func TestAnUpgradeIsFinalizedUnlessItIsHeld(t *testing.T) {
 	}
 	c := startAtFloor(t, 0)
 	setHold := func(isHeld bool) {
-		eventually(t, "the hold is changed", func() bool { return c.nodes[c.leader()].HoldUpgrade(isHeld, false) == nil })
+		eventually(t, "the hold is changed", func() bool { return c.nodes[c.leader()].HoldUpgrade(t.Context(), isHeld, false) == nil })
 	}
 	setHold(true)
+	for _, n := range c.nodes[:2] {
+		if _, isHeld := n.PlannedFinalize(); !isHeld {
+			t.Fatalf("the hold was acknowledged before %s had stored it", n.cfg.Name)
+		}
+	}
 	c.start(2)
 	first := c.leader()
 	c.crash(first)
@@ -171,7 +176,7 @@ func TestAnUpgradeIsFinalizedUnlessItIsHeld(t *testing.T) {
 	}
 	setHold(false)
 	eventually(t, "the upgrade is finalized", func() bool { return c.nodes[c.leader()].FeatureLevel() == fsm.Level })
-	if err := c.nodes[c.leader()].HoldUpgrade(true, false); err == nil {
+	if err := c.nodes[c.leader()].HoldUpgrade(t.Context(), true, false); err == nil {
 		t.Error("a finalized upgrade was held")
 	}
 }

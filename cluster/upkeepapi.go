@@ -20,7 +20,9 @@ import (
 func (n *Node) Transfer(ctx context.Context, to string) error { return n.handover.Transfer(ctx, to) }
 
 // HoldUpgrade stops or resumes the automatic finalization. See [membership.Coordinator.HoldUpgrade].
-func (n *Node) HoldUpgrade(isHeld, dryRun bool) error { return n.members.HoldUpgrade(isHeld, dryRun) }
+func (n *Node) HoldUpgrade(ctx context.Context, isHeld, dryRun bool) error {
+	return n.members.HoldUpgrade(ctx, isHeld, dryRun)
+}
 
 // PlannedFinalize returns when the upgrade will be finalized. See [membership.Coordinator.PlannedFinalize].
 func (n *Node) PlannedFinalize() (at time.Time, isHeld bool) { return n.members.PlannedFinalize() }

@@ -127,7 +127,7 @@ func (s *Server) Finalize(ctx context.Context, req *taskraftv1.FinalizeRequest) 
 	}
 	var err error
 	if req.Hold != nil {
-		err = s.node.HoldUpgrade(req.GetHold(), req.GetValidateOnly())
+		err = s.node.HoldUpgrade(ctx, req.GetHold(), req.GetValidateOnly())
 	} else {
 		err = s.node.Finalize(ctx, req.GetLevel(), req.GetValidateOnly())
 	}

@@ -173,7 +173,7 @@ func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 		p.OnUpgrade()
 	}
 	p.RecordServing(id, pong.Serves)
-	if !known || previous.Info != pong.Info || previous.Running != pong.Running {
+	if !known || previous.Info != pong.Info || previous.Running != pong.Running || previous.Upgrade != pong.Upgrade {
 		p.OnChange()
 	}
 	return nil

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/taskraft/taskraft/cluster/await"
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
@@ -129,11 +131,12 @@ func (mgr *Coordinator) finalizeIfDue(ctx context.Context) error {
 	return mgr.raiseLevel(ctx, fsm.Level)
 }
 
-// HoldUpgrade keeps the leader from finalizing the current upgrade, or allows that again. With dryRun, it
-// only checks whether that is possible. The errors are *NotLeaderError, ErrChangeInProgress,
-// ErrCannotRaiseLevel for a hold that comes too late, and those of the disk.
-func (mgr *Coordinator) HoldUpgrade(isHeld, dryRun bool) error {
-	return mgr.withChangeLock(func(*raft.Raft) error {
+// HoldUpgrade keeps the leader from finalizing the current upgrade, or allows that again. It returns when
+// the other masters have stored the change. With dryRun, it only checks whether the change is possible.
+// The errors are *NotLeaderError, ErrChangeInProgress, ErrCannotRaiseLevel for a hold that comes too late,
+// and those of the disk and of ctx.
+func (mgr *Coordinator) HoldUpgrade(ctx context.Context, isHeld, dryRun bool) error {
+	err := mgr.withChangeLock(func(*raft.Raft) error {
 		if mgr.State.FeatureLevel() >= fsm.Level && isHeld {
 			return fmt.Errorf("%w: the cluster is at level %d already, so there is no upgrade to hold", fault.ErrCannotRaiseLevel, fsm.Level)
 		}
@@ -144,4 +147,24 @@ func (mgr *Coordinator) HoldUpgrade(isHeld, dryRun bool) error {
 			u.Held, u.HoldChanged = isHeld, max(u.HoldChanged+1, time.Now().UnixNano())
 		})
 	})
+	if err != nil || dryRun {
+		return err
+	}
+	return mgr.awaitStoredHold(ctx, mgr.upgrade.Load().HoldChanged)
+}
+
+// awaitStoredHold returns when a quorum responds, and all of its masters with this version have stored the
+// hold of the time changed, or a later one.
+func (mgr *Coordinator) awaitStoredHold(ctx context.Context, changed int64) error {
+	isBehind := func(s peers.State) bool { return s.Upgrade.Level == fsm.Level && s.Upgrade.HoldChanged < changed }
+	isQuorum := func(got peers.Responses) bool { return 2*(len(got)+1) > len(mgr.Peers.Servers()) }
+	for {
+		got := mgr.Peers.RollCall(ctx, peers.MemberTimeout, isQuorum)
+		if isQuorum(got) && !slices.ContainsFunc(slices.Collect(maps.Values(got)), isBehind) {
+			return nil
+		}
+		if !await.Sleep(ctx, peers.RetryInterval) {
+			return ctx.Err()
+		}
+	}
 }
