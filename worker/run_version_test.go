@@ -15,7 +15,7 @@ import (
 
 func TestAWorkerStopsAtAnOldCluster(t *testing.T) {
 	m := tasktest.Start(t)
-	for want, newestLevel := range map[string]uint32{"too old for this SDK": 6, "the cluster is at feature level 3": 7} {
+	for want, newestLevel := range map[string]uint32{"too old for this client": 6, "the cluster is at feature level 3": 7} {
 		pretendOld := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			err := call(ctx, method, req, reply, cc, opts...)
 			if status, ok := reply.(*taskraftv1.GetStatusResponse); ok {

@@ -34,12 +34,12 @@ func (t *Tracker) checkVersion(ctx context.Context, conn grpc.ClientConnInterfac
 	case err != nil:
 		return err
 	case s.GetNewestFeatureLevel() < feature.Floor:
-		return LevelError(fmt.Sprintf("master %s runs version %s, which is too old for this SDK: upgrade the masters first (docs/operate/upgrade.md)",
+		return LevelError(fmt.Sprintf("master %s runs version %s, which is too old for this client: upgrade the masters first (docs/operate/upgrade.md)",
 			s.GetName(), s.GetVersion()))
 	case !t.cfg.RequireFinalized || s.GetFeatureLevel() >= feature.Floor:
 		t.isVersionSupported.Store(true)
 	case s.GetServing(): // a follower may not have applied the level yet
-		return LevelError(fmt.Sprintf("the cluster is at feature level %d, and this SDK needs level %d: run taskraft cluster finalize",
+		return LevelError(fmt.Sprintf("the cluster is at feature level %d, and this client needs level %d: run taskraft cluster finalize",
 			s.GetFeatureLevel(), feature.Floor))
 	}
 	return nil

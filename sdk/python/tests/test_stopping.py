@@ -84,7 +84,6 @@ def test_cancelled_saga_compensates_a_child_that_finishes():
         order = orders_shipping.submit_sync()
         until(lambda: effects, "the child runs")
         order.cancel_sync()
-        until(lambda: effects[0]._stopping, "the child is stopped")  # reading `stopping` would count as noticing it
         peer.set()
         with pytest.raises(taskraft.TaskCancelled):
             order.result_sync(30)

@@ -129,7 +129,9 @@ test("of the branches that a handler leaves behind, only steps settle", async (t
     void saga(() => Promise.reject(new Permanent("unnoticed")));
     void step("first", () => 0).then(() => step("second", () => Promise.reject(new Permanent("unnoticed"))));
     await sleep("nap", 0);
-    void leave("step", step("slow", () => end().then(() => step("inner", () => 0)).finally(() => (cleanedUp = true))));
+    await new Promise<void>((begun) => {
+      void leave("step", step("slow", () => (begun(), end().then(() => step("inner", () => 0)).finally(() => (cleanedUp = true)))));
+    });
     void leave("later", end().then(() => sleep("later", 1)));
   });
   finished = true;

@@ -707,9 +707,14 @@ test("a failed saga repeats the step that was cut off, although another branch h
 test("a replay does not repeat the failed step of a saga after which the handler has continued", async (t) => {
   const shop = new Shop();
   const order = flow(async (attempt) => {
-    const charge = (): Promise<never> => setTimeout(50).then(() => Promise.reject(new Error(`down ${shop.effects.push("charge")}`)));
+    let hasFailed = false;
+    const charge = async (): Promise<never> => {
+      await until(() => hasFailed, "the failure of the saga");
+      throw new Error(`down ${shop.effects.push("charge")}`);
+    };
     const points = (): Promise<never> => Promise.reject(new Permanent("no account"));
-    await attempt.saga(() => Promise.all([attempt.step("charge", charge), attempt.step("points", points)])).catch(() => undefined);
+    const both = (): Promise<unknown> => Promise.all([attempt.step("charge", charge), attempt.step("points", points)]);
+    await attempt.saga(() => both().finally(() => (hasFailed = true))).catch(() => undefined);
     await attempt.waitSignal("next");
   });
   serve(t, [order], { maxKept: 0 });

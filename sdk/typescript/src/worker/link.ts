@@ -5,6 +5,7 @@ import { Refused, TaskraftError } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Attempt, Host } from "../handler/attempt.js";
 import type { OutputBuffer } from "../handler/buffer.js";
+import { isTooOld } from "../transport/version-check.js";
 import { isCompensatingRun, mayHaveRetryGaps } from "../workflow/history.js";
 import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { Clock } from "./clock.js";
@@ -200,7 +201,7 @@ export class Link implements Host {
     try {
       await this.me.ask("report", { goodbye: true }, { patience: 2, answerTime: 2 });
     } catch (e) {
-      if (!(e instanceof Refused && GONE.has(e.reason))) {
+      if (!(e instanceof Refused && GONE.has(e.reason)) && !isTooOld(e)) {
         this.me.log(`no master took the goodbye: ${(e as Error).message}`);
       }
     }

@@ -130,7 +130,7 @@ var ReasonExits = map[string]struct {
 	reason.MemberRefused:     {Conflict, "start the new master with an empty data directory"},
 	reason.ChangeUnderWay:    {Conflict, "taskraft cluster health\nretry when every master is a voter and has the history"},
 	reason.QuorumAtRisk:      {Conflict, "taskraft cluster health\nrestart the masters that are down, or add a master first"},
-	reason.LevelRefused:      {Conflict, "taskraft cluster finalize"},
+	reason.LevelRefused:      {Conflict, ""}, // its message says whether to upgrade or to finalize
 	reason.NotEmpty:          {Conflict, "restore into a newly formed cluster"},
 	reason.BadBackup:         {Data, "taskraft snapshot verify {arg}"},
 	reason.Compacted:         {Conflict, "taskraft events --since oldest"},
