@@ -181,7 +181,7 @@ func (m *Machine) recordChildOutcomeAsStep(s *Steps, w *Wait, child *Task) {
 
 // childError is the error that a caller gets for a child task that is Dead or Cancelled.
 func childError(child *Task) string {
-	if child.State == Cancelled && hasUnknownEffect(child) {
+	if child.State == Cancelled && mustRepeatForSaga(child) {
 		return ErrorCutOff
 	}
 	return Clip(child.State.String()+": "+cmp.Or(child.Error, child.Reason), MaxError)

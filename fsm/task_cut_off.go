@@ -14,7 +14,7 @@ import (
 //   - A saga's compensating run first repeats the steps that may have been running. If they keep failing,
 //     the task becomes Dead.
 //   - A child task that is no workflow runs to its end before its saga compensates, unless it has lost
-//     a race. Its timeouts do not count, because a saga must be able to give up a child that hangs.
+//     a race. If it keeps failing, it becomes Dead.
 //
 // The mark outlasts failed attempts, because an error says nothing about an earlier call. A suspension
 // removes it, since no step is then in progress. So does an operator who kills the compensating task,
@@ -48,11 +48,11 @@ func (q *queueState) clearCutOffAtSuspension(t *Task) {
 	}
 }
 
-// hasOutlastedTimeout reports whether the attempt of the Stopping saga t may have been interrupted by its
-// timeout, which the task's deadline limits. A worker applies that timeout also to a step that goes on
-// after a cancellation.
+// hasOutlastedTimeout reports whether the attempt of the Stopping task t may have been interrupted by its
+// timeout, which the task's deadline limits. A worker applies that timeout also to a saga's step that goes
+// on after a cancellation.
 func (m *Machine) hasOutlastedTimeout(t *Task) bool {
-	return t.Saga != NoSaga && (t.StopCause == CauseTimedOut || t.Saga == SagaExpired || m.now >= base.AddTime(t.StartedAt, t.Timeout))
+	return t.StopCause == CauseTimedOut || t.Saga == SagaExpired || (t.Saga != NoSaga && m.now >= base.AddTime(t.StartedAt, t.Timeout))
 }
 
 // mayReportUnfinishedWork reports whether a worker's report on the Stopping task t may lack the outcome of

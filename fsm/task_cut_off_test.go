@@ -113,6 +113,9 @@ func TestASagaWaitsForAChildThatRunsOrWasCutOff(t *testing.T) {
 		"give-up":                         Running,
 		"give-up cancel-parent":           Running,
 		"hang cancel-parent":              Stopping,
+		"hang fail cancel-parent":         Scheduled,
+		"cancel-parent hang fail":         Scheduled,
+		"give-up hang fail":               Scheduled,
 		"crash cancel-parent":             Ready,
 		"cancel-parent crash":             Ready,
 		"cancel-parent release":           Ready,
@@ -144,13 +147,10 @@ func TestASagaWaitsForAChildThatRunsOrWasCutOff(t *testing.T) {
 func TestASagaCancelsAChildThatHasLeftItsWorkerOrLostARace(t *testing.T) {
 	for events, want := range map[string]string{
 		"fail cancel-parent":         "CANCELLED: declined",
-		"hang fail cancel-parent":    "CANCELLED: attempt timed out",
 		"cancel-parent fail":         "CANCELLED: declined",
 		"give-up fail":               "CANCELLED: declined",
 		"give-up wait":               "CANCELLED: caller",
 		"give-up cancel fail":        "CANCELLED: cancelled",
-		"cancel-parent hang fail":    ErrorCutOff,
-		"give-up hang fail":          ErrorCutOff,
 		"lose-race fail":             ErrorCutOff,
 		"lose-race crash":            ErrorCutOff,
 		"cancel cancel-parent crash": ErrorCutOff,

@@ -64,9 +64,3 @@ func (m *Machine) reconcileAfterSparedAttempt(old, t *Task) {
 		m.childTasks.enqueueChildReconciliation(t.ID, 0)
 	}
 }
-
-// hasUnknownEffect reports whether a Cancelled child task may have had an effect that its saga knows nothing of.
-func hasUnknownEffect(child *Task) bool {
-	hasTimedOut := len(child.Ended) > 0 && child.Ended[len(child.Ended)-1].Cause == CauseTimedOut
-	return mustRepeatForSaga(child) || (child.Spared && hasTimedOut)
-}

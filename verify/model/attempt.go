@@ -65,7 +65,7 @@ func (m *Machine) staleOutcome(t *Task) string {
 func (m *Machine) confirmStop(t *Task) string {
 	cause := t.Stop
 	t.Unconfirmed = false
-	if t.Saga != "" && (cause == "timed_out" || t.Saga == SagaExpired || m.now-t.Started >= t.Timeout) {
+	if cause == "timed_out" || (t.Saga != "" && (t.Saga == SagaExpired || m.now-t.Started >= t.Timeout)) {
 		m.noteCutOff(t)
 	}
 	// A worker that shuts down interrupts its handlers, and so does a parent that stops its child.

@@ -26,9 +26,3 @@ func (m *Machine) isWanted(t *Task) bool {
 	}
 	return m.isAwaited(t)
 }
-
-// hasTimedOutSpared reports whether the attempt that t was allowed to finish has timed out.
-func (t *Task) hasTimedOutSpared() bool {
-	n := len(t.pastAttempts)
-	return t.Spared && n > 0 && t.pastAttempts[n-1].cause == "timed_out"
-}

@@ -414,7 +414,7 @@ func (m *Machine) deliverChildResult(caller *Task, w *wait) {
 	switch t := m.tasks[w.task]; {
 	case t == nil:
 		s.error = "CANCELLED: its record was removed"
-	case t.State == Cancelled && (t.isCutOffChild() || t.hasTimedOutSpared()):
+	case t.State == Cancelled && t.isCutOffChild():
 		s.error = "CANCELLED: its work was cut off"
 	case t.State != Succeeded:
 		s.error = t.State + ": " + cmp.Or(t.Error, t.Reason)
