@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -16,15 +14,6 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 	"github.com/taskraft/taskraft/worker"
 )
-
-// observeUnaryCalls returns dial options that call observe with the outcome of each unary call.
-func observeUnaryCalls(observe func(reply any, err error)) []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		err := invoke(ctx, method, req, reply, cc, opts...)
-		observe(reply, err)
-		return err
-	})}
-}
 
 func wantReason(t *testing.T, err error, want string) {
 	t.Helper()

@@ -101,7 +101,9 @@ func TestRelayExitsWithoutUsableCredentials(t *testing.T) {
 		{"no role submit", cli("token", "create", "viewer", "--may", "watch"), client.ErrNotAllowed},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			t.Setenv("TASKRAFT_TOKEN", tt.token)
+			if tt.token != "" {
+				t.Setenv("TASKRAFT_TOKEN", tt.token)
+			}
 			err := run(timeoutContext(t, time.Minute), []string{"run", "--database", database, "--masters", masters}, os.Stdout)
 			if !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)

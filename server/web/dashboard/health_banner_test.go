@@ -30,7 +30,7 @@ func allFindings() []healthcheck.Finding {
 	c.Role = "joining"
 	a.Warnings = cluster.AllWarnings()
 	a.Archive = &taskraftv1.ArchiveStatus{TasksRemovedUntil: timestamppb.Now()}
-	a.Blobs = &taskraftv1.BlobStatus{Waiting: 1}
+	a.Role, a.Blobs = "leader", &taskraftv1.BlobStatus{HeldQueues: 1}
 	a.HandshakeFailures = []*taskraftv1.HandshakeFailure{{Port: "http", Last: timestamppb.Now()}}
 	masters := []healthcheck.Master{{Name: "a", Status: a}, {Name: "b", Status: b, Lag: 5000}, {Name: "c", Status: c, Stalled: true, Sees: []*taskraftv1.Member{{Name: "b"}}}, {Name: "d", Address: "d:1", Error: "no answer"}}
 	var l healthcheck.List

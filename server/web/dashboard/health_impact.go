@@ -49,7 +49,7 @@ var impactByCheck = map[string]findingImpact{
 	"disk_filling":          {rankDegraded, "Tasks are still accepted.", clusterPath, clusterLinkText},
 	"memory_filling":        {rankDegraded, "Tasks are still accepted.", queuesPath, queuesLinkText},
 	"idempotency_keys":      {rankDegraded, "A shorter window also frees the keys that are already stored.", queuesPath, queuesLinkText},
-	"blobs":                 {rankDegraded, "These tasks keep their slots until there is room or they time out.", queuesPath, queuesLinkText},
+	"blobs":                 {rankDegraded, "These queues run slowly until there is room for large values again.", queuesPath, queuesLinkText},
 	"clock":                 {rankDegraded, "Timeouts and schedules follow the median of the masters' clocks, so they are not affected yet.", clusterPath, clusterLinkText},
 	"time":                  {rankDegraded, "Delayed tasks and schedules start at the wrong time.", clusterPath, clusterLinkText},
 	"damage":                {rankNoRedundancy, "The master exits if it needs the damaged data before it is repaired.", clusterPath, clusterLinkText},
