@@ -269,3 +269,79 @@ def test_a_child_that_loses_a_race_inside_a_saga_is_interrupted(taskraft_master)
     finally:
         worker.stop()
     assert effects == ["refund"]
+
+
+async def book_in_a_step(delay):
+    effects.append("book")
+    own = taskraft.client().task(taskraft.attempt().task)
+    await asyncio.to_thread(until, lambda: "limit" in [step.name for step in own.record_sync().steps], "the end of the race")
+    await asyncio.sleep(delay)
+
+
+@taskraft.task(queue="saga-children")
+def book_in_a_child(delay: float) -> None:
+    effects.append("book")
+    respond_after(lambda parent: "limit" in [step.name for step in parent.steps], delay)
+
+
+async def await_in_turn(saga, bookings):
+    for i, booking in enumerate([asyncio.ensure_future(booking) for booking in bookings]):
+        await booking
+        saga.on_failure(f"undo {i}", effects.append, "undo")
+
+
+async def await_together(saga, bookings, combine):
+    await combine(*bookings)
+    for i in range(len(bookings)):
+        saga.on_failure(f"undo {i}", effects.append, "undo")
+
+
+collections = {
+    "in turn": await_in_turn,
+    "gather": lambda saga, bookings: await_together(saga, bookings, gathered),
+    "group": lambda saga, bookings: await_together(saga, bookings, in_a_group),
+    "beside a wait": lambda saga, bookings: gathered(await_together(saga, bookings, gathered), taskraft.wait_signal("later")),
+}
+
+
+@taskraft.task(queue="saga-children")
+async def collect_bookings(collection: str, uses_children: bool, is_race: bool) -> str:
+    async def trip():
+        async with taskraft.Saga() as saga:
+            start = book_in_a_child.step if uses_children else lambda name, delay: taskraft.step(name, book_in_a_step, delay)
+            await collections[collection](saga, [start("hotel", 0.3), start("flight", 0.1)])
+            await taskraft.wait_signal("later")
+
+    async def limit():
+        if uses_children:
+            await taskraft.wait_signal("limit")
+        else:
+            await taskraft.step("limit", until, lambda: len(effects) == 2, "the bookings")
+
+    if not is_race:
+        left = asyncio.create_task(trip())
+        await limit()
+        return "left" if not left.done() else "ended"
+    await taskraft.wait_any(trip(), limit())
+    return await taskraft.wait_signal("later")
+
+
+@pytest.mark.parametrize("is_race", [True, False], ids=["lost race", "left behind"])
+@pytest.mark.parametrize("uses_children", [False, True])
+@pytest.mark.parametrize("collection", collections)
+def test_a_cancelled_block_gets_the_results_for_its_compensations(taskraft_master, collection, uses_children, is_race):
+    effects.clear()
+    worker = taskraft.Worker(collect_bookings, book_in_a_child, slots=8)
+    worker.start()
+    try:
+        task = collect_bookings.submit_sync(collection, uses_children, is_race)
+        until(lambda: len(effects) == 2, "the bookings")
+        if uses_children:
+            task.signal_sync("limit")
+        if is_race:
+            until(lambda: "limit" in [step.name for step in task.record_sync().steps], "the end of the race")
+            task.signal_sync("later", "kept")
+        assert task.result_sync(30) == ("kept" if is_race else "left")
+    finally:
+        worker.stop()
+    assert effects == ["book", "book", "undo", "undo"]

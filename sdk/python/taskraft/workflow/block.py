@@ -37,7 +37,7 @@ class Block:
         self.compensate = compensate  # for a block that was cancelled or left behind. Its argument is blocking.
         self.stopped = False
         self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
-        self.is_draining = False  # a final error is about to leave an event loop that a `def` handler has started inside it
+        self.is_draining = False  # it is about to be cancelled, or a final error is leaving the event loop of a `def` handler
         self.has_skipped_work = False  # it has skipped a value or a reply that no run had got to when the task was cancelled
         self.waits: set[Key] = set()
         self.undos: Undos = {}
@@ -72,14 +72,19 @@ class Block:
         return any(block.stopped or block.is_draining for block in self.outwards())
 
     @property
+    def takes_no_signals(self) -> bool:
+        """Whether it is about to be cancelled, and has to leave signals for later waits."""
+        return any(block.is_draining and block.is_cancelled for block in self.outwards())
+
+    @property
     def is_leaving(self) -> bool:
         """Whether the asyncio task that has entered it is being cancelled."""
         return self.is_cancelled or (self.owner is not None and self.owner.cancelling() > self.earlier_cancels)
 
     @property
-    def has_lost_race(self) -> bool:
-        """Whether it is inside an argument of wait_any that another one has beaten."""
-        return any(racer.has_lost for racer in self.context.get(racers_of, ()))
+    def lost_racers(self) -> list[Racer]:
+        """The arguments of wait_any around it that others have beaten."""
+        return [racer for racer in self.context.get(racers_of, ()) if racer.has_lost]
 
     def surrounds_lost_race(self) -> bool:
         """Reports whether the running branch has lost a wait_any that began inside this block."""

@@ -133,6 +133,8 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
         first = next((i, task.result()) for i, task in enumerate(tasks) if task.done())
         for racer, task in zip(racers, tasks, strict=True):  # not after an error, with which the attempt may be retried
             racer.has_lost = not task.done()
+        if steps.has_sagas and not inside.get():
+            await steps.sagas.drain(lambda block: any(racer in racers for racer in block.lost_racers))
     finally:
         for task in tasks:
             task.cancel()

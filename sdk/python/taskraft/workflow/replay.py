@@ -468,7 +468,11 @@ class Replay:
         self._known = len(steps)
 
     def _matches(self) -> dict[_Waiter, Match]:
-        waits = {waiter: wait for waiter, wait in self._signals.items() if not waiter.future.done()}
+        waits = {
+            waiter: wait
+            for waiter, wait in self._signals.items()
+            if not waiter.future.done() and not (waiter.block is not None and waiter.block.takes_no_signals)
+        }
         return dict(zip(waits, self._steps.history.match(waits.values()), strict=True))
 
     def _earliest(self, matches: dict[_Waiter, Match]) -> tuple[int, _Waiter | None]:

@@ -227,8 +227,22 @@ class UnfinishedSagas:
         for block in [block for block in self._cancelled if outer.contains(block)]:
             await self.compensate(block, blocking=False)
 
+    async def drain(self, is_wanted: Callable[[Block], bool]) -> None:
+        """Is called before these sagas are cancelled. It returns when they have got the results that are sure to come.
+
+        A cancelled gather or TaskGroup would discard those results, from which the block makes its compensations.
+        """
+        steps, loop = self._steps, asyncio.get_running_loop()
+        wanted = [block for block in list(self._entered) if is_wanted(block) and block.owner is not None and block.owner.get_loop() is loop]
+        if not any(block.pending_results for block in wanted) or steps.park or steps.attempt.stopping or steps.went_on() is not None:
+            return
+        for block in wanted:
+            block.is_cancelled = block.is_draining = True
+        await steps.replay().until(lambda: not any(block.pending_results for block in wanted))
+
     async def _cancel_branches(self, is_wanted: Callable[[Block], bool]) -> None:
         """Cancels the asyncio tasks that are inside these sagas, and returns when they have left them."""
+        await self.drain(is_wanted)
         replay, loop = self._steps.replay(), asyncio.get_running_loop()
         wanted = filter(is_wanted, list(self._entered))
         owners = {block: block.owner for block in wanted if block.owner is not None and block.owner.get_loop() is loop}

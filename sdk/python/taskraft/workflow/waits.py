@@ -107,6 +107,8 @@ async def signal(steps: Steps, wait: SignalWait, blocking: bool) -> Json:
     wait.made = history.seen
     try:
         while True:
+            if (block := block_of.get()) is not None and block.takes_no_signals:
+                raise Compensating
             with steps.lock:
                 (match,) = history.match([wait])
                 if match.position is not None and (blocking or steps.replay().is_next(match.position)):
