@@ -64,6 +64,10 @@ async function finish(id: number): Promise<string> {
     await sent.cancel();
   }
   await settle();
+  if (state === "DEAD" && (await sent.get()).error.includes("has not compensated")) {
+    await sent.cancel(); // a kill has cut off the step that always fails, and the error advises this
+    await settle();
+  }
   return state;
 }
 
