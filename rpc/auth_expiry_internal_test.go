@@ -2,7 +2,7 @@ package rpc
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"testing"
 
 	"github.com/taskraft/taskraft/cluster/leader"
@@ -10,14 +10,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-func TestTokenExpiryDuringCommitReportsUnknownOutcome(t *testing.T) {
-	s, expired := new(Server), &auth.Rejection{Reason: reason.TokenExpired}
-	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(expired)
-	if err := preferAuthError(ctx, s.toStatus(fmt.Errorf("%w: %w", leader.ErrUncertain, expired))); errorReason(err) != reason.OutcomeUnknown {
-		t.Errorf("after the proposal: %v", err)
-	}
-	if err := preferAuthError(ctx, s.toStatus(ctx.Err())); err != expired {
-		t.Errorf("before the proposal: %v", err)
+func TestRejectionDuringCallHidesNoOutcome(t *testing.T) {
+	for _, why := range []string{reason.TokenExpired, reason.TokenRefused, reason.NoRight} {
+		s, rejection := new(Server), &auth.Rejection{Reason: why}
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(rejection)
+		if !errors.Is(context.Cause(ctx), leader.ErrCallerRejected) {
+			t.Errorf("%s: the leader would not wait for the result of a command in flight", why)
+		}
+		if err := preferAuthError(ctx, s.toStatus(leader.ErrUncertain)); errorReason(err) != reason.OutcomeUnknown {
+			t.Errorf("%s after the proposal: %v", why, err)
+		}
+		if err := preferAuthError(ctx, s.toStatus(ctx.Err())); err != rejection {
+			t.Errorf("%s before the proposal: %v", why, err)
+		}
 	}
 }

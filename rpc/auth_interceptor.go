@@ -173,10 +173,10 @@ func proposeWithTokenRetry(ctx context.Context, try func() (fsm.Result, leader.P
 }
 
 // preferAuthError returns the authorization error that cancelled ctx, if there is one, and
-// otherwise err. The exception is that TOKEN_EXPIRED never replaces an unknown outcome, because
-// clients retry TOKEN_EXPIRED as a call that had no effect.
+// otherwise err. It never replaces an unknown outcome, because clients take a rejection to mean
+// that the call had no effect.
 func preferAuthError(ctx context.Context, err error) error {
-	if r, ok := errors.AsType[*auth.Rejection](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || errorReason(err) != reason.OutcomeUnknown) {
+	if r, ok := errors.AsType[*auth.Rejection](context.Cause(ctx)); ok && errorReason(err) != reason.OutcomeUnknown {
 		return r
 	}
 	return err

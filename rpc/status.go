@@ -79,7 +79,7 @@ func (s *Server) toStatus(err error) error {
 		return statusError(codes.ResourceExhausted, reason.Overloaded, limited.Error(), map[string]string{"token": limited.Token.Name},
 			&errdetails.RetryInfo{RetryDelay: durationpb.New(limited.Wait)})
 	}
-	if r, ok := errors.AsType[*auth.Rejection](err); ok && (r.Reason != reason.TokenExpired || !errors.Is(err, leader.ErrUncertain)) {
+	if r, ok := errors.AsType[*auth.Rejection](err); ok {
 		return authError(r)
 	}
 	if gone, ok := errors.AsType[*events.CompactedError](err); ok {

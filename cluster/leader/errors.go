@@ -13,6 +13,10 @@ var (
 	// if leadership was lost, if the caller's context ended after the command entered an entry, or
 	// if a restore intervened.
 	ErrUncertain = errors.New("outcome unknown")
+	// ErrCallerRejected is matched by the cause of a context that was cancelled because its caller
+	// is no longer authorized. Such a caller still waits for a response, so it gets the result of a
+	// command that is already in an entry. That command may be the one that revokes the caller.
+	ErrCallerRejected = errors.New("the caller is no longer authorized")
 	// ErrOverloaded means that the proposal queue is full. Nothing was proposed.
 	ErrOverloaded = errors.New("too many proposals are waiting")
 	// ErrDiskLow means that a submit or upload was rejected because free disk space is below the

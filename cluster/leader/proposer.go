@@ -230,11 +230,15 @@ func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, hooks apply
 	}
 }
 
-// abandon handles a proposal whose caller has stopped waiting. A proposal that is not yet in an
-// entry is withdrawn, and never applied. Otherwise its outcome is unknown.
+// abandon handles a proposal whose context has ended. A proposal that is not yet in an entry is
+// withdrawn, and never applied. Otherwise its outcome is unknown, except after ErrCallerRejected.
 func (p *proposal) abandon(ctx context.Context) (fsm.Result, Position, error) {
 	if p.state.CompareAndSwap(proposalQueued, proposalWithdrawn) {
 		return fsm.Result{}, Position{}, ctx.Err() // the proposer will drop the proposal
+	}
+	if errors.Is(context.Cause(ctx), ErrCallerRejected) {
+		a := <-p.done // arrives at the latest when the leadership ends
+		return a.res, a.pos, a.err
 	}
 	select {
 	case a := <-p.done: // the result arrived concurrently

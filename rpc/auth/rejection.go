@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
@@ -24,6 +25,10 @@ type Rejection struct {
 }
 
 func (r *Rejection) Error() string { return r.Message }
+
+// Is makes a Rejection match leader.ErrCallerRejected, so that a call which is cancelled during a
+// commit still gets the result of its command.
+func (r *Rejection) Is(target error) bool { return target == leader.ErrCallerRejected }
 
 var (
 	errNoCredentials = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: this cluster is locked, and the call has no token. Create one with taskraft token create, and send it in TASKRAFT_TOKEN or an Authorization: Bearer header"}

@@ -178,8 +178,7 @@ func (s SignIn) LogOut(ctx context.Context, c *auth.Caller, addr string) error {
 	if !ok {
 		return nil
 	}
-	// Ignore the cancellation of ctx, because revoking the login cancels the context of the logout
-	// request itself.
+	// Ignore the cancellation of ctx, because the login must end even if the browser disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutTimeout)
 	defer cancel()
 	_, err := propose(ctx, s.node, &fsmpb.Command{

@@ -172,9 +172,10 @@ func isPublicPath(path string) bool {
 }
 
 // authorize checks a token's role for the dashboard, the metrics and /debug/, and returns the
-// request with a context that is cancelled when the token loses that role. The context of a request
-// from a logged-in browser is also cancelled when the login expires or is revoked. Other requests
-// are returned unchanged, because the API authorizes them.
+// request with a context that is cancelled when the token loses that role. The context of a GET
+// request from a logged-in browser is also cancelled when the login expires or is revoked. Other
+// requests are returned unchanged, because the API authorizes them. Cancelling a change here would
+// lose the leader's response to it.
 //
 // The caller must call release when the request has finished. If authorize rejects the request, it
 // writes the response and returns nil for both results.
@@ -182,7 +183,7 @@ func (g *requestGuard) authorize(w http.ResponseWriter, r *http.Request) (_ *htt
 	caller := auth.FromContext(r.Context())
 	role, queue, needed := requiredRole(r)
 	checkRole := caller != nil && caller.Token != nil && needed
-	if !checkRole && (caller == nil || !caller.HasBrowserSession()) {
+	if !checkRole && (caller == nil || !caller.HasBrowserSession() || r.Method != http.MethodGet) {
 		return r, func() {}
 	}
 	ctx, call, err := g.callers.Begin(r.Context(), caller)
