@@ -128,7 +128,7 @@ func NewServer(node *cluster.Node, cfg Config) *Server {
 	}
 	s.authenticator = auth.New(auth.Config{
 		Negotiator: cfg.Negotiator, Tokens: node.Tokens, Age: node.StateAge, Logger: cfg.Logger, Audit: cfg.Audit,
-		IsLeader: func() bool { l, _ := node.Leader(); return l.Self }, Replica: node, JWTs: s.sso,
+		IsLeader: func() bool { l, _ := node.Leader(); return l.Self }, Replica: node, JWTs: s.sso, Peers: node, Logouts: node,
 	})
 
 	options := []grpc.ServerOption{

@@ -28,8 +28,12 @@ type Config struct {
 	// the state is assumed never to be behind, so no rejection waits for catching up.
 	Replica Replica
 	// JWTs is nil if this master accepts no JWTs.
-	JWTs   JWTs
-	Logger *slog.Logger
+	JWTs JWTs
+	// Peers and Logouts spread the logouts of browsers to the other masters, and keep them across
+	// restarts. Each may be nil.
+	Peers   Peers
+	Logouts LogoutStore
+	Logger  *slog.Logger
 	// Audit logs rejections, changes to the cluster, reads and logins. It defaults to Logger.
 	Audit *slog.Logger
 }
@@ -40,6 +44,8 @@ type Authenticator struct {
 	cfg  Config
 	stop context.CancelFunc
 	wg   sync.WaitGroup
+
+	logouts *logoutList
 
 	// rejectionLog and exposedTokenLog limit the rate of log lines about rejected calls, and about
 	// tokens that were sent in plaintext. They are separate so that a flood of rejected calls
@@ -58,6 +64,7 @@ func New(cfg Config) *Authenticator {
 		cfg.Audit = cfg.Logger
 	}
 	a := &Authenticator{cfg: cfg, rejectionLog: logLimiter{log: cfg.Audit}, exposedTokenLog: logLimiter{log: cfg.Logger}, openCalls: make(map[*Call]struct{})}
+	a.logouts = newLogoutList(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
 	a.stop = cancel
 	a.wg.Go(func() { a.watchTokens(ctx) })
@@ -88,6 +95,10 @@ func (a *Authenticator) Identify(s CallCredentials) (*Caller, error) {
 // IdentifyWithin is Identify with a custom timeout for catching up, which may be 0.
 func (a *Authenticator) IdentifyWithin(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.identify(s)
+	if (err == nil || isProvisional(err)) && limit > 0 && s.Session != "" && !s.Forwarded {
+		a.logouts.syncIfStale()
+		c, err = a.identify(s)
+	}
 	if !isProvisional(err) {
 		return c, err
 	}

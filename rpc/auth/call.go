@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -113,11 +114,12 @@ func (c *Call) Revalidate() error {
 	return nil
 }
 
-// watchTokens revalidates all calls whenever the tokens change, and cancels those that are no
-// longer permitted. It runs until ctx is done.
+// watchTokens revalidates all calls whenever the tokens or the logouts change, and cancels those
+// that are no longer permitted. It runs until ctx is done.
 func (a *Authenticator) watchTokens(ctx context.Context) {
 	for {
 		_, changed := a.cfg.Tokens()
+		_, loggedOut := a.logouts.changed.Get()
 		a.mu.Lock()
 		open := make([]*Call, 0, len(a.openCalls))
 		for c := range a.openCalls {
@@ -131,7 +133,11 @@ func (a *Authenticator) watchTokens(ctx context.Context) {
 		}
 		select {
 		case <-changed:
+		case <-loggedOut:
 		case <-time.After(maxTokensAge / 5): // the tokens may have become outdated without changing
+			if slices.ContainsFunc(open, func(c *Call) bool { return c.Caller().HasBrowserSession() }) {
+				a.logouts.syncIfStale()
+			}
 		case <-ctx.Done():
 			return
 		}

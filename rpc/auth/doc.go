@@ -7,6 +7,8 @@
 //	caller.go         a caller's roles in queues
 //	session.go        browser sessions, and callers that one master forwards to another
 //	logins*.go        the codes with which browsers log in
+//	logouts.go        the sessions that were logged out
+//	handover.go       the proof with which a page takes its form input to another master
 //	call.go           calls in progress, cancelled when their token stops permitting them
 //	rejection.go      the messages of rejections; rejection_log.go logs them
 //	audit.go          the audit log of changes, reads and logins

@@ -115,7 +115,9 @@ func (l *Logins) sessionFor(c *Caller) session {
 			return s
 		}
 	}
-	return newSession(c, time.Now().Add(sessionTTL))
+	s := newSession(c, time.Now().Add(sessionTTL))
+	rand.Read(s.id[:])
+	return s
 }
 
 // newCode generates a random code, in groups of four characters that are easy to read out.
@@ -205,10 +207,11 @@ func (l *Logins) redeem(code string) (s session, putBack func(), err error) {
 		}
 	}
 	b, err := l.auth.cfg.Negotiator.Decrypt(ticketPurpose, code)
-	if err != nil || len(b) < sessionBytes+8 || string(b[sessionBytes+8:]) != l.master {
+	s, rest, ok := parseSession(b)
+	if err != nil || !ok || len(rest) < 8 || string(rest[8:]) != l.master {
 		return session{}, nil, errBadCode
 	}
-	until := time.Unix(int64(binary.BigEndian.Uint64(b[sessionBytes:])), 0)
+	until := time.Unix(int64(binary.BigEndian.Uint64(rest)), 0)
 	for old, end := range l.usedTickets {
 		if now.After(end) {
 			delete(l.usedTickets, old)
@@ -222,7 +225,7 @@ func (l *Logins) redeem(code string) (s session, putBack func(), err error) {
 		return session{}, nil, errTooManyLogins
 	}
 	l.usedTickets[sum] = until
-	return parseSession(b[:sessionBytes]), l.wrapWithLock(func() { delete(l.usedTickets, sum) }), nil
+	return s, l.wrapWithLock(func() { delete(l.usedTickets, sum) }), nil
 }
 
 // wrapWithLock returns a function that calls f with mu held.

@@ -41,11 +41,12 @@ func (l *Logins) fetchCode(ctx context.Context, code string) {
 	case <-ctx.Done():
 		return
 	}
-	if b := l.peers.CallOthers(ctx, codeService, sum[:]); len(b) == sessionBytes+8 {
-		remaining := time.Duration(binary.BigEndian.Uint64(b[sessionBytes:]))
+	reply := l.peers.CallOthers(ctx, codeService, sum[:])
+	if s, rest, ok := parseSession(reply); ok && len(rest) == 8 {
+		remaining := time.Duration(binary.BigEndian.Uint64(rest))
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.codes[sum] = pendingLogin{parseSession(b[:sessionBytes]), time.Now().Add(remaining)}
+		l.codes[sum] = pendingLogin{s, time.Now().Add(remaining)}
 	}
 }
 

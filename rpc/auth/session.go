@@ -36,54 +36,91 @@ const (
 	forwardedCallerPurpose = "pass 1"
 )
 
-// session records who has logged in, and until when. Masters do not store sessions. They encrypt
-// them with the cluster key, so that every master can read the sessions that the others have
-// issued.
+// session records who has logged in, and until when. Masters store only the sessions that were
+// logged out. They encrypt sessions with the cluster key, so that every master can read the
+// sessions that the others have issued.
 type session struct {
 	usesClusterKey bool      // logged in with the cluster key instead of a token
 	token          trust.Pin // the id of the token's secret
 	// expiry is when the session ends. It is unused if the session identifies the caller of a
 	// forwarded request, because it then lasts as long as that request.
 	expiry time.Time
+	// id is random, so that a logout ends only one of a token's sessions. It is zero in a pass, and
+	// after a single sign-on, which has a secret of its own.
+	id sessionID
 }
 
-// newSession returns a session for c that expires at end.
-func newSession(c *Caller, end time.Time) session { return session{c.Token == nil, c.secretID(), end} }
+type sessionID [8]byte
+
+// newSession returns a session without an id for c, which expires at end.
+func newSession(c *Caller, end time.Time) session {
+	return session{usesClusterKey: c.Token == nil, token: c.secretID(), expiry: end}
+}
+
+func (s session) isExpired() bool { return time.Now().After(s.expiry) }
 
 func (s session) encrypt(p *trust.Credentials, purpose string) (string, error) {
 	return p.Encrypt(purpose, s.append(nil))
 }
+
+// An encoded session has its kind, the id of its token's secret, its expiry, and then its id if the
+// kind has sessionHasID set. A master that knows no logouts rejects the longer form.
+const (
+	tokenSessionKind      = 't'
+	clusterKeySessionKind = 'k'
+	sessionHasID          = 0x80
+
+	minSessionBytes = 1 + len(trust.Pin{}) + 8
+)
 
 func (s session) append(b []byte) []byte {
 	kind := byte(tokenSessionKind)
 	if s.usesClusterKey {
 		kind = clusterKeySessionKind
 	}
-	return binary.BigEndian.AppendUint64(append(append(b, kind), s.token[:]...), uint64(s.expiry.Unix()))
+	var id []byte
+	if s.id != (sessionID{}) {
+		kind |= sessionHasID
+		id = s.id[:]
+	}
+	b = append(b, kind)
+	b = append(b, s.token[:]...)
+	b = binary.BigEndian.AppendUint64(b, uint64(s.expiry.Unix()))
+	return append(b, id...)
 }
 
-const (
-	tokenSessionKind      = 't'
-	clusterKeySessionKind = 'k'
-
-	sessionBytes = 1 + len(trust.Pin{}) + 8
-)
-
-func decryptSession(p *trust.Credentials, purpose, encrypted string) (s session, err error) {
+func decryptSession(p *trust.Credentials, purpose, encrypted string) (session, error) {
 	b, err := p.Decrypt(purpose, encrypted)
 	if err != nil {
-		return s, err
+		return session{}, err
 	}
-	if len(b) != sessionBytes {
-		return s, errors.New("the session has the wrong length")
+	s, rest, ok := parseSession(b)
+	if !ok || len(rest) > 0 {
+		return session{}, errors.New("the session has the wrong length")
 	}
-	return parseSession(b), nil
+	return s, nil
 }
 
-// parseSession decodes the output of session.append.
-func parseSession(b []byte) session {
-	end := sessionBytes - 8
-	return session{b[0] == clusterKeySessionKind, trust.Pin(b[1:end]), time.Unix(int64(binary.BigEndian.Uint64(b[end:])), 0)}
+// parseSession decodes the output of session.append at the start of b, and returns the bytes after
+// it. ok is false if b is too short.
+func parseSession(b []byte) (s session, rest []byte, ok bool) {
+	if len(b) < minSessionBytes {
+		return session{}, nil, false
+	}
+	const tokenEnd = minSessionBytes - 8
+	s = session{
+		usesClusterKey: b[0]&^sessionHasID == clusterKeySessionKind, token: trust.Pin(b[1:tokenEnd]),
+		expiry: time.Unix(int64(binary.BigEndian.Uint64(b[tokenEnd:])), 0),
+	}
+	rest = b[minSessionBytes:]
+	if b[0]&sessionHasID == 0 {
+		return s, rest, true
+	}
+	if len(rest) < len(s.id) {
+		return session{}, nil, false
+	}
+	s.id = sessionID(rest)
+	return s, rest[len(s.id):], true
 }
 
 // Pass returns an encrypted value that identifies the caller's token to another master. A master
@@ -113,15 +150,18 @@ var errSessionExpired = &Rejection{Reason: reason.TokenRefused, Message: "the se
 
 // identifyBySession identifies a caller by an encrypted session, which comes from a browser's
 // cookie or from the PassHeader of a forwarded request. The session is valid only while its token
-// is in the state, and while the cluster key that encrypted it is still in use.
+// is in the state, while the cluster key that encrypted it is still in use, and until a logout.
 func (a *Authenticator) identifyBySession(s CallCredentials) (*Caller, error) {
 	purpose := sessionPurpose
 	if s.Forwarded {
 		purpose = forwardedCallerPurpose
 	}
 	in, err := decryptSession(a.cfg.Negotiator.Credentials, purpose, s.Session)
-	if err != nil || (!s.Forwarded && time.Now().After(in.expiry)) {
+	if err != nil || (!s.Forwarded && in.isExpired()) {
 		return nil, errSessionExpired
+	}
+	if !s.Forwarded && a.logouts.contains(in) {
+		return nil, errLoggedOut
 	}
 	if in.usesClusterKey && !s.Forwarded {
 		return &Caller{creds: s}, nil

@@ -262,3 +262,81 @@ func TestCodeExpiresAtAnotherMaster(t *testing.T) {
 		}
 	})
 }
+
+// A logout ends one session, however it was passed on, and no other session of its token.
+func TestLogoutEndsOneSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestMaster(t, newClusterKey(t))
+		cookie, other := p.logIn(t, p.adaByTLS(t)), p.logIn(t, p.adaByTLS(t))
+		c := must(p.Identify(CallCredentials{Secure: true, Session: cookie}))
+		code, ticket, continued := mustCode(t, p, c), p.Ticket(c, "n1"), p.logIn(t, c)
+		openPage, call, err := p.Begin(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer call.End()
+
+		p.LogOut(t.Context(), cookie)
+		synctest.Wait()
+		if err := context.Cause(openPage); err != errLoggedOut {
+			t.Errorf("an open page: %v", err)
+		}
+		for session, want := range map[string]error{cookie: errLoggedOut, continued: errLoggedOut, other: nil} {
+			if _, err := p.Identify(CallCredentials{Secure: true, Session: session}); !errors.Is(err, want) {
+				t.Errorf("a cookie: got %v, want %v", err, want)
+			}
+		}
+		for _, way := range []string{code, ticket} {
+			if _, _, _, err := p.LogIn(t.Context(), way, nil); err != errLoggedOut {
+				t.Errorf("a code or ticket from before the logout: %v", err)
+			}
+		}
+		time.Sleep(sessionTTL + time.Second)
+		if rest := p.logouts.encode(); len(rest) > 0 {
+			t.Errorf("the list still has %d bytes after the session has expired", len(rest))
+		}
+	})
+}
+
+// A token's logouts take limited memory, revive none of its sessions, and affect no other caller.
+func TestLogoutsAreLimitedPerToken(t *testing.T) {
+	p := newTestMaster(t, newClusterKey(t))
+	root := p.logIn(t, must(p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})))
+	var cookies []string
+	for range 2 * maxLogoutsPerToken {
+		cookies = append(cookies, p.logIn(t, p.adaByTLS(t)))
+	}
+	for _, cookie := range cookies {
+		p.LogOut(t.Context(), cookie)
+	}
+	for i, cookie := range cookies {
+		if _, err := p.Identify(CallCredentials{Secure: true, Session: cookie}); err != errLoggedOut {
+			t.Errorf("session %d: %v", i, err)
+		}
+	}
+	if n := len(p.logouts.byToken[p.ada]); n != maxLogoutsPerToken {
+		t.Errorf("the list has %d sessions, want %d", n, maxLogoutsPerToken)
+	}
+	if _, err := p.Identify(CallCredentials{Secure: true, Session: root}); err != nil {
+		t.Errorf("another caller's session: %v", err)
+	}
+}
+
+func TestHandoverProofBelongsToOneToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key := newClusterKey(t)
+		from, to := newTestMaster(t, key), newTestMaster(t, key)
+		ada := from.adaByTLS(t)
+		proof := from.HandoverProof(ada, "c1")
+		if !to.AcceptsHandover(ada, "c1", proof) {
+			t.Error("another master rejects the proof")
+		}
+		if to.AcceptsHandover(clusterKeyCaller, "c1", proof) || to.AcceptsHandover(ada, "c1", "c1") || to.AcceptsHandover(ada, "c1", "") {
+			t.Error("a proof for another caller, or none, is accepted")
+		}
+		time.Sleep(sessionTTL + time.Second)
+		if to.AcceptsHandover(ada, "c1", proof) {
+			t.Error("the proof does not expire")
+		}
+	})
+}

@@ -26,6 +26,7 @@ const (
 	outputName    = "output"
 	securityName  = "security.json"
 	upgradeName   = "upgrade.json"
+	logoutsName   = "logouts"
 	historyName   = "history"
 	deletionsName = "deletions"
 )

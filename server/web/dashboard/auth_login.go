@@ -115,11 +115,15 @@ func (h *Handler) handleLogin(w http.ResponseWriter, r *http.Request) {
 	redirect(w, r, to)
 }
 
+// handleLogout ends the browser's session on all masters, and deletes its cookie.
 func (h *Handler) handleLogout(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, h.sessionCookie("", time.Unix(1, 0)))
+	if cookie, err := r.Cookie(auth.SessionCookie(h.cfg.Node.ClusterID())); err == nil {
+		h.cfg.Callers.LogOut(r.Context(), cookie.Value)
+	}
 	if err := h.cfg.SignIn.LogOut(r.Context(), auth.FromContext(r.Context()), r.RemoteAddr); err != nil {
 		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{
-			To: "/ui/", Why: "This browser is logged out. The cluster has no leader, so a copy of its cookie would work until the login expires.",
+			To: "/ui/", Why: "You are logged out. The cluster has no leader, so your token lists this login until it expires.",
 		})
 		return
 	}

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/cluster/store/events"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/server/web/problem"
@@ -88,17 +90,25 @@ func (h *Handler) loadTokenList(r *http.Request) (string, any, error) {
 		}
 	}
 	for _, t := range tokens {
-		p.Tokens = append(p.Tokens, tokenView{t, uses[t.GetName()].GetTime(), isUnused(t) && !reader.done()})
+		v := tokenView{Token: t, Unsearched: isUnused(t) && !reader.done()}
+		// An earlier event belongs to a removed token of the same name.
+		if at := uses[t.GetName()].GetTime(); !at.AsTime().Before(t.GetCreateTime().AsTime()) {
+			v.LastUse = at
+		}
+		p.Tokens = append(p.Tokens, v)
 	}
 	return "Tokens", p, nil
 }
 
+const tokenEventsPerPage = 20
+
 // tokenPage is the page of one token, with its recent events.
 type tokenPage struct {
 	tokenView
-	Workers  []string // the workers whose sessions use the token
-	Events   []*taskraftv1.Event
-	HasOlder bool // the token may have more events
+	Workers     []string // the workers whose sessions use the token
+	Events      []*taskraftv1.Event
+	Older       string // the cursor of the next page of events, or "" if there are no more
+	IsLaterPage bool   // Events does not start with the newest event
 }
 
 func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
@@ -116,18 +126,17 @@ func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 	if p.Token == nil {
 		return "", nil, &pageError{http.StatusNotFound, "There is no token with this name. The event log shows whether there was one."}
 	}
-	reader := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest), maxEventsPerScan: 20, matchesAuthor: func(principal string) bool { return parseAuthor(principal).Token == name }}
-	err = reader.start()
-	for start := time.Now(); err == nil && len(p.Events) < reader.maxEventsPerScan && !reader.done() && time.Since(start) < eventScanTimeout; {
-		var found []*taskraftv1.Event
-		found, err = reader.next()
-		p.Events = append(p.Events, found...)
+	p.Events, p.Older, err = h.tokenEvents(r.Context(), p.Token, events.Cursor{})
+	if err != nil {
+		return "", nil, err
 	}
-	p.HasOlder = len(p.Events) >= reader.maxEventsPerScan || !reader.done()
-	p.Unsearched = len(p.Events) == 0 && !reader.done()
+	p.Unsearched = len(p.Events) == 0 && p.Older != ""
 	if len(p.Events) > 0 {
-		p.Events = p.Events[:min(len(p.Events), reader.maxEventsPerScan)]
 		p.LastUse = p.Events[0].GetTime()
+	}
+	if before, invalid := events.ParseCursor(r.URL.Query().Get("before")); invalid == nil {
+		p.IsLaterPage = true
+		p.Events, p.Older, err = h.tokenEvents(r.Context(), p.Token, before)
 	}
 	h.readState(r.Context(), func(m stateview.View) {
 		number := uint64(0)
@@ -143,6 +152,39 @@ func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 		}
 	})
 	return "Token " + name, p, err
+}
+
+// tokenEvents returns one page of the events that a token has caused, newest first, and the cursor
+// of the next page or "". The page starts at before, or with the newest event if before is zero.
+// Events name a token only by its name, so the search ends at the token's creation.
+func (h *Handler) tokenEvents(ctx context.Context, t *taskraftv1.Token, before events.Cursor) (page []*taskraftv1.Event, older string, err error) {
+	reader := &reverseEventReader{
+		h: h, ctx: ctx, request: new(taskraftv1.ListEventsRequest), maxEventsPerScan: tokenEventsPerPage,
+		matchesAuthor: authorMatcher("token " + t.GetName()),
+	}
+	reader.position, _ = before.Unmarked()
+	if err := reader.start(); err != nil {
+		return nil, "", err
+	}
+	created, err := h.cursorAtTime(ctx, t.GetCreateTime().AsTime())
+	if err != nil {
+		return nil, "", err
+	}
+	reader.oldest = max(reader.oldest, created.Index)
+	for start := time.Now(); !reader.done(); {
+		found, err := reader.next()
+		if err != nil {
+			return nil, "", err
+		}
+		page = append(page, found...)
+		if len(page) >= tokenEventsPerPage {
+			return page[:tokenEventsPerPage], page[tokenEventsPerPage-1].GetCursor(), nil
+		}
+		if time.Since(start) > eventScanTimeout && !reader.done() {
+			return page, reader.position.String(), nil
+		}
+	}
+	return page, "", nil
 }
 
 // eventAuthor identifies who made a change. It is parsed from the principal of an event.
