@@ -37,6 +37,7 @@ type leaderTenure struct {
 type healthMonitor struct {
 	mu            sync.Mutex
 	latest        *healthSnapshot
+	lastChange    time.Time // when a snapshot last had a new fingerprint
 	lastRequest   time.Time
 	updated       chan struct{} // closed when the next snapshot is published
 	wake          chan struct{}
@@ -95,9 +96,19 @@ func (m *healthMonitor) leaderTenure() leaderTenure {
 	return m.currentLeader
 }
 
+// sinceChange returns the time since the fingerprint of the snapshots last changed.
+func (m *healthMonitor) sinceChange() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return time.Since(m.lastChange)
+}
+
 func (m *healthMonitor) publish(s *healthSnapshot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.latest == nil || m.latest.fingerprint != s.fingerprint {
+		m.lastChange = time.Now()
+	}
 	m.latest = s
 	close(m.updated)
 	m.updated = make(chan struct{})

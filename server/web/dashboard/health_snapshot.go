@@ -3,6 +3,8 @@ package dashboard
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/fnv"
 	"slices"
 	"sync"
 	"syscall"
@@ -28,6 +30,11 @@ type healthSnapshot struct {
 	results      healthcheck.List
 	alerts       []alert
 	scanDuration time.Duration // the time spent on the lists of workers and queues
+	// disconnected has the sessions of the workers that have no connection to the leader.
+	disconnected map[uint64]bool
+	// fingerprint changes when a master or a worker changes its state. It leaves out figures that
+	// change all the time, such as a master's free disk space.
+	fingerprint uint64
 }
 
 // takeHealthSnapshot requests the status of every master and the leader's list of workers, and
@@ -56,7 +63,26 @@ func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	}
 	s.scanDuration = time.Since(start)
 	s.results.Finish()
+	s.disconnected = disconnectedSessions(workers)
+	s.fingerprint = s.computeFingerprint(workers)
 	return s
+}
+
+func (s *healthSnapshot) computeFingerprint(workers []*taskraftv1.Worker) uint64 {
+	sum := fnv.New64a()
+	for _, m := range s.cluster.Masters {
+		fmt.Fprintln(sum, m.Name, m.Error, m.Status.GetRole(), m.Status.GetVersion(), m.Status.GetAlarms(), m.Status.GetStartTime().GetSeconds(), m.Lag > maxUpToDateLag)
+	}
+	for _, m := range s.cluster.Members {
+		fmt.Fprintln(sum, m.GetName(), m.GetReachable())
+	}
+	for _, w := range workers {
+		fmt.Fprintln(sum, w.GetWorkerId(), w.GetState(), w.GetPushError())
+	}
+	for _, f := range s.results.Findings {
+		fmt.Fprintln(sum, f.Check, f.Who, f.Queue)
+	}
+	return sum.Sum64()
 }
 
 // withMasterIdentity returns a context whose API calls have the master's own permissions, not those
@@ -162,7 +188,7 @@ func (h *Handler) allWorkers(ctx context.Context, lead leader.Leader) []*taskraf
 	all, _ := readAllPages(func(token string) ([]*taskraftv1.Worker, string, error) {
 		resp, err := new(taskraftv1.ListWorkersResponse), error(nil)
 		if lead.Self {
-			resp, err = h.workers.ListWorkers(ctx, &taskraftv1.ListWorkersRequest{PageSize: 1000, PageToken: token, Consistency: stale})
+			resp, err = taskraftv1.NewWorkerServiceClient(h.cfg.Conn).ListWorkers(ctx, &taskraftv1.ListWorkersRequest{PageSize: 1000, PageToken: token, Consistency: stale})
 		} else {
 			err = h.cfg.Ask(ctx, lead.HTTP, "/v1/workers?consistency=STALE&page_size=1000&page_token="+token, resp)
 		}

@@ -1,9 +1,11 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -16,9 +18,9 @@ import (
 
 const (
 	livePollInterval = 250 * time.Millisecond // bounds how soon a page learns of a change
-	// liveKeepAliveInterval is how long an idle event stream waits before it sends a keep-alive
-	// comment. A stream that stays silent would be considered dead.
-	liveKeepAliveInterval = 10 * time.Second
+	// heartbeatInterval is the delay between two "beat" events. A page gives up a stream that has
+	// been silent for several intervals (stream.js).
+	heartbeatInterval = 500 * time.Millisecond
 	// awaitIndexTimeout limits how long a request waits for this master to apply a log index that
 	// the page has already seen on another master.
 	awaitIndexTimeout = 5 * time.Second
@@ -35,11 +37,24 @@ type liveUpdate struct {
 	Step   int64  `json:"step"` // the Unix time of the newest data in the charts
 }
 
-// serveLive streams server-sent events: one immediately, and another whenever the replicated state,
-// the leader or the charts change. An event's id is the applied log index, a dot and a counter. A
-// page that has switched from another master sends its last id, and the stream first waits for this
-// master to reach that index.
+// liveHeartbeat is the data of a "beat" event, which shows a page that its master is still running.
+// The ages are in milliseconds, so that they do not depend on the browser's clock.
+type liveHeartbeat struct {
+	// StateAge is the time since this master's last contact with the leader.
+	StateAge int64 `json:"stateAge"`
+	// HealthAge is the time since masters or workers last changed in a way that leaves no log entry.
+	// A page that was loaded before that is out of date.
+	HealthAge int64 `json:"healthAge"`
+}
+
+// serveLive streams server-sent events. It sends "news" at the start, and whenever the replicated
+// state, the leader or the charts change. Their id is the applied log index, a dot and a counter. A
+// page that has switched from another master sends its last id, and gets only heartbeats until this
+// master has reached that index.
 func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodHead { // a page checks that its master responds, and accepts the viewer
+		return
+	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
@@ -53,49 +68,46 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 		defer call.End()
 		caller = call.Caller
 	}
-	id := r.Header.Get("Last-Event-ID")
-	if id == "" {
-		id = r.URL.Query().Get("after")
-	}
-	h.awaitIndex(ctx, id)
+	seenIndex, _ := parseLiveID(cmp.Or(r.Header.Get("Last-Event-ID"), r.URL.Query().Get("after")))
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events
 	out := http.NewResponseController(w)
 	tick := time.NewTicker(livePollInterval)
 	defer tick.Stop()
 	var last liveUpdate
-	var lastTickets time.Time
-	lastSent, sub := time.Time{}, 0
+	var lastTickets, lastHeartbeat time.Time
 	var shown liveBannerState
+	start, sub := time.Now(), 0
 	for {
 		leader, leaderChanged := h.cfg.Node.Leader()
 		pos := h.cfg.Node.Position()
 		step, stepAdded := h.seriesStore.Newest()
-		update := liveUpdate{Name: h.cfg.Name, Leader: leader.Name, Term: max(leader.Term, pos.Term), Index: pos.Index, Step: step}
-		changed := update != last
-		sub++
-		if update.Index != last.Index {
-			sub = 0
+		if time.Since(lastHeartbeat) > heartbeatInterval-livePollInterval/2 {
+			lastHeartbeat = time.Now()
+			writeLiveEvent(w, "beat", liveHeartbeat{StateAge: pos.Age.Milliseconds(), HealthAge: h.health.sinceChange().Milliseconds()})
+			if out.Flush() != nil {
+				return
+			}
 		}
-		last = update
-		// Send the health banner and the login tickets for other masters before the update below,
-		// because a page in a hidden tab closes the stream as soon as it receives an update.
+		// Send the health banner and the means for a failover before the update below, because a
+		// page in a hidden tab closes the stream as soon as it receives an update.
 		h.sendBanner(w, viewer{caller: caller()}, &shown)
 		if time.Since(lastTickets) > loginTicketInterval {
 			lastTickets = time.Now()
+			writeLiveEvent(w, "proof", h.cfg.Callers.HandoverProof(caller(), h.cfg.Node.ClusterID()))
 			h.sendTickets(w, r)
 		}
-		var err error
-		switch {
-		case changed:
-			lastSent = time.Now()
-			data, _ := json.Marshal(update) // cannot fail for this type
-			_, err = fmt.Fprintf(w, "id: %d.%d\nevent: news\ndata: %s\n\n", update.Index, sub, data)
-		case time.Since(lastSent) > liveKeepAliveInterval:
-			lastSent = time.Now()
-			_, err = fmt.Fprint(w, ": still here\n\n")
+		update := liveUpdate{Name: h.cfg.Name, Leader: leader.Name, Term: max(leader.Term, pos.Term), Index: pos.Index, Step: step}
+		if update != last && (pos.Index >= seenIndex || time.Since(start) > awaitIndexTimeout) {
+			sub++
+			if update.Index != last.Index {
+				sub = 0
+			}
+			last = update
+			_, _ = fmt.Fprintf(w, "id: %d.%d\n", update.Index, sub) // Flush reports any error
+			writeLiveEvent(w, "news", update)
 		}
-		if err != nil || out.Flush() != nil {
+		if out.Flush() != nil {
 			return
 		}
 		select {
@@ -121,15 +133,37 @@ func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
 			tickets[m.HTTP] = h.logins.Ticket(caller, m.Name)
 		}
 	}
-	data, _ := json.Marshal(tickets)                            // cannot fail for a map of strings
-	_, _ = fmt.Fprintf(w, "event: tickets\ndata: %s\n\n", data) // Flush reports any error
+	writeLiveEvent(w, "tickets", tickets)
+}
+
+// writeLiveEvent writes a server-sent event with JSON data. The next Flush reports any error.
+func writeLiveEvent(w io.Writer, name string, data any) {
+	encoded, _ := json.Marshal(data) // cannot fail for strings and numbers
+	_, _ = fmt.Fprintf(w, "event: %s\ndata: %s\n\n", name, encoded)
+}
+
+// checkHandover tells a page whether the form input that it has received in its URL comes from a
+// page of the same user on another master.
+func (h *Handler) checkHandover(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, 1<<10)
+	if !h.cfg.Callers.AcceptsHandover(auth.FromContext(r.Context()), h.cfg.Node.ClusterID(), r.PostFormValue("proof")) {
+		w.WriteHeader(http.StatusForbidden)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// parseLiveID returns the log index in id, which is a log index or an event id of serveLive.
+func parseLiveID(id string) (index uint64, ok bool) {
+	number, _, _ := strings.Cut(id, ".")
+	index, err := strconv.ParseUint(number, 10, 64)
+	return index, err == nil
 }
 
 // awaitIndex waits, for up to awaitIndexTimeout, until this master has applied the log index in id.
-// id is a log index, or an event id of serveLive, in which a dot and a counter follow the index.
 func (h *Handler) awaitIndex(ctx context.Context, id string) {
-	index, err := strconv.ParseUint(strings.SplitN(id, ".", 2)[0], 10, 64)
-	if err != nil {
+	index, ok := parseLiveID(id)
+	if !ok {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, awaitIndexTimeout)
