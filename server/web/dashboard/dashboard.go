@@ -120,6 +120,7 @@ func New(cfg Config) *Handler {
 		batches: taskraftv1.NewBatchServiceClient(cfg.Conn), workers: taskraftv1.NewWorkerServiceClient(cfg.Conn),
 		events: taskraftv1.NewEventServiceClient(cfg.Conn),
 	}
+	h.workers = workerReader{h.workers, h}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux.HandleFunc("GET /ui/{$}", h.pageHandler("overview", h.loadOverview))
 	h.mux.HandleFunc("GET /ui/queues", h.pageHandler("queues", h.loadQueueListPage))
@@ -157,6 +158,7 @@ func New(cfg Config) *Handler {
 	h.mux.HandleFunc("POST /ui/submit", h.handleSubmit)
 	h.mux.HandleFunc("POST /ui/do", h.handleAction)
 	h.mux.HandleFunc("GET /ui/live", h.serveLive)
+	h.mux.HandleFunc("POST /ui/handover", h.checkHandover)
 	h.mux.HandleFunc("GET /ui/charts", h.serveChartValues)
 	h.mux.HandleFunc("GET /ui/login", h.serveLoginForm)
 	h.mux.HandleFunc("POST /ui/login", h.handleLogin)
