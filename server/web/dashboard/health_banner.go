@@ -97,9 +97,20 @@ func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 			t.Notes++
 		}
 	}
-	slices.SortStableFunc(t.Shown, func(a, b bannerFinding) int { return a.rank - b.rank })
+	slices.SortStableFunc(t.Shown, compareFindings)
 	t.Shown = t.Shown[:min(len(t.Shown), maxBannerFindings)]
 	return t
+}
+
+// compareFindings orders problems before notes, and each of them by rank.
+func compareFindings(a, b bannerFinding) int {
+	switch {
+	case a.Bad == b.Bad:
+		return a.rank - b.rank
+	case a.Bad:
+		return -1
+	}
+	return 1
 }
 
 // advicePart is a part of a finding's advice: plain text, or a command to copy.

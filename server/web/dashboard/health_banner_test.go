@@ -139,3 +139,12 @@ func TestPagesDoNotWaitForHealthSnapshot(t *testing.T) {
 		}
 	})
 }
+
+func TestProblemLeadsTheBanner(t *testing.T) {
+	var l healthcheck.List
+	l.CheckWorkers([]*taskraftv1.Worker{{WorkerId: "partly", Slots: 2, Stuck: 1}, {WorkerId: "wholly", Slots: 2, Stuck: 2}})
+	banner := newHealthBanner(&healthSnapshot{results: l}, rootViewer)
+	if first := banner.Shown[0]; !first.Bad || !strings.HasPrefix(first.Text, "wholly") || banner.Others() != "1 note" {
+		t.Errorf("the banner starts with %q, followed by %s", first.Text, banner.Others())
+	}
+}

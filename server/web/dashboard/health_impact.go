@@ -75,7 +75,7 @@ var impactByCheck = map[string]findingImpact{
 	"handshake":             {rankInformational, "If the peer is your proxy, its clients get errors such as 502. A port scanner can cause this too.", clusterPath, clusterLinkText},
 	"workers":               {rankDegraded, "The worker gets no tasks meanwhile.", workersPath, "View worker"},
 	healthcheck.StuckSlots:  {rankDegraded, "Those slots cannot run other tasks.", workersPath, "View worker"},
-	healthcheck.StuckWorker: {rankTasksWaiting, "Its tasks wait for other workers.", workersPath, "View worker"},
+	healthcheck.StuckWorker: {rankDegraded, "Its tasks wait for other workers.", workersPath, "View worker"},
 }
 
 // workersPath is the link of the findings about a worker. lookupImpact appends the worker's id.
