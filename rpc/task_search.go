@@ -49,7 +49,7 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 		return needle == nil ||
 			(t.ContentType != fsm.SealedType && valueContains(needle, t.Kind, t.Payload)) ||
 			(t.ResultContentType != fsm.SealedType && needle.In(t.Result)) ||
-			needle.InString(t.Error) || needle.InString(t.RequestID) ||
+			needle.InString(t.Error) || needle.InString(t.RequestID) || needle.InString(t.ConcurrencyKey()) ||
 			(t.Extras != nil && needle.InString(t.Extras.UniqueKey)) ||
 			slices.ContainsFunc(t.Ended, func(e fsm.EndedAttempt) bool { return needle.InString(e.Error) })
 	}

@@ -68,7 +68,7 @@ func TestSearchLeadsToMatchingPage(t *testing.T) {
 	m.wantStatus(201, "POST", "/v1/schedules", `{"name": "nightly", "spec": {"cron": "0 3 * * *", "task": {"queue": "reports"}}}`)
 
 	for text, want := range map[string]string{
-		order: "tasks/" + order, "#1": "tasks/1", "task 1": "tasks/1", "order-7": "tasks/" + order, "invoice/8": "tasks/7",
+		"#" + order: "tasks/" + order, "#1": "tasks/1", "task 1": "tasks/1", "order-7": "tasks/" + order, "invoice/8": "tasks/7",
 		"batch 1": "batches/1", "spring": "batches/1", "mailing": "batches/1", "letters": "queues/letters", "EU-1": "workers/eu-1", "worker eu-1": "workers/eu-1",
 		"nightly": "schedules?show=nightly#s-nightly", "master n1": "cluster#m-n1", "tenant=7": "tasks?label=tenant%3D7", "only": "tasks?label=only%3Dhere",
 		"disk is full": "tasks/7", "state=DEAD queue=mail": "tasks?queue=mail&state=DEAD",
@@ -83,7 +83,6 @@ func TestSearchLeadsToMatchingPage(t *testing.T) {
 		t.Errorf("an error like that of a dead task: %d %s\n%s", status, location, searchResultLinks(body))
 	}
 	for text, want := range map[string][]string{
-		"1":       {"ui/tasks/1", "ui/batches/1"},
 		"tenant":  {"ui/tasks?label=tenant%3D7", "ui/tasks?label=tenant%3D8"},
 		"send":    {"ui/tasks?kind=send", "ui/tasks?kind=resend"},
 		"nothing": nil,

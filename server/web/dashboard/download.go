@@ -31,13 +31,15 @@ type downloadSpec struct {
 	rowsField string                      // the field of the response that has the rows
 	apiParams func(url.Values) url.Values // converts the page's parameters to the API's; may be nil
 	columns   []string                    // dotted paths of fields, with the API's names
+	// completeRow, if set, fills in fields of a decoded row before it is written as CSV.
+	completeRow func(fields map[string]any)
 	// customRows, if set, supplies the rows, which are otherwise read from the API path. The list
 	// of events uses it, because the API returns events oldest first.
 	customRows func(*Handler, *http.Request) iter.Seq2[json.RawMessage, error]
 }
 
 var downloadSpecs = map[string]downloadSpec{
-	"tasks": {path: "/v1/tasks", rowsField: "tasks", apiParams: taskAPIParams, columns: taskColumns},
+	"tasks": {path: "/v1/tasks", rowsField: "tasks", apiParams: taskAPIParams, columns: taskColumns, completeRow: addLastAttempt},
 	"dead": {path: "/v1/dead/groups", rowsField: "groups", apiParams: deadAPIParams, columns: []string{
 		"id", "queue", "kind", "error", "count", "first_time", "last_time", "example", "example_error",
 	}},
@@ -71,6 +73,15 @@ var taskColumns = []string{
 	"id", "state", "spec.queue", "spec.kind", "spec.priority", "spec.labels", "spec.request_id", "spec.unique_key", "spec.concurrency_key",
 	"submit_time", "eligible_time", "finish_time", "expire_time", "generation", "attempts", "failures", "crashes", "attempt.worker_id", "attempt.start_time",
 	"attempt.deadline", "reason", "error", "batch", "schedule", "fire_time", "follows", "follows_batch", "waits_for", "parked_for.kind", "parked_for.name", "spec.needs",
+	"summary",
+}
+
+// addLastAttempt gives a task that is not running its last finished attempt as the field attempt,
+// so that the CSV file has the same worker and start as the task list.
+func addLastAttempt(task map[string]any) {
+	if ended, _ := task["ended"].([]any); task["attempt"] == nil && len(ended) > 0 {
+		task["attempt"] = ended[len(ended)-1]
+	}
 }
 
 func taskAPIParams(q url.Values) url.Values {

@@ -23,7 +23,7 @@ func newRowWriter(w io.Writer, list downloadSpec, format string) rowWriter {
 	if format == "json" {
 		return &jsonRowWriter{w: w, name: list.rowsField}
 	}
-	return &csvRowWriter{w: csv.NewWriter(w), underlying: w, columns: list.columns}
+	return &csvRowWriter{w: csv.NewWriter(w), underlying: w, list: list}
 }
 
 // truncationNotice is written into a file that does not contain the whole list.
@@ -64,7 +64,7 @@ func (f *jsonRowWriter) finish(more bool) error {
 type csvRowWriter struct {
 	w          *csv.Writer
 	underlying io.Writer
-	columns    []string
+	list       downloadSpec
 	started    bool
 }
 
@@ -78,7 +78,7 @@ func (f *csvRowWriter) writeHeader() error {
 	if _, err := io.WriteString(f.underlying, "\ufeff"); err != nil {
 		return err
 	}
-	return f.w.Write(f.columns)
+	return f.w.Write(f.list.columns)
 }
 
 func (f *csvRowWriter) add(row json.RawMessage) error {
@@ -91,8 +91,11 @@ func (f *csvRowWriter) add(row json.RawMessage) error {
 	if err := d.Decode(&fields); err != nil {
 		return err
 	}
-	cells := make([]string, len(f.columns))
-	for i, path := range f.columns {
+	if f.list.completeRow != nil {
+		f.list.completeRow(fields)
+	}
+	cells := make([]string, len(f.list.columns))
+	for i, path := range f.list.columns {
 		cells[i] = csvCell(fieldAtPath(fields, path))
 	}
 	return f.w.Write(cells)

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -49,7 +48,7 @@ type searchResult struct {
 	Exact          bool   // the text is the whole name, not only a part
 	Quote          string // an excerpt around the match
 	inContent      bool   // the match is in the contents, not the name
-	task           uint64 // the task whose contents match
+	task           uint64 // the matching task, if any
 }
 
 // maxResultsPerGroup is the number of results that are shown for each category.
@@ -65,25 +64,10 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 	text := strings.TrimSpace(r.URL.Query().Get("q"))
 	p := &searchPage{Text: text}
 	if token := r.URL.Query().Get("output"); token != "" {
-		s := &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
-		p.Groups = nonEmptyGroups([]searchGroup{s.findInOutput(token)})
-		p.Cut, p.FurtherOutput = s.notices, s.continueOutputURL
+		s := newLiteralSearcher(h, r, text)
+		p.setResults(s, nonEmptyGroups([]searchGroup{s.findInOutput(token)}))
 	} else if text != "" {
-		if terms := filterListURL(text); terms != "" {
-			redirect(w, r, "/"+terms)
-			return
-		}
-		s := newSearcher(h, r, text)
-		p.Groups = s.searchAll()
-		if len(p.Groups) == 0 && s.category != "" { // the first word may be part of the text, and not a category
-			s = &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
-			p.Groups = s.searchAll()
-		}
-		p.Cut = s.notices
-		p.Sampled = s.sampledTasks
-		p.Further = s.continueURL
-		p.FurtherOutput = s.continueOutputURL
-		if to := p.soleResultURL(s.category != ""); to != "" {
+		if to := h.search(r, p); to != "" {
 			redirect(w, r, "/"+to)
 			return
 		}
@@ -93,11 +77,39 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 	h.render(w, http.StatusOK, v)
 }
 
+// search fills a page with the results for its text. If the text has only one meaning, search
+// returns the URL to redirect to, and otherwise "".
+func (h *Handler) search(r *http.Request, p *searchPage) string {
+	if filter := parseFilterTerms(p.Text); filter != nil {
+		s := newLiteralSearcher(h, r, p.Text)
+		p.setResults(s, s.findLabelOrFilter(filter))
+		if len(p.Groups) == 0 {
+			return pageURL("ui/tasks", filter)
+		}
+		return p.soleResultURL(false)
+	}
+	s := newSearcher(h, r, p.Text)
+	groups := s.searchAll()
+	if len(groups) == 0 && s.category != "" { // the first word may be part of the text, and not a category
+		s = newLiteralSearcher(h, r, p.Text)
+		groups = s.searchAll()
+	}
+	p.setResults(s, groups)
+	return p.soleResultURL(s.category != "")
+}
+
+func (p *searchPage) setResults(s *searcher, groups []searchGroup) {
+	p.Groups = groups
+	p.Cut = s.notices
+	p.Sampled = s.sampledTasks
+	p.Further, p.FurtherOutput = s.continueURL, s.continueOutputURL
+}
+
 // soleResultURL returns the URL of the one result that the search identifies, or "" if the search
 // is ambiguous. A result qualifies in two cases:
 //   - The search text starts with a category, as in "queue mail", and this is the only exact match.
-//   - It is the only match. If it was found in a task's contents, the scans must also have been
-//     complete.
+//   - It is the only match. If it was found in a task's contents, or by an id that may as well be
+//     an order number in a payload, the scans must also have been complete.
 func (p *searchPage) soleResultURL(hasCategory bool) string {
 	var exact, all []searchResult
 	for _, g := range p.Groups {
@@ -110,46 +122,12 @@ func (p *searchPage) soleResultURL(hasCategory bool) string {
 			}
 		}
 	}
+	isNumber := strings.Trim(p.Text, "0123456789") == ""
 	switch {
 	case len(exact) == 1 && hasCategory:
 		return exact[0].To
-	case len(all) == 1 && (len(p.Cut) == 0 || !all[0].inContent):
+	case len(all) == 1 && (len(p.Cut) == 0 || (!all[0].inContent && !isNumber)):
 		return all[0].To
 	}
 	return ""
-}
-
-// filterTermPattern matches one term of the API's filter syntax.
-var filterTermPattern = regexp.MustCompile(`^\s*(?:AND\s+)?([a-z_]+|label\.(?:"(?:[^"\\]|\\.)*"|[^=\s]+))(>=|<=|==|=|<)("(?:[^"\\]|\\.)*"|'[^']*'|\S+)`)
-
-// filterListURL returns the URL of the task list for a text in the API's filter syntax, or "" for
-// any other text. The list reports invalid values.
-func filterListURL(text string) string {
-	q := make(map[string][]string)
-	for rest := text; strings.TrimSpace(rest) != ""; {
-		m := filterTermPattern.FindStringSubmatch(rest)
-		if m == nil {
-			return ""
-		}
-		name, known := filterParamsByTerm[m[1]+strings.TrimRight(m[2], "=")]
-		value := unquote(m[3])
-		if key, isLabel := strings.CutPrefix(m[1], "label."); isLabel {
-			name = "label"
-			known = true
-			value = formatLabel(unquote(key), value)
-		}
-		if !known {
-			return ""
-		}
-		q[name] = append(q[name], value)
-		rest = rest[len(m[0]):]
-	}
-	return pageURL("ui/tasks", q)
-}
-
-// filterParamsByTerm translates the terms of the API's filter syntax to the URL parameters of the
-// task list. A key is a term's name and operator without "=", such as "id>" for id>=5.
-var filterParamsByTerm = map[string]string{
-	"state": "state", "queue": "queue", "kind": "kind", "worker": "worker", "batch": "batch", "error": "error", "waits_for": "waits_for", "scheduled_for": "scheduled_for",
-	"text": "text", "unique": "unique", "archived": "archived", "since": "since", "until": "until", "time>": "since", "time<": "until", "id>": "first", "id<": "last",
 }

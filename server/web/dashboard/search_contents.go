@@ -50,14 +50,14 @@ func (s *searcher) findErrors() searchGroup {
 // findInContents searches the contents of tasks, including archived ones, and the stored output.
 // The API limits the duration of each search, and omits what the viewer may not read.
 func (s *searcher) findInContents() []searchGroup {
-	tasks := searchGroup{Title: "In payloads, results and errors", All: pageURL("ui/tasks", url.Values{"text": {s.text}})}
+	tasks := searchGroup{Title: "In payloads, results, errors and keys", All: pageURL("ui/tasks", url.Values{"text": {s.text}})}
 	var output searchGroup
 	var wg sync.WaitGroup
 	wg.Go(func() { output = s.findInOutput("") })
 	resp, _ := s.h.tasks.ListTasks(s.r.Context(), &taskraftv1.ListTasksRequest{PageSize: maxResultsPerGroup, Filter: "text=" + strconv.Quote(s.text), Full: true, Consistency: stale})
 	wg.Wait()
 	for _, t := range resp.GetTasks() {
-		texts := []string{string(t.GetSpec().GetPayload()), t.GetError()}
+		texts := []string{string(t.GetSpec().GetPayload()), t.GetError(), t.GetSpec().GetConcurrencyKey()}
 		if p := parseCommandResult(t, t.GetResult()); p != nil {
 			texts = append(texts, string(p.stdout()), string(p.stderr()))
 		}

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
@@ -80,59 +79,4 @@ func (s *searcher) findTokens() searchGroup {
 		})
 	}
 	return g
-}
-
-// findLabelsAndKinds returns links to the tasks that have a matching label or kind. An index finds
-// exact matches. Partial matches are found only among the labels and kinds of the newest tasks.
-func (s *searcher) findLabelsAndKinds(m stateview.View) searchGroup {
-	g := searchGroup{Title: "Tasks with this label or kind"}
-	seen := make(map[string]bool)
-	addList := func(name, value string, f *fsmpb.TaskFilter, exact bool) {
-		to := pageURL("ui/tasks", map[string][]string{name: {value}})
-		// Count the tasks of each label or kind only once, because counting is expensive if there
-		// are many tasks.
-		if seen[to] {
-			return
-		}
-		seen[to] = true
-		if s.isFull(&g) {
-			g.Omitted++
-			return
-		}
-		if n := m.Count(f); n > 0 {
-			g.Items = append(g.Items, searchResult{To: to, Text: name + " " + value, Note: formatTaskCount(n), Exact: exact})
-		}
-	}
-	addLabel := func(key, value string, exact bool) {
-		addList("label", formatLabel(key, value), &fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: key, Value: value}}}, exact)
-	}
-	if key, value := parseLabel(s.text); strings.Contains(s.text, "=") {
-		addLabel(key, value, true)
-	}
-	addList("kind", s.text, &fsmpb.TaskFilter{Kind: s.text}, true)
-	sample, partial := sampleNewestTasks(m)
-	if partial {
-		s.sampledTasks = len(sample)
-	}
-	for _, t := range sample {
-		if strings.Contains(strings.ToLower(t.Kind), s.lowerText) {
-			addList("kind", t.Kind, &fsmpb.TaskFilter{Kind: t.Kind}, false)
-		}
-		if t.Extras == nil {
-			continue
-		}
-		for _, x := range t.Extras.Labels {
-			if strings.Contains(strings.ToLower(x.Key+"="+x.Value), s.lowerText) {
-				addLabel(x.Key, x.Value, false)
-			}
-		}
-	}
-	return g
-}
-
-func formatTaskCount(n int) string {
-	if n == 1 {
-		return "1 task"
-	}
-	return formatNumber(n) + " tasks"
 }

@@ -26,8 +26,14 @@ type searcher struct {
 // searchCategories are the words that a search text may start with, to search only that category.
 var searchCategories = []string{"task", "batch", "queue", "worker", "schedule", "master", "token", "broadcast"}
 
+// newLiteralSearcher returns a searcher for the whole text, in all categories.
+func newLiteralSearcher(h *Handler, r *http.Request, text string) *searcher {
+	return &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
+}
+
+// newSearcher returns a searcher for a text that may start with a category.
 func newSearcher(h *Handler, r *http.Request, text string) *searcher {
-	s := &searcher{h: h, r: r, text: text}
+	s := newLiteralSearcher(h, r, text)
 	if id, isID := strings.CutPrefix(text, "#"); isID {
 		s.category, s.text = "task", id
 	}
@@ -38,22 +44,16 @@ func newSearcher(h *Handler, r *http.Request, text string) *searcher {
 	return s
 }
 
-// searchAll returns the tasks and batches that the text identifies by id or key. If there are none,
-// it returns everything whose name or contents contain the text.
+// searchAll returns the tasks and batches that the text identifies by id or key, followed by
+// everything whose name or contents contain the text.
 func (s *searcher) searchAll() []searchGroup {
-	var ids []searchGroup
-	s.readState(func(m stateview.View) { ids = []searchGroup{s.findTasksByID(m), s.findBatchByID(m)} })
-	ids = nonEmptyGroups(ids)
-	if len(ids) > 0 {
-		return ids
-	}
 	var out []searchGroup
+	s.readState(func(m stateview.View) { out = append(out, s.findTasksByID(m), s.findBatchByID(m)) })
 	s.readState(func(m stateview.View) { out = append(out, s.findQueues(m), s.findWorkers(m)) })
 	s.readState(func(m stateview.View) { out = append(out, s.findSchedules(m), s.findBatchesByName(m)) })
 	out = append(out, s.findMasters(), s.findTokens())
 	if s.category == "" {
-		s.readState(func(m stateview.View) { out = append(out, s.findLabelsAndKinds(m)) })
-		out = append(out, s.findErrors())
+		out = append(out, s.findLabelsAndKinds(), s.findErrors())
 		out = append(out, s.findInContents()...)
 	}
 	return nonEmptyGroups(out)
@@ -130,7 +130,7 @@ func (s *searcher) findTasksByID(m stateview.View) searchGroup {
 		if by.note != "" {
 			note += ", " + by.note
 		}
-		g.Items = append(g.Items, searchResult{To: "ui/tasks/" + strconv.FormatUint(by.id, 10), Text: text, Note: note, Exact: true})
+		g.Items = append(g.Items, searchResult{To: "ui/tasks/" + strconv.FormatUint(by.id, 10), Text: text, Note: note, Exact: true, task: by.id})
 	}
 	return g
 }

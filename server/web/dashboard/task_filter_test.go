@@ -33,7 +33,7 @@ func TestParseTaskFilter(t *testing.T) {
 	}
 }
 
-func TestFilterListURL(t *testing.T) {
+func TestParseFilterTerms(t *testing.T) {
 	for text, want := range map[string]string{
 		"state=DEAD label.tenant=7":                  "ui/tasks?label=tenant%3D7&state=DEAD",
 		`state=READY,RUNNING AND kind="send it"`:     "ui/tasks?kind=send+it&state=READY%2CRUNNING",
@@ -44,7 +44,11 @@ func TestFilterListURL(t *testing.T) {
 		"state=DEAD and more":                        "",
 		"exit status 1: queue=mail is not reachable": "",
 	} {
-		if got := filterListURL(text); got != want {
+		got := ""
+		if q := parseFilterTerms(text); q != nil {
+			got = pageURL("ui/tasks", q)
+		}
+		if got != want {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}

@@ -175,8 +175,9 @@ func (l *timelineView) Summary() string {
 	return fmt.Sprintf("%s: %s of waiting, %s", sum, formatTotalDuration(l.Waited), ran)
 }
 
-func plural(n int, noun string) string {
-	if n == 1 {
+// plural formats an integer of any type with a noun, such as "1 task" or "2 tasks".
+func plural(n any, noun string) string {
+	if fmt.Sprint(n) == "1" {
 		return "1 " + noun
 	}
 	return formatNumber(n) + " " + noun + "s"
