@@ -83,6 +83,9 @@ func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 	if cause == CauseTimedOut && m.now >= old.Deadline && m.atLevel(feature.StopGraces) {
 		ended.Error = notStoppedError
 	}
+	if s := m.sessions.statesByID[old.Session]; s != nil && cause == CauseTimedOut && m.atLevel(feature.CountedTimeouts) {
+		m.sessions.edit(s).FailedTotal++
+	}
 	t := *old
 	if isCutOff || m.hasOutlastedTimeout(old) {
 		m.markCutOff(q, &t)
