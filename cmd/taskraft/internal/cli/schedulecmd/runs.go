@@ -29,7 +29,7 @@ type scheduleTime struct{ text string }
 
 func (v *scheduleTime) Set(texts []string) error {
 	v.text = strings.TrimSpace(texts[0])
-	if _, ok := parseWallTime(v.text, time.UTC); ok {
+	if _, ok := cron.ParseLocalTime(v.text, time.UTC); ok {
 		return nil
 	}
 	return app.TimeOrAgoValue{P: new(time.Time)}.Set(texts)
@@ -42,21 +42,10 @@ func (v *scheduleTime) resolve(s *taskraftv1.Schedule, now time.Time) (time.Time
 	if v.text == "" {
 		return now, nil
 	}
-	if at, ok := parseWallTime(v.text, scheduleZone(s)); ok {
+	if at, ok := cron.ParseLocalTime(v.text, scheduleZone(s)); ok {
 		return at, nil
 	}
 	return quantity.ParseTimeOrAgo(v.text, now, time.Local)
-}
-
-// parseWallTime parses a date, or a date and a time, without a zone. It interprets them as a
-// schedule in zone would.
-func parseWallTime(text string, zone *time.Location) (time.Time, bool) {
-	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
-		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
-			return cron.ResolveLocalTime(at, zone), true
-		}
-	}
-	return time.Time{}, false
 }
 
 func scheduleTriggerCommand(a *app.App) *cobra.Command {
