@@ -115,6 +115,12 @@ func fillTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 		v.Detail = changeText(ev)
 	case events.Parked:
 		v.Detail = waitText(t)
+	case events.Snoozed:
+		v.Detail = describeHold(t, command.GetFail())
+	case events.Retried:
+		if command.GetCancel() != nil {
+			v.Detail = compensateDetail
+		}
 	case events.Failed, events.TimedOut, events.Dead, events.Cancelled, events.Expired:
 		v.Error, v.Reason = truncateText(t.Error), truncateText(t.Reason)
 	case events.Stopping:
@@ -388,14 +394,7 @@ func describeQueueChange(c *fsmpb.SetQueue) (events.Type, string) {
 	}
 	var words []string
 	c.GetSettings().ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		switch {
-		case f.Message() != nil:
-			words = append(words, string(f.Name()))
-		case f.Name() == "ordered":
-			words = append(words, "ordered="+fsm.Ordering(v.Uint()).String())
-		default:
-			words = append(words, fmt.Sprintf("%s=%v", f.Name(), v.Interface()))
-		}
+		words = append(words, describeSetting(f, v))
 		return true
 	})
 	fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()

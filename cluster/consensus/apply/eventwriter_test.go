@@ -145,12 +145,13 @@ func TestQueueDetail(t *testing.T) {
 		return strings.TrimSpace(typ.String() + " " + detail)
 	}
 	for want, c := range map[string]*fsmpb.SetQueue{
-		"queue_paused":                {Paused: new(true)},
-		"queue_resumed":               {Paused: new(false)},
-		"queue_set":                   {},
-		"queue_set max_running=3":     {Settings: &fsmpb.QueueSettings{MaxRunning: new(uint32(3))}, Paused: new(true)},
-		"queue_set rate, retain=5":    {Settings: &fsmpb.QueueSettings{Retain: new(int64(5)), Rate: &fsmpb.RateLimit{Tokens: 1}}},
-		"queue_set max_running unset": {Unset: []uint32{9, 9999}},
+		"queue_paused":                 {Paused: new(true)},
+		"queue_resumed":                {Paused: new(false)},
+		"queue_set":                    {},
+		"queue_set max_running=3":      {Settings: &fsmpb.QueueSettings{MaxRunning: new(uint32(3))}, Paused: new(true)},
+		"queue_set retain=5s, weights": {Settings: &fsmpb.QueueSettings{Retain: new(int64(5 * fsm.Second)), Weights: map[string]uint32{"ada": 2}}},
+		"queue_set rate=9/1s burst 3":  {Settings: &fsmpb.QueueSettings{Rate: &fsmpb.RateLimit{Tokens: 9, Period: fsm.Second, Burst: 3}}},
+		"queue_set max_running unset":  {Unset: []uint32{9, 9999}},
 	} {
 		if got := set(c); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -11,8 +11,7 @@ import (
 // maxLeaderChanges limits the leader changes that an EventReader collects.
 const maxLeaderChanges = 20
 
-// findLeaders finds the leader changes during the task's life. Each event carries its term, and
-// terms only increase, so a binary search finds the first event of each later term.
+// findLeaders finds the leader changes during the task's life.
 func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv1.Task) error {
 	now, err := list(ctx, &taskraftv1.ListEventsRequest{Since: "now", PageSize: 1})
 	if err != nil {
@@ -26,20 +25,38 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 	if r.term == 0 {
 		r.term = term
 	}
-	for low := max(now.GetOldestIndex(), 1); r.term < term && len(r.leaderChanges) < maxLeaderChanges; {
-		e, err := searchEvents(ctx, list, low, last, func(e *taskraftv1.Event) bool { return e.GetTerm() > r.term })
-		if e == nil || err != nil {
+	span := TermSpan{After: r.term, Last: term, LowIndex: now.GetOldestIndex(), HighIndex: last}
+	changes, err := FindLeaderChanges(ctx, list, span, maxLeaderChanges-len(r.leaderChanges))
+	if len(changes) > 0 {
+		r.leaderChanges = append(r.leaderChanges, changes...)
+		r.term = changes[len(changes)-1].GetTerm()
+	}
+	return err
+}
+
+// TermSpan selects the terms above After, up to and including Last. Their first events must be
+// between the log indexes LowIndex and HighIndex.
+type TermSpan struct{ After, Last, LowIndex, HighIndex uint64 }
+
+// FindLeaderChanges returns an event of the type [LeaderChanged] for each of the first limit terms
+// of a span that have events. It has the time of the term's first event, which is at or after the
+// election. Each event carries its term, and terms only increase, so a binary search finds them.
+// After an error, the result has the changes that were found until then.
+func FindLeaderChanges(ctx context.Context, list Lister, span TermSpan, limit int) (changes []*taskraftv1.Event, err error) {
+	for term, low := span.After, max(span.LowIndex, 1); term < span.Last && len(changes) < limit; {
+		e, err := searchEvents(ctx, list, low, span.HighIndex, func(e *taskraftv1.Event) bool { return e.GetTerm() > term })
+		if e == nil || e.GetTerm() > span.Last || err != nil {
 			// If err is nil, the search has found nothing because the new term has no events yet.
-			return err
+			return changes, err
 		}
 		name, err := leaderAt(ctx, list, e)
 		if err != nil {
-			return err
+			return changes, err
 		}
-		r.leaderChanges = append(r.leaderChanges, &taskraftv1.Event{Type: LeaderChanged, Index: e.GetIndex(), Term: e.GetTerm(), Time: e.GetTime(), Member: name})
-		r.term, low = e.GetTerm(), e.GetIndex()
+		changes = append(changes, &taskraftv1.Event{Type: LeaderChanged, Index: e.GetIndex(), Term: e.GetTerm(), Time: e.GetTime(), Member: name})
+		term, low = e.GetTerm(), e.GetIndex()
 	}
-	return nil
+	return changes, nil
 }
 
 // leaderAt returns the name of the leader in e's term, or "" if the following events do not reveal

@@ -42,7 +42,14 @@ func (b *timelineBuilder) addEvent(e *taskraftv1.Event) {
 		}
 	case "retried":
 		b.lastAttempt = 0
-		b.addMoment(Part{From: at, What: manualRetryTitle, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
+		title := manualRetryTitle
+		if b.restartsToCompensate(e) {
+			title = compensateTitle
+			if b.currentPeriodIndex >= 0 && b.parts[b.currentPeriodIndex].Kind == Wait {
+				b.parts[b.currentPeriodIndex].What = "to be cancelled"
+			}
+		}
+		b.addMoment(Part{From: at, What: title, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
 		b.beginWait(at, b.newWaitAfterEvent(e))
 	case "assigned", "resumed":
 		b.startAttempt(e)
@@ -156,6 +163,39 @@ const (
 	signalSentTitle  = "signal sent:"
 	manualRetryTitle = "retried manually"
 )
+
+// compensateTitle replaces manualRetryTitle if a cancellation has restarted a dead saga. The masters
+// write the same text into the detail of that event.
+const compensateTitle = "cancelled, to run its compensations"
+
+// CompensationRestarts returns how often a cancellation has restarted the task as a dead saga. Each
+// restart raises the task's generation, as a manual retry does.
+func (l *Life) CompensationRestarts() (n uint32) {
+	for _, p := range l.Parts {
+		if p.What == compensateTitle {
+			n++
+		}
+	}
+	return n
+}
+
+// restartsToCompensate reports whether the retried event e comes from the cancellation of a dead
+// saga. Without the event's detail, the task's record tells: it has the cancellation as a signal
+// from the time in which the task was finished.
+func (b *timelineBuilder) restartsToCompensate(e *taskraftv1.Event) bool {
+	if e.GetDetail() == compensateTitle {
+		return true
+	}
+	to := e.GetTime().AsTime()
+	from := to
+	if e.GetDetail() == detailUnknown && b.currentPeriodIndex >= 0 {
+		from = b.parts[b.currentPeriodIndex].From
+	}
+	return slices.ContainsFunc(b.task.GetSteps(), func(s *taskraftv1.Step) bool {
+		at := s.GetTime().AsTime()
+		return s.GetName() == cancellationSignal && !at.Before(from) && !at.After(to)
+	})
+}
 
 // The types of the events for a recorded step and for a signal. The timeline also stores them in
 // Part.Cause, to mark the instants that come from such events.

@@ -155,7 +155,10 @@ func (b *timelineBuilder) explainWhyNotStarted(p *Part) {
 		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
 	case q.GetHeldBy() == "rate":
 		p.Why = "the queue is at its rate limit"
-	case spec.GetConcurrencyKey() != "" && perKey > 0:
+	case spec.GetConcurrencyKey() != "" && perKey == 1:
+		p.Why = "only one task with its concurrency key runs at a time:"
+		p.Text = spec.GetConcurrencyKey()
+	case spec.GetConcurrencyKey() != "" && perKey > 1:
 		p.Why = fmt.Sprintf("at most %d tasks with its concurrency key run at a time:", perKey)
 		p.Text = spec.GetConcurrencyKey()
 	default:

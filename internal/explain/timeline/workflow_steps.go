@@ -60,7 +60,7 @@ func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
 			wb.attemptStart[p.Fence] = p.From
 		case p.Cause == eventSignalled:
 			wb.senders[p.From.UnixNano()] = p.By
-		case p.What == manualRetryTitle:
+		case p.What == manualRetryTitle, p.What == compensateTitle:
 			wb.retriedAt = p.From
 		}
 	}

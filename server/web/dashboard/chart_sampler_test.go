@@ -199,6 +199,31 @@ func TestLeaderLogRecordsChanges(t *testing.T) {
 	}
 }
 
+// A master that restarts or loses contact must not take its own return for the leader's election.
+func TestLeaderTenureStartsAtTheElection(t *testing.T) {
+	start := time.Now()
+	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
+	var l leaderLog
+	for _, step := range []struct {
+		name           string
+		term           uint64
+		seconds, since int
+		seen           bool
+	}{
+		{"n1", 2, 0, 0, false},
+		{"n2", 3, 5, 5, true},
+		{"n2", 3, 600, 5, true},
+		{"n3", 4, 1200, 1200, false},
+	} {
+		l.observe("", step.term, at(step.seconds-1))
+		l.observe(step.name, step.term, at(step.seconds))
+		got := l.correct(leaderTenure{Name: step.name, Term: step.term, Since: at(step.seconds), Seen: true})
+		if !got.Since.Equal(at(step.since)) || got.Seen != step.seen {
+			t.Errorf("%+v: got the start %v, seen: %t", step, got.Since.Sub(start), got.Seen)
+		}
+	}
+}
+
 // A sparkline ends at the newest step, and idle queues and workers have none.
 func TestSparklines(t *testing.T) {
 	x := newSparklineStore()

@@ -46,7 +46,7 @@ type healthValue struct {
 }
 
 func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
-	p := &clusterPage{Status: h.cfg.Node.Status(), Leads: h.health.leaderTenure()}
+	p := &clusterPage{Status: h.cfg.Node.Status(), Leads: h.leaderLog.correct(h.health.leaderTenure())}
 	p.Counters = nonzeroNotableCounters(p.Status.Counters)
 	s := h.health.get(r.Context())
 	if s == nil { // no health check has completed yet, not even of this master

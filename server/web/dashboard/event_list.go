@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/taskraft/taskraft/cluster/store/events"
+	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/server/web/problem"
@@ -32,6 +33,8 @@ type eventPage struct {
 	// SearchedTo is the log index at which the scan timed out, or 0.
 	SearchedTo uint64
 	Save       downloadLinks
+
+	until time.Time // the value of the field "until", or zero
 }
 
 // eventCategory is a named set of event types that users search for together.
@@ -100,6 +103,7 @@ func (h *Handler) newEventReader(r *http.Request, p *eventPage) (*reverseEventRe
 			b.matchesAuthor = authorMatcher(v)
 		case "until":
 			at, err := quantity.ParseTimeOrAgo(v, time.Now(), time.UTC)
+			p.until = at
 			if err != nil {
 				f.Fault = err.Error()
 			} else if b.position, err = h.cursorAtTime(r.Context(), at); err != nil {
@@ -178,6 +182,7 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 		return "Events", p, absorbFieldError(p, err)
 	}
 	b.maxEventsPerScan = pageSize
+	newest := b.position
 	for start := time.Now(); len(p.Events) < pageSize && !b.done(); {
 		if time.Since(start) > eventScanTimeout {
 			p.SearchedTo = b.position.Index
@@ -202,7 +207,10 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 		next.Set("before", older.String())
 		p.Next = pageURL("ui/events", next)
 	}
-	return "Events", p, nil
+	if p.showsLeaderChanges() && viewerScope(r.Context(), rights.Watch).All() {
+		err = h.addLeaderChanges(r.Context(), p, older.Index, newest.Index)
+	}
+	return "Events", p, err
 }
 
 // absorbFieldError attaches err to the field of the page's filter that caused it, and returns nil.

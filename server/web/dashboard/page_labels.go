@@ -34,6 +34,8 @@ var eventLabels = map[string]string{
 	"token_removed":    "token revoked",
 	"issuer_set":       "identity provider saved",
 	"issuer_removed":   "identity provider removed",
+
+	timeline.LeaderChanged: "new leader",
 }
 
 // eventLabel returns the label of an event type.

@@ -68,7 +68,10 @@ func (v *taskView) StuckWorkers() []string { return timeouts.StuckWorkers(v.Task
 func (v *taskView) OverlapAdvice() *timeouts.Advice { return timeouts.ForOverlap(v.Task) }
 
 // ManualRetries returns how often the task was retried after it had finished.
-func (v *taskView) ManualRetries() uint32 { return max(v.GetGeneration(), 1) - 1 }
+func (v *taskView) ManualRetries() uint32 {
+	restarts := max(v.GetGeneration(), 1) - 1
+	return restarts - min(v.Life.CompensationRestarts(), restarts)
+}
 
 // Waiting reports whether the task's start time and priority can be changed.
 func (v *taskView) Waiting() bool { return slices.Contains(waitingStates, v.GetState().String()) }

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/explain/stuck"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -44,6 +46,11 @@ func (w workerView) StuckSlots() int { return stuck.Slots(w.Worker) }
 
 // Load returns the percentage of the worker's slots that are in use.
 func (w workerView) Load() uint32 { return min(100*w.InUse()/max(w.GetSlots(), 1), 100) }
+
+// RunsCommands reports whether the worker has a handler for command tasks.
+func (w workerView) RunsCommands() bool {
+	return len(w.GetKinds()) == 0 || slices.Contains(w.GetKinds(), fsm.KindCommand)
+}
 
 // LabelTexts returns the worker's labels as KEY=VALUE.
 func (w workerView) LabelTexts() []string { return keyValuePairs(w.GetLabels()) }
@@ -105,12 +112,24 @@ func (h *Handler) loadWorkerPage(r *http.Request) (string, any, error) {
 	}
 	p := &workerPage{workerView: workerView{resp.GetWorker()}}
 	for _, t := range resp.GetWorker().GetTasks() {
-		start, deadline := t.GetStartTime().AsTime(), t.GetDeadline().AsTime()
-		used := 100 * time.Since(start) / max(deadline.Sub(start), 1)
-		p.Runs = append(p.Runs, runningAttempt{t, int(min(max(used, 0), 100))})
+		p.Runs = append(p.Runs, runningAttempt{t, h.timeoutUsed(r.Context(), t)})
 	}
 	p.Ran, p.HasOlder, err = h.recentAttempts(r.Context(), id)
 	return "Worker " + id, p, err
+}
+
+// timeoutUsed returns the percentage of an attempt's timeout that has elapsed.
+func (h *Handler) timeoutUsed(ctx context.Context, t *taskraftv1.HeldTask) int {
+	start := t.GetStartTime().AsTime()
+	timeout := t.GetDeadline().AsTime().Sub(start)
+	if t.GetState() == taskraftv1.TaskState_STOPPING { // the deadline is now the end of the stop grace
+		h.readState(ctx, func(m stateview.View) {
+			if stored, _ := m.Task(t.GetTask()); stored != nil {
+				timeout = time.Duration(stored.Timeout)
+			}
+		})
+	}
+	return int(min(max(100*time.Since(start)/max(timeout, 1), 0), 100))
 }
 
 // recentAttempts returns a worker's most recently finished attempts. It searches only the newest
