@@ -140,21 +140,74 @@ func (b *browser) waitForText(selector, text string) time.Duration {
 	return took
 }
 
-// clickButton clicks the button with the given text or ARIA label, and waits for the next page to
-// load.
-func (b *browser) clickButton(text string) {
+// buttonJS returns a JavaScript expression for the button with the given text or ARIA label.
+func buttonJS(text string) string {
+	return fmt.Sprintf(`[...document.querySelectorAll("button")].find((x) => x.innerText === %q || x.ariaLabel === %[1]q)`, text)
+}
+
+// pressButton clicks the button with the given text or ARIA label.
+func (b *browser) pressButton(text string) {
 	b.t.Helper()
 	found := evalJS[bool](b, fmt.Sprintf(`(() => {
-		const button = [...document.querySelectorAll("button")].find((x) => x.innerText === %q || x.ariaLabel === %q);
+		const button = %s;
 		if (!button) return false;
 		window.old = true;
 		button.click();
 		return true;
-	})()`, text, text))
+	})()`, buttonJS(text)))
 	if !found {
 		b.t.Fatalf("no button %q on %q", text, evalJS[string](b, "document.body.innerText"))
 	}
+}
+
+// clickButton is like pressButton, and waits for the next page to load.
+func (b *browser) clickButton(text string) {
+	b.t.Helper()
+	b.pressButton(text)
+	b.waitForNextPage()
+}
+
+// waitForNextPage waits until a page without the mark window.old has loaded.
+func (b *browser) waitForNextPage() {
+	b.t.Helper()
 	b.waitUntil("!window.old && document.readyState === 'complete'")
+}
+
+// goBack presses the browser's Back button, and waits for the page to load.
+func (b *browser) goBack() {
+	b.t.Helper()
+	evalJS[bool](b, `window.old = true; addEventListener("pageshow", () => delete window.old); history.back(); true`)
+	b.waitForNextPage()
+}
+
+// openLive opens a page, and waits until its event stream has delivered the means for a failover.
+func (b *browser) openLive(url string) {
+	b.t.Helper()
+	b.open(url)
+	b.waitForStream()
+}
+
+func (b *browser) waitForStream() {
+	b.t.Helper()
+	b.waitUntil(`"proven" in document.body.dataset`)
+}
+
+// formFields returns the fields of the first form that matches selector, as a query string.
+func (b *browser) formFields(selector string) string {
+	b.t.Helper()
+	return evalJS[string](b, formFieldsJS(selector))
+}
+
+func formFieldsJS(selector string) string {
+	return fmt.Sprintf(`[...new FormData(document.querySelector(%q))].map((field) => field.join("=")).sort().join("&")`, selector)
+}
+
+// waitForFields waits until formFields returns want.
+func (b *browser) waitForFields(selector, want string) {
+	b.t.Helper()
+	if _, err := b.poll(formFieldsJS(selector) + " === " + jsonQuote(want)); err != nil {
+		b.t.Fatalf("the form has the fields\n%s, want\n%s", b.formFields(selector), want)
+	}
 }
 
 // checkAccessibility runs axe-core on the open page, and fails the test for each violation. page

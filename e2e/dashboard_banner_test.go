@@ -54,8 +54,7 @@ func TestDashboardBannerLinksToQueue(t *testing.T) {
 	must(t, err)
 	url := "http://" + leader.HTTP
 	b := newBrowser(t, 390, 844)
-	b.open(url + "/ui/")
-	sleepFor(t, time.Second) // let the page open its event stream
+	b.openLive(url + "/ui/")
 	mustHTTP(t, 201, "POST", url+"/tasks", `{"queue": "billing", "kind": "invoice"}`)
 	b.waitForText(bannerHeadline, "Queue billing has 1 task that no connected worker can run: kind invoice")
 	if overflow := evalJS[int](b, "document.documentElement.scrollWidth - innerWidth"); overflow > 0 {

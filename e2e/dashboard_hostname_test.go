@@ -1,16 +1,15 @@
 package e2e
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
 // TestDashboardByName uses the dashboard over plain HTTP under a host name that is not loopback. A
@@ -21,13 +20,7 @@ func TestDashboardByName(t *testing.T) {
 	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	_, port, _ := strings.Cut(leader.HTTP, ":")
-	forward := http.StripPrefix("/queue", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.SetURL(&url.URL{Scheme: "http", Host: leader.HTTP})
-		r.SetXForwarded()
-	}, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)})
-	// MaxBytesHandler wraps the request body in a reader that keeps returning EOF. Without it,
-	// ReverseProxy can truncate a response that arrives very quickly.
-	proxy := httptest.NewServer(http.MaxBytesHandler(forward, 1<<20))
+	proxy := httptest.NewServer(http.StripPrefix("/queue", newMasterProxy(func() *localcluster.Master { return leader })))
 	defer proxy.Close()
 	_, proxyPort, _ := strings.Cut(strings.TrimPrefix(proxy.URL, "http://"), ":")
 	for name, baseURL := range map[string]string{"own": "http://tasks.example:" + port, "proxy": "http://tasks.example:" + proxyPort + "/queue"} {
@@ -41,7 +34,7 @@ func TestDashboardByName(t *testing.T) {
 			b.clickButton("Pause " + queue)
 			b.waitForText("#says", "paused")
 			b.waitForText("#q-"+queue, "Resume")
-			sleepFor(t, time.Second) // let the page open its event stream
+			b.waitForStream()
 			mustHTTP(t, 200, "POST", "http://"+leader.HTTP+"/v1/queues/"+queue+":resume", "")
 			b.waitForText("#q-"+queue, "Pause")
 

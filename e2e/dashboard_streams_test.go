@@ -2,11 +2,8 @@ package e2e
 
 import (
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,10 +19,7 @@ func TestDashboardReleasesItsStreams(t *testing.T) {
 	c := newCluster(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.SetURL(&url.URL{Scheme: "http", Host: leader.HTTP})
-		r.SetXForwarded()
-	}, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)}
+	forward := newMasterProxy(func() *localcluster.Master { return leader })
 	var opened, closed atomic.Int64
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ui/live" {

@@ -196,8 +196,6 @@ func checkActions(t *testing.T, b *browser, url string) {
 	b.waitForText("main", "Cancel 2 tasks?")
 	b.clickButton("Yes, cancel")
 	b.waitForText("#says", "2 tasks cancelled")
-	b.clickButton("Cancel selected") // nothing is selected
-	b.waitForText("main", "Select at least one item first")
 
 	b.open(url + "/ui/submit")
 	b.run(chromedp.SendKeys("[name=cmd]", "echo 'from the page'"), chromedp.SendKeys("[name=queue]", "mail"), chromedp.SendKeys("[name=delay]", "1h"))

@@ -1,6 +1,8 @@
 // Spares people the login where their browser can do it alone.
+import { storeHandover } from "./storage.js";
+
 const form = document.querySelector("form");
-const ticket = location.hash.slice(1); // from a page of another master, which is lost
+const ticket = storeHandover(); // from a page of another master, which is lost
 
 if (ticket || !/\/ui\/login(\/|$)/.test(location.pathname)) {
   history.replaceState(null, "", location.pathname + location.search);
