@@ -430,6 +430,11 @@ update-tzdata: ## embed the newest time zone database; a step of every release
 docs: ## build the manual as a website in .data/site (scripts/docs.sh serve shows it)
 	$(TIMED) docs scripts/docs.sh
 
+.PHONY: screenshots
+screenshots: test-build ## take the manual's pictures of the dashboard again, from a real cluster (about 9 minutes)
+	$(TOOLS) e2e python
+	$(TIMED) screenshots env E2E_BINARY="$(CURDIR)/$(BIN)" SCREENSHOTS="$(CURDIR)/docs/img" go test -tags screenshots -count=1 -timeout 30m ./e2e -run TestTakeScreenshots $(TESTARGS)
+
 .PHONY: recheck
 recheck: ## check a recorded history again (DIR=.data/chaos/…)
 	$(TIMED) recheck go run ./verify/checker/check $(DIR)

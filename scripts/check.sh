@@ -81,7 +81,7 @@ generated() {
 # Code under build tags, which ./... leaves out: only the packages that have some.
 tagged() {
 	local tag dirs flags status=0
-	for tag in vnext chaos mutant profile; do
+	for tag in vnext chaos mutant profile screenshots; do
 		mapfile -t dirs < <(grep -rlE --include='*.go' "^//go:build .*\b$tag\b" ./*/ | xargs -r dirname | sort -u)
 		if ((${#dirs[@]} == 0)); then
 			echo "no file has the build tag $tag: take it out of scripts/check.sh"
