@@ -121,7 +121,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	b.search("grace@example.com", `"to": "grace@example.com"`)
 	home()
 	b.search("1204 pages", "In output")
-	b.waitForText("main", "In payloads, results and errors")
+	b.waitForText("main", "In payloads, results, errors and keys")
 	recordPage("search")
 
 	t.Log("does this schedule succeed?")
