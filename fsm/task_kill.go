@@ -21,9 +21,18 @@ func (m *Machine) kill(c *fsmpb.Kill) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// killOne kills a task if its state allows that. An open broadcast can only be cancelled, and so can
-// a running task below feature level 8.
+// killOne kills a task if its state allows that.
 func (m *Machine) killOne(t *Task, reason string) Outcome {
+	o := m.checkKill(t)
+	if o == Accepted {
+		m.killTask(m.queueStates[t.Queue], t, Dead, reason)
+	}
+	return o
+}
+
+// checkKill returns Accepted if t can be killed. An open broadcast can only be cancelled, and so can a
+// running task below feature level 8.
+func (m *Machine) checkKill(t *Task) Outcome {
 	switch {
 	case t.State == Dead, t.AfterKill == Dead:
 		return Duplicate
@@ -32,6 +41,5 @@ func (m *Machine) killOne(t *Task, reason string) Outcome {
 	case !t.IsPending() && (t.Broadcast() != nil || !m.atLevel(feature.Compensations)):
 		return NotWaiting
 	}
-	m.killTask(m.queueStates[t.Queue], t, Dead, reason)
 	return Accepted
 }

@@ -25,6 +25,8 @@ type retryOptions struct {
 	// requesterToken is the number of the token that requested the retry and its change to the
 	// task.
 	requesterToken uint64
+	// isDryRun keeps the checks from making room for a queue that does not exist yet.
+	isDryRun bool
 
 	// archivedAncestorsByID holds the archived workflows that have started the task as a child,
 	// directly or indirectly.
@@ -96,7 +98,7 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
-	if t.TimeLimitAt() != 0 && m.startsTooLate(opts.change, base.AddTime(m.now, t.Extras.TimeLimit)) {
+	if m.retryStartsTooLate(t, opts.change) {
 		return NeverRuns
 	}
 	if !m.callerMayUseBlobs(record.NewBlobs(opts.change.GetPayloadBlob(), "", nil)) {
@@ -113,6 +115,12 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 		m.noteRetriedParent(t.ID)
 	}
 	return Accepted
+}
+
+// retryStartsTooLate reports whether the change c, which may be nil, postpones a retry of t beyond its new
+// deadline.
+func (m *Machine) retryStartsTooLate(t *Task, c *fsmpb.Change) bool {
+	return t.TimeLimitAt() != 0 && m.startsTooLate(c, base.AddTime(m.now, t.Extras.TimeLimit))
 }
 
 // retryOutcome returns Accepted if a Dead or Cancelled task can be retried, and otherwise the
@@ -152,6 +160,9 @@ func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	}
 	if !m.isUniqueKeyFree(t) {
 		return UniqueKeyTaken
+	}
+	if name := destinationQueue(t, opts.change); opts.isDryRun && m.queueStates[name] == nil {
+		return m.TrustOutcome(t, name, opts.requesterToken)
 	}
 	return m.checkRetryOrMove(t, opts.change, opts.requesterToken)
 }

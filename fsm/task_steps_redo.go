@@ -106,6 +106,11 @@ func (m *Machine) isTooLateToRetry(t *Task, archived map[uint64]*Task) bool {
 // on top of whatever that workflow did instead. archived supplies callers that are not in the
 // state, and may be nil.
 func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
+	return m.isAbandonedWith(&m.childTasks.retryableChildrenCache, t, archived)
+}
+
+// isAbandonedWith is isAbandoned with the caller's own cache.
+func (m *Machine) isAbandonedWith(cache *unhandledChildFailureCache, t *Task, archived map[uint64]*Task) bool {
 	for t.IsChild() {
 		caller, ok := m.tasks.Get(t.Extras.Follows)
 		if !ok {
@@ -120,7 +125,7 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 		// must not run again (S28), so the workflow can never resume t.
 		case caller.IsReplaced() && m.atLevel(feature.Cascades):
 			return true
-		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.retryableChildrenCache.lookup(caller.Steps())[t.ID]:
+		case caller.Steps().FindCall(t.ID) == nil && !cache.lookup(caller.Steps())[t.ID]:
 			return true
 		}
 		t = caller

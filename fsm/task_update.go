@@ -42,15 +42,10 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// updateTask changes a task if that is allowed. The start time of a suspended workflow cannot be
-// changed, because its handler decides when it continues. With an earlier start, the workflow would
-// cut a sleep short, or run before the awaited signal has arrived.
+// updateTask changes a task if that is allowed.
 func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
-	if c == nil || !t.IsPending() || !allowsChange(t, c) || (t.Steps().Parked && changesStart(c)) {
-		return NotChangeable
-	}
-	if m.startsTooLate(c, t.Expiry()) {
-		return NeverRuns
+	if o := m.checkUpdate(t, c); o != Accepted {
+		return o
 	}
 	if changesQueue(t, c) {
 		if o := m.checkRetryOrMove(t, c, mover); o != Accepted {
@@ -58,6 +53,19 @@ func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 		}
 	}
 	m.applyChange(t, c)
+	return Accepted
+}
+
+// checkUpdate returns Accepted if t can take the change c, apart from the checks of a move. The start
+// time of a suspended workflow cannot be changed, because its handler decides when it continues. With an
+// earlier start, the workflow would cut a sleep short, or run before the awaited signal has arrived.
+func (m *Machine) checkUpdate(t *Task, c *fsmpb.Change) Outcome {
+	switch {
+	case c == nil || !t.IsPending() || !allowsChange(t, c) || (t.Steps().Parked && changesStart(c)):
+		return NotChangeable
+	case m.startsTooLate(c, t.Expiry()):
+		return NeverRuns
+	}
 	return Accepted
 }
 
