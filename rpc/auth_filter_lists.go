@@ -13,11 +13,23 @@ const maxHiddenRows = 10 * maxPageSize
 // group or by text reveals the contents of tasks, so it requires the read role.
 func authorizeListTasks(a *accessRequest) error {
 	var v violations
-	f := v.parseFilter(a.message.(*taskraftv1.ListTasksRequest).GetFilter())
+	f := v.parseFilter(a.message.(interface{ GetFilter() string }).GetFilter())
 	if err := v.err(); err != nil {
 		return err
 	}
 	return a.call.Want(roleForFilter(f), f.GetQueue()) // an empty queue name means any queue
+}
+
+// authorizePreview is authorizeListTasks for a preview. The preview of a move reveals how much room the
+// destination has, so it requires the role to submit there.
+func authorizePreview(a *accessRequest) error {
+	if err := authorizeListTasks(a); err != nil {
+		return err
+	}
+	if to := a.message.(changeRequest).GetChanges().GetQueue(); to != "" {
+		return a.checkSubmit(&taskraftv1.TaskSpec{Queue: to})
+	}
+	return nil
 }
 
 // authorizeSearchOutput is authorizeList for a search in the output of the tasks that match a

@@ -32,9 +32,6 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if req.GetKill() && !s.hasFeatureLevel(ctx, feature.Compensations) {
 		return nil, featureLevelError(feature.Compensations, "killing tasks by filter")
 	}
-	if len(filter.States) == 0 {
-		filter.States = unfinishedStates
-	}
 	r, err := s.startSweep(ctx, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason(), Kill: req.GetKill()}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
@@ -80,7 +77,7 @@ type sweepResult struct {
 // counts those tasks.
 func (s *Server) startSweep(ctx context.Context, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (r sweepResult, err error) {
 	if sweep.What == nil { // otherwise the caller has resolved the filter
-		if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
+		if sweep.What, err = s.resolveSweepFilter(ctx, filter, leader.ReadOptions{}); err != nil {
 			return r, err
 		}
 	}

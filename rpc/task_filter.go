@@ -23,7 +23,7 @@ const maxFilterBytes = 4096
 // filterTerms lists all terms of a filter except label.KEY=.
 var filterTerms = []string{
 	"state=", "queue=", "kind=", "batch=", "worker=", "waits_for=", "error=", "time>=", "time<", "since=", "until=", "id>=", "id<=",
-	"text=", "unique=", "archived=", "scheduled_for=",
+	"text=", "unique=", "archived=", "scheduled_for=", selectionTerm,
 }
 
 // termAliases maps the names that the CLI's flags use to the equivalent terms.
@@ -35,10 +35,17 @@ type taskFilter struct {
 	*fsmpb.TaskFilter
 	text      *textsearch.Needle // nil if the filter has no text term
 	uniqueKey fsm.KeyQuery
-	archived  *bool // nil matches tasks both in the state and in the archive
+	archived  *bool       // nil matches tasks both in the state and in the archive
+	selection idSelection // nil if the filter has no selection term
+
+	// termTexts lists the filter's terms. The term of a label has no name.
+	termTexts []writtenTerm
 
 	withoutKind bool // only tasks whose kind is empty match; see deadTaskFilter
 }
+
+// writtenTerm is a term of a filter as it was written.
+type writtenTerm struct{ name, text string }
 
 // needsScan reports whether the filter has a term that requires reading each task.
 func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey.Key != "" }
@@ -55,8 +62,8 @@ func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey.Key 
 // ago.
 func (v *violations) parseFilter(s string) *taskFilter {
 	out := &taskFilter{TaskFilter: new(fsmpb.TaskFilter)}
-	if len(s) > maxFilterBytes {
-		v.add("filter", "got %d bytes, want at most %d", len(s), maxFilterBytes)
+	if n := len(s) - selectionLength(s); n > maxFilterBytes {
+		v.add("filter", "got %d bytes, want at most %d", n, maxFilterBytes)
 		return out
 	}
 	if !utf8.ValidString(s) {
@@ -65,14 +72,18 @@ func (v *violations) parseFilter(s string) *taskFilter {
 	}
 	p := filterParser{rest: s, out: out}
 	for more, err := p.nextTerm(); more || err != nil; more, err = p.nextTerm() {
+		start := p.rest
+		var name string
 		if err == nil {
-			err = p.parseTerm()
+			name, err = p.parseTerm()
 		}
 		if err != nil {
 			v.add("filter", "%v", err)
 			return out
 		}
+		out.termTexts = append(out.termTexts, writtenTerm{name, start[:len(start)-len(p.rest)]})
 	}
+	out.selection.restrict(out.TaskFilter)
 	return out
 }
 
@@ -113,20 +124,21 @@ func cutAnd(s string) (after string, ok bool) {
 	return after, after == "" || len(after) < len(s)-len(and)
 }
 
-// parseTerm parses one term and adds its condition to p.out.
-func (p *filterParser) parseTerm() error {
+// parseTerm parses one term and adds its condition to p.out. It returns the name of the term with its
+// operator, or "" for a label.
+func (p *filterParser) parseTerm() (string, error) {
 	termText, _, _ := strings.Cut(p.rest, " ")
 	if after, ok := strings.CutPrefix(p.rest, "label."); ok {
 		p.rest = after
 		key, err := p.readWord("=")
 		if err != nil {
-			return err
+			return "", err
 		}
-		return p.parseLabel(termText, key)
+		return "", p.parseLabel(termText, key)
 	}
 	i := strings.IndexAny(p.rest, "=<> ")
 	if i < 0 || p.rest[i] == ' ' {
-		return fmt.Errorf("term %s: want name=value, as in state=READY", quoted(termText))
+		return "", fmt.Errorf("term %s: want name=value, as in state=READY", quoted(termText))
 	}
 	name, op := p.rest[:i], p.rest[i:i+1]
 	p.rest = p.rest[i+1:]
@@ -135,20 +147,20 @@ func (p *filterParser) parseTerm() error {
 	}
 	value, err := p.readWord(filterSpaces)
 	if err != nil {
-		return err
+		return "", err
 	}
 	name += op
 	if other, ok := termAliases[name]; ok {
 		name = other
 	}
 	if value == "" {
-		return fmt.Errorf("term %s: want a value", quoted(termText))
+		return "", fmt.Errorf("term %s: want a value", quoted(termText))
 	}
 	if slices.Contains(p.seenTerms, name) {
-		return fmt.Errorf("term %s: %s appears twice", quoted(termText), name)
+		return "", fmt.Errorf("term %s: %s appears twice", quoted(termText), name)
 	}
 	p.seenTerms = append(p.seenTerms, name)
-	return p.setCondition(termText, name, value)
+	return name, p.setCondition(termText, name, value)
 }
 
 // readWord reads a quoted string, or unquoted text up to one of the delimiters.
@@ -249,6 +261,8 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 		if parseErr != nil {
 			err = fmt.Errorf("archived %s: want true or false", quoted(value))
 		}
+	case selectionTerm:
+		f.selection, err = parseSelection(value)
 	case "time>=":
 		f.Since, err = parseFilterTime(value)
 	case "time<":
@@ -326,6 +340,9 @@ func (v *violations) parseCancelFilter(s string) *taskFilter {
 	}
 	if f.selectsDeadGroup() {
 		v.add("filter", "error=: %v; with scheduled_for=retry it selects retrying tasks", err)
+	}
+	if len(f.States) == 0 {
+		f.States = unfinishedStates
 	}
 	return f
 }

@@ -108,7 +108,9 @@ func (s *Server) findArchivedDependents(ctx context.Context, parents []uint64) (
 		for _, r := range page.Records {
 			// Dependents of one another are safe to retry concurrently: a task that is rejected
 			// because of its parent is found again after that parent's retry.
-			tasks = append(tasks, archivedMatch{id: r.ID, followsOthers: r.Extras.ConcurrencyKey != ""})
+			match := newArchivedMatch(r.Task)
+			match.followsOthers = r.Extras.ConcurrencyKey != ""
+			tasks = append(tasks, match)
 		}
 		return nil
 	})

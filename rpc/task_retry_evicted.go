@@ -31,7 +31,10 @@ const commandsInFlight = 32
 
 // archivedMatch is a task that is to be retried with records from the archive.
 type archivedMatch struct {
-	id uint64
+	id         uint64
+	queue      string
+	state      fsm.State
+	finishedAt int64
 	// followsOthers means that the retry depends on those of earlier tasks, which must come first.
 	followsOthers bool
 }
@@ -153,7 +156,8 @@ func isSkippedInBulk(_ uint64, err error) bool {
 }
 
 func newArchivedMatch(t *fsm.Task) archivedMatch {
-	return archivedMatch{id: t.ID, followsOthers: t.Extras != nil && (len(t.Extras.After) > 0 || t.IsChild() || t.Extras.ConcurrencyKey != "")}
+	followsOthers := t.Extras != nil && (len(t.Extras.After) > 0 || t.IsChild() || t.Extras.ConcurrencyKey != "")
+	return archivedMatch{t.ID, t.Queue, t.State, t.FinishedAt, followsOthers}
 }
 
 // findEvicted returns the evicted matches of a filter, oldest first, and a warning about those that lack

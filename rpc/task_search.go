@@ -30,9 +30,10 @@ const (
 
 const incompleteArchiveWarning = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing, or still on their way from a backup: see taskraft archive status"
 
-// matchesKey reports whether t has the filter's unique key, or the filter has none.
-func (f *taskFilter) matchesKey(t *fsm.Task) bool {
-	return f.uniqueKey.Key == "" || f.uniqueKey.Matches(t)
+// matchesKeyAndSelection reports whether t has the filter's unique key and is in its selection, as far as
+// the filter has those terms.
+func (f *taskFilter) matchesKeyAndSelection(t *fsm.Task) bool {
+	return (f.uniqueKey.Key == "" || f.uniqueKey.Matches(t)) && f.selection.has(t.ID)
 }
 
 // matcher returns a predicate for the terms that need a scan. It never searches encrypted data, and
@@ -43,7 +44,7 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 		needle = needle.Clone()
 	}
 	return func(t *fsm.Task) bool {
-		if !f.matchesKey(t) {
+		if !f.matchesKeyAndSelection(t) {
 			return false
 		}
 		return needle == nil ||
@@ -207,7 +208,7 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 
 // resolveSweepFilter converts a filter to a form that the state machine can apply. It replaces the
 // terms that need a scan with the ids of the tasks that currently match.
-func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter, error) {
+func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter, read leader.ReadOptions) (*fsmpb.TaskFilter, error) {
 	switch {
 	case f.archived != nil && *f.archived:
 		return nil, invalidFieldError("filter", "archived=true: leave it out, because a bulk retry covers the archived tasks within their retention period, and retry older ones by id")
@@ -215,7 +216,7 @@ func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter) (*fsmpb.
 		return f.TaskFilter, nil
 	}
 	var ids []uint64
-	_, low, _, err := s.scanState(ctx, &taskSearch{filter: f}, math.MaxInt64, func(_ *waitExplainer, t *fsm.Task) bool {
+	_, low, _, err := s.scanState(ctx, &taskSearch{read: read, filter: f, visible: newRowFilter(ctx, roleForFilter(f))}, math.MaxInt64, func(_ *waitExplainer, t *fsm.Task) bool {
 		ids = append(ids, t.ID)
 		return len(ids) <= maxScanMatches
 	})

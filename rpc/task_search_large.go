@@ -38,7 +38,7 @@ type largeValueSearch struct {
 
 // largeValues returns the large values that could make t match the filter.
 func (f *taskFilter) largeValues(t *fsm.Task) (values []largeValue) {
-	if f.text == nil || t.Blobs() == nil || !f.matchesKey(t) {
+	if f.text == nil || t.Blobs() == nil || !f.matchesKeyAndSelection(t) {
 		return nil
 	}
 	if ref := t.Blobs().Payload; ref != "" && t.ContentType != fsm.SealedType {

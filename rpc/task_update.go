@@ -40,10 +40,7 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 // them.
 func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksRequest) (*taskraftv1.UpdateTasksResponse, error) {
 	var v violations
-	filter := v.parseFilterForStates(req.GetFilter(), waitingStates, waitingStates, "want SCHEDULED or READY: only waiting tasks can be updated")
-	if filter.selectsDeadGroup() {
-		v.add("filter", "error= selects DEAD tasks, which cannot be updated: retry them with changes instead, or add scheduled_for=retry to select retrying tasks")
-	}
+	filter := v.parseUpdateFilter(req.GetFilter())
 	change := s.parseUpdateChanges(&v, req.GetChanges())
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
@@ -59,8 +56,7 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 // RetryTasks retries all tasks that match a filter. With validate_only, it only counts them.
 func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksRequest) (*taskraftv1.RetryTasksResponse, error) {
 	var v violations
-	failed := []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}
-	filter := v.parseFilterForStates(req.GetFilter(), failed, failed[:1], "want DEAD or CANCELLED: no other task can be retried")
+	filter := v.parseRetryFilter(req.GetFilter())
 	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: s.parseChanges(&v, req.GetChanges()), Dependents: s.retriesDependents(ctx, req.Dependents)}
 	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
@@ -69,7 +65,7 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	unresolved := *filter
 	unresolved.TaskFilter = proto.CloneOf(filter.TaskFilter)
 	var err error
-	if retry.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
+	if retry.What, err = s.resolveSweepFilter(ctx, filter, leader.ReadOptions{}); err != nil {
 		return nil, err
 	}
 	each := &taskraftv1.RetryTaskRequest{Changes: req.GetChanges(), Dependents: req.Dependents}
@@ -87,6 +83,21 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 			"workflows that need archived child tasks (%d) have been retried separately, although the bulk operation counts them as skipped", more.workflows))
 	}
 	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count + more.evicted, Position: r.position, Warnings: append(v.warnings, more.warnings...)}, nil
+}
+
+// parseUpdateFilter parses the filter of a bulk update.
+func (v *violations) parseUpdateFilter(s string) *taskFilter {
+	f := v.parseFilterForStates(s, waitingStates, waitingStates, "want SCHEDULED or READY: only waiting tasks can be updated")
+	if f.selectsDeadGroup() {
+		v.add("filter", "error= selects DEAD tasks, which cannot be updated: retry them with changes instead, or add scheduled_for=retry to select retrying tasks")
+	}
+	return f
+}
+
+// parseRetryFilter parses the filter of a bulk retry.
+func (v *violations) parseRetryFilter(s string) *taskFilter {
+	failed := []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}
+	return v.parseFilterForStates(s, failed, failed[:1], "want DEAD or CANCELLED: no other task can be retried")
 }
 
 // parseFilterForStates parses the filter of a bulk operation that applies only to the allowed

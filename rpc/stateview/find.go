@@ -125,3 +125,12 @@ func (s Scope) queues(m *fsm.Machine) iter.Seq[*fsm.Queue] {
 		}
 	}
 }
+
+// MatchingIDs is m.MatchingIDs restricted to the scope's queues.
+func (s Scope) MatchingIDs(m *fsm.Machine, f *fsmpb.TaskFilter) (ids []uint64) {
+	for _, one := range s.splitFilter(m, f) {
+		ids = append(ids, m.MatchingIDs(one)...)
+	}
+	slices.Sort(ids)
+	return ids
+}

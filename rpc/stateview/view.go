@@ -137,3 +137,12 @@ func onlyIf[T any](allowed bool, all iter.Seq[T]) iter.Seq[T] {
 	}
 	return all
 }
+
+// HasCall reports whether the state has the outcome of a numbered call that the scope's caller has made.
+func (v View) HasCall(call *fsmpb.Call) bool {
+	cmd := &fsmpb.Command{Call: call}
+	if c := v.scope.caller; c != nil && c.Token != nil {
+		cmd.Token = c.Token.Number
+	}
+	return !v.m.IsNewCall(cmd)
+}

@@ -531,6 +531,124 @@ func (Consistency) EnumDescriptor() ([]byte, []int) {
 	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{8}
 }
 
+// TaskAction is an operation on tasks.
+type TaskAction int32
+
+const (
+	TaskAction_TASK_ACTION_UNSPECIFIED TaskAction = 0
+	TaskAction_ACTION_CANCEL           TaskAction = 1
+	TaskAction_ACTION_KILL             TaskAction = 2
+	TaskAction_ACTION_RETRY            TaskAction = 3
+	TaskAction_ACTION_UPDATE           TaskAction = 4
+)
+
+// Enum value maps for TaskAction.
+var (
+	TaskAction_name = map[int32]string{
+		0: "TASK_ACTION_UNSPECIFIED",
+		1: "ACTION_CANCEL",
+		2: "ACTION_KILL",
+		3: "ACTION_RETRY",
+		4: "ACTION_UPDATE",
+	}
+	TaskAction_value = map[string]int32{
+		"TASK_ACTION_UNSPECIFIED": 0,
+		"ACTION_CANCEL":           1,
+		"ACTION_KILL":             2,
+		"ACTION_RETRY":            3,
+		"ACTION_UPDATE":           4,
+	}
+)
+
+func (x TaskAction) Enum() *TaskAction {
+	p := new(TaskAction)
+	*p = x
+	return p
+}
+
+func (x TaskAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TaskAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_taskraft_v1_task_proto_enumTypes[9].Descriptor()
+}
+
+func (TaskAction) Type() protoreflect.EnumType {
+	return &file_taskraft_v1_task_proto_enumTypes[9]
+}
+
+func (x TaskAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TaskAction.Descriptor instead.
+func (TaskAction) EnumDescriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{9}
+}
+
+// TaskRelation is the way in which an action reaches a task.
+type TaskRelation int32
+
+const (
+	TaskRelation_TASK_RELATION_UNSPECIFIED TaskRelation = 0
+	TaskRelation_RELATION_SELECTED         TaskRelation = 1 // The filter or the ids have selected the task.
+	TaskRelation_RELATION_DEPENDENT        TaskRelation = 2 // The task is cancelled or retried with its parent.
+	TaskRelation_RELATION_CHILD            TaskRelation = 3 // The task is stopped or retried with its workflow or broadcast.
+	TaskRelation_RELATION_CALLER           TaskRelation = 4 // The task is a workflow that sees its child task fail.
+	TaskRelation_RELATION_RELEASED         TaskRelation = 5 // The task stops waiting for a parent, because its after_policy is AFTER_RUN.
+	TaskRelation_RELATION_CALLBACK         TaskRelation = 6 // The task is submitted, because a task dies or a batch finishes.
+)
+
+// Enum value maps for TaskRelation.
+var (
+	TaskRelation_name = map[int32]string{
+		0: "TASK_RELATION_UNSPECIFIED",
+		1: "RELATION_SELECTED",
+		2: "RELATION_DEPENDENT",
+		3: "RELATION_CHILD",
+		4: "RELATION_CALLER",
+		5: "RELATION_RELEASED",
+		6: "RELATION_CALLBACK",
+	}
+	TaskRelation_value = map[string]int32{
+		"TASK_RELATION_UNSPECIFIED": 0,
+		"RELATION_SELECTED":         1,
+		"RELATION_DEPENDENT":        2,
+		"RELATION_CHILD":            3,
+		"RELATION_CALLER":           4,
+		"RELATION_RELEASED":         5,
+		"RELATION_CALLBACK":         6,
+	}
+)
+
+func (x TaskRelation) Enum() *TaskRelation {
+	p := new(TaskRelation)
+	*p = x
+	return p
+}
+
+func (x TaskRelation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TaskRelation) Descriptor() protoreflect.EnumDescriptor {
+	return file_taskraft_v1_task_proto_enumTypes[10].Descriptor()
+}
+
+func (TaskRelation) Type() protoreflect.EnumType {
+	return &file_taskraft_v1_task_proto_enumTypes[10]
+}
+
+func (x TaskRelation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TaskRelation.Descriptor instead.
+func (TaskRelation) EnumDescriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{10}
+}
+
 // Outcome is the result of a completion, failure, release or cancellation. The set of values is
 // closed.
 type Outcome int32
@@ -590,11 +708,11 @@ func (x Outcome) String() string {
 }
 
 func (Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_task_proto_enumTypes[9].Descriptor()
+	return file_taskraft_v1_task_proto_enumTypes[11].Descriptor()
 }
 
 func (Outcome) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_task_proto_enumTypes[9]
+	return &file_taskraft_v1_task_proto_enumTypes[11]
 }
 
 func (x Outcome) Number() protoreflect.EnumNumber {
@@ -603,7 +721,7 @@ func (x Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Outcome.Descriptor instead.
 func (Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{11}
 }
 
 // Position is the point in the replicated log that a response reflects. A client uses it to make
@@ -5946,6 +6064,362 @@ func (x *UpdateTasksResponse) GetScheduledFor() *ScheduledCounts {
 	return nil
 }
 
+type PreviewTasksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        TaskAction             `protobuf:"varint,1,opt,name=action,proto3,enum=taskraft.v1.TaskAction" json:"action,omitempty"`
+	Filter        string                 `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`                                         // As in the action's bulk call.
+	Ids           []uint64               `protobuf:"varint,3,rep,packed,name=ids,proto3" json:"ids,omitempty"`                                       // Instead of filter: at most 1,000 tasks, for the action's call by id.
+	Changes       *TaskChanges           `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"`                                       // For an update or a retry.
+	Dependents    *bool                  `protobuf:"varint,5,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"`                          // As in RetryTaskRequest.
+	FromStep      string                 `protobuf:"bytes,6,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"`                     // As in RetryTaskRequest, with one id.
+	Consistency   Consistency            `protobuf:"varint,7,opt,name=consistency,proto3,enum=taskraft.v1.Consistency" json:"consistency,omitempty"` // Linearizable by default.
+	MinIndex      uint64                 `protobuf:"varint,8,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewTasksRequest) Reset() {
+	*x = PreviewTasksRequest{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewTasksRequest) ProtoMessage() {}
+
+func (x *PreviewTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewTasksRequest.ProtoReflect.Descriptor instead.
+func (*PreviewTasksRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *PreviewTasksRequest) GetAction() TaskAction {
+	if x != nil {
+		return x.Action
+	}
+	return TaskAction_TASK_ACTION_UNSPECIFIED
+}
+
+func (x *PreviewTasksRequest) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
+func (x *PreviewTasksRequest) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *PreviewTasksRequest) GetChanges() *TaskChanges {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *PreviewTasksRequest) GetDependents() bool {
+	if x != nil && x.Dependents != nil {
+		return *x.Dependents
+	}
+	return false
+}
+
+func (x *PreviewTasksRequest) GetFromStep() string {
+	if x != nil {
+		return x.FromStep
+	}
+	return ""
+}
+
+func (x *PreviewTasksRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *PreviewTasksRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
+}
+
+type PreviewTasksResponse struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Count        uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`                                  // The selected tasks that the action would change.
+	Affected     []*AffectedTasks       `protobuf:"bytes,2,rep,name=affected,proto3" json:"affected,omitempty"`                             // Those tasks and the related ones, largest group first; at most 1,000 groups.
+	Skipped      []*SkippedTasks        `protobuf:"bytes,3,rep,name=skipped,proto3" json:"skipped,omitempty"`                               // The selected tasks that the action would leave out, by reason.
+	Tasks        []*Task                `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"`                                   // The newest 20 of the counted tasks, or all of them for ids. Without payloads and results.
+	ScheduledFor *ScheduledCounts       `protobuf:"bytes,5,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // The SCHEDULED tasks among the counted ones, by reason.
+	// For a filter with a count above 0: the filter that makes the bulk call apply only to the counted tasks, however
+	// late it is made. Above 2,000,000 tasks or 100,000 ranges of ids, it fixes only the first and the last id.
+	// It is empty below feature level 8.
+	Filter         string                 `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`
+	Reversible     bool                   `protobuf:"varint,7,opt,name=reversible,proto3" json:"reversible,omitempty"`                                // Retrying the counted tasks would restore everything that this cancellation changes.
+	UndoFilter     string                 `protobuf:"bytes,8,opt,name=undo_filter,json=undoFilter,proto3" json:"undo_filter,omitempty"`               // With reversible and filter: the filter of that retry.
+	LastFinishTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_finish_time,json=lastFinishTime,proto3" json:"last_finish_time,omitempty"` // For a retry: when the last of the counted tasks finished.
+	Warnings       []string               `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Position       *Position              `protobuf:"bytes,11,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PreviewTasksResponse) Reset() {
+	*x = PreviewTasksResponse{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewTasksResponse) ProtoMessage() {}
+
+func (x *PreviewTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewTasksResponse.ProtoReflect.Descriptor instead.
+func (*PreviewTasksResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *PreviewTasksResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *PreviewTasksResponse) GetAffected() []*AffectedTasks {
+	if x != nil {
+		return x.Affected
+	}
+	return nil
+}
+
+func (x *PreviewTasksResponse) GetSkipped() []*SkippedTasks {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *PreviewTasksResponse) GetTasks() []*Task {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *PreviewTasksResponse) GetScheduledFor() *ScheduledCounts {
+	if x != nil {
+		return x.ScheduledFor
+	}
+	return nil
+}
+
+func (x *PreviewTasksResponse) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
+func (x *PreviewTasksResponse) GetReversible() bool {
+	if x != nil {
+		return x.Reversible
+	}
+	return false
+}
+
+func (x *PreviewTasksResponse) GetUndoFilter() string {
+	if x != nil {
+		return x.UndoFilter
+	}
+	return ""
+}
+
+func (x *PreviewTasksResponse) GetLastFinishTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastFinishTime
+	}
+	return nil
+}
+
+func (x *PreviewTasksResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *PreviewTasksResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+// AffectedTasks counts the tasks of one queue and state that an action reaches in the same way.
+type AffectedTasks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`                             // Empty, like state, for tasks that the caller may not see.
+	State         TaskState              `protobuf:"varint,2,opt,name=state,proto3,enum=taskraft.v1.TaskState" json:"state,omitempty"` // Unset for callbacks.
+	Relation      TaskRelation           `protobuf:"varint,3,opt,name=relation,proto3,enum=taskraft.v1.TaskRelation" json:"relation,omitempty"`
+	Count         uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AffectedTasks) Reset() {
+	*x = AffectedTasks{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AffectedTasks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AffectedTasks) ProtoMessage() {}
+
+func (x *AffectedTasks) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AffectedTasks.ProtoReflect.Descriptor instead.
+func (*AffectedTasks) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *AffectedTasks) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *AffectedTasks) GetState() TaskState {
+	if x != nil {
+		return x.State
+	}
+	return TaskState_TASK_STATE_UNSPECIFIED
+}
+
+func (x *AffectedTasks) GetRelation() TaskRelation {
+	if x != nil {
+		return x.Relation
+	}
+	return TaskRelation_TASK_RELATION_UNSPECIFIED
+}
+
+func (x *AffectedTasks) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type SkippedTasks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"` // Text for people, such as "its queue is full".
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	CanForce      bool                   `protobuf:"varint,3,opt,name=can_force,json=canForce,proto3" json:"can_force,omitempty"` // A retry by id with at_once overrides the reason.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkippedTasks) Reset() {
+	*x = SkippedTasks{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkippedTasks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkippedTasks) ProtoMessage() {}
+
+func (x *SkippedTasks) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkippedTasks.ProtoReflect.Descriptor instead.
+func (*SkippedTasks) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *SkippedTasks) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *SkippedTasks) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *SkippedTasks) GetCanForce() bool {
+	if x != nil {
+		return x.CanForce
+	}
+	return false
+}
+
 type DeleteTaskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5956,7 +6430,7 @@ type DeleteTaskRequest struct {
 
 func (x *DeleteTaskRequest) Reset() {
 	*x = DeleteTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	mi := &file_taskraft_v1_task_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5968,7 +6442,7 @@ func (x *DeleteTaskRequest) String() string {
 func (*DeleteTaskRequest) ProtoMessage() {}
 
 func (x *DeleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	mi := &file_taskraft_v1_task_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5981,7 +6455,7 @@ func (x *DeleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{55}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeleteTaskRequest) GetId() uint64 {
@@ -6007,7 +6481,7 @@ type DeleteTaskResponse struct {
 
 func (x *DeleteTaskResponse) Reset() {
 	*x = DeleteTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	mi := &file_taskraft_v1_task_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6019,7 +6493,7 @@ func (x *DeleteTaskResponse) String() string {
 func (*DeleteTaskResponse) ProtoMessage() {}
 
 func (x *DeleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	mi := &file_taskraft_v1_task_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6032,7 +6506,7 @@ func (x *DeleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{56}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DeleteTaskResponse) GetPosition() *Position {
@@ -6057,7 +6531,7 @@ type ForgetRequestsRequest struct {
 
 func (x *ForgetRequestsRequest) Reset() {
 	*x = ForgetRequestsRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6543,7 @@ func (x *ForgetRequestsRequest) String() string {
 func (*ForgetRequestsRequest) ProtoMessage() {}
 
 func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6556,7 @@ func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{57}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ForgetRequestsRequest) GetRequestIds() []string {
@@ -6126,7 +6600,7 @@ type ForgetRequestsResponse struct {
 
 func (x *ForgetRequestsResponse) Reset() {
 	*x = ForgetRequestsResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6138,7 +6612,7 @@ func (x *ForgetRequestsResponse) String() string {
 func (*ForgetRequestsResponse) ProtoMessage() {}
 
 func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6151,7 +6625,7 @@ func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{58}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ForgetRequestsResponse) GetForgotten() uint64 {
@@ -6185,7 +6659,7 @@ type WaitTaskRequest struct {
 
 func (x *WaitTaskRequest) Reset() {
 	*x = WaitTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[59]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6197,7 +6671,7 @@ func (x *WaitTaskRequest) String() string {
 func (*WaitTaskRequest) ProtoMessage() {}
 
 func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[59]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6210,7 +6684,7 @@ func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskRequest.ProtoReflect.Descriptor instead.
 func (*WaitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{59}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WaitTaskRequest) GetId() uint64 {
@@ -6238,7 +6712,7 @@ type WaitTaskResponse struct {
 
 func (x *WaitTaskResponse) Reset() {
 	*x = WaitTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[60]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6250,7 +6724,7 @@ func (x *WaitTaskResponse) String() string {
 func (*WaitTaskResponse) ProtoMessage() {}
 
 func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[60]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6263,7 +6737,7 @@ func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskResponse.ProtoReflect.Descriptor instead.
 func (*WaitTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{60}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WaitTaskResponse) GetTask() *Task {
@@ -6297,7 +6771,7 @@ type WatchTasksRequest struct {
 
 func (x *WatchTasksRequest) Reset() {
 	*x = WatchTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6783,7 @@ func (x *WatchTasksRequest) String() string {
 func (*WatchTasksRequest) ProtoMessage() {}
 
 func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6796,7 @@ func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksRequest.ProtoReflect.Descriptor instead.
 func (*WatchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WatchTasksRequest) GetIds() []uint64 {
@@ -6352,7 +6826,7 @@ type WatchTasksResponse struct {
 
 func (x *WatchTasksResponse) Reset() {
 	*x = WatchTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6364,7 +6838,7 @@ func (x *WatchTasksResponse) String() string {
 func (*WatchTasksResponse) ProtoMessage() {}
 
 func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6377,7 +6851,7 @@ func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksResponse.ProtoReflect.Descriptor instead.
 func (*WatchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchTasksResponse) GetEnded() []*Task {
@@ -6422,7 +6896,7 @@ type FollowTaskRequest struct {
 
 func (x *FollowTaskRequest) Reset() {
 	*x = FollowTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +6908,7 @@ func (x *FollowTaskRequest) String() string {
 func (*FollowTaskRequest) ProtoMessage() {}
 
 func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +6921,7 @@ func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskRequest.ProtoReflect.Descriptor instead.
 func (*FollowTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FollowTaskRequest) GetId() uint64 {
@@ -6505,7 +6979,7 @@ type FollowTaskResponse struct {
 
 func (x *FollowTaskResponse) Reset() {
 	*x = FollowTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6517,7 +6991,7 @@ func (x *FollowTaskResponse) String() string {
 func (*FollowTaskResponse) ProtoMessage() {}
 
 func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6530,7 +7004,7 @@ func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskResponse.ProtoReflect.Descriptor instead.
 func (*FollowTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FollowTaskResponse) GetTask() *Task {
@@ -6585,7 +7059,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[65]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6597,7 +7071,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[65]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6610,7 +7084,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReadOutputRequest) GetId() uint64 {
@@ -6683,7 +7157,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[66]
+	mi := &file_taskraft_v1_task_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6695,7 +7169,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[66]
+	mi := &file_taskraft_v1_task_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6708,7 +7182,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReadOutputResponse) GetOutput() []*OutputChunk {
@@ -6755,7 +7229,7 @@ type AttemptOutput struct {
 
 func (x *AttemptOutput) Reset() {
 	*x = AttemptOutput{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[67]
+	mi := &file_taskraft_v1_task_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6767,7 +7241,7 @@ func (x *AttemptOutput) String() string {
 func (*AttemptOutput) ProtoMessage() {}
 
 func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[67]
+	mi := &file_taskraft_v1_task_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6780,7 +7254,7 @@ func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptOutput.ProtoReflect.Descriptor instead.
 func (*AttemptOutput) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AttemptOutput) GetFence() uint64 {
@@ -6833,7 +7307,7 @@ type SearchOutputRequest struct {
 
 func (x *SearchOutputRequest) Reset() {
 	*x = SearchOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[68]
+	mi := &file_taskraft_v1_task_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6845,7 +7319,7 @@ func (x *SearchOutputRequest) String() string {
 func (*SearchOutputRequest) ProtoMessage() {}
 
 func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[68]
+	mi := &file_taskraft_v1_task_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6858,7 +7332,7 @@ func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputRequest.ProtoReflect.Descriptor instead.
 func (*SearchOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SearchOutputRequest) GetText() string {
@@ -6925,7 +7399,7 @@ type SearchOutputResponse struct {
 
 func (x *SearchOutputResponse) Reset() {
 	*x = SearchOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[69]
+	mi := &file_taskraft_v1_task_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7411,7 @@ func (x *SearchOutputResponse) String() string {
 func (*SearchOutputResponse) ProtoMessage() {}
 
 func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[69]
+	mi := &file_taskraft_v1_task_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7424,7 @@ func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputResponse.ProtoReflect.Descriptor instead.
 func (*SearchOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SearchOutputResponse) GetLines() []*OutputLine {
@@ -7004,7 +7478,7 @@ type OutputLine struct {
 
 func (x *OutputLine) Reset() {
 	*x = OutputLine{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[70]
+	mi := &file_taskraft_v1_task_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7016,7 +7490,7 @@ func (x *OutputLine) String() string {
 func (*OutputLine) ProtoMessage() {}
 
 func (x *OutputLine) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[70]
+	mi := &file_taskraft_v1_task_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7029,7 +7503,7 @@ func (x *OutputLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLine.ProtoReflect.Descriptor instead.
 func (*OutputLine) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{70}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *OutputLine) GetTask() uint64 {
@@ -7602,7 +8076,44 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
 	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12A\n" +
-	"\rscheduled_for\x18\x04 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor\"J\n" +
+	"\rscheduled_for\x18\x04 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor\"\xce\x02\n" +
+	"\x13PreviewTasksRequest\x12/\n" +
+	"\x06action\x18\x01 \x01(\x0e2\x17.taskraft.v1.TaskActionR\x06action\x12\x16\n" +
+	"\x06filter\x18\x02 \x01(\tR\x06filter\x12\x10\n" +
+	"\x03ids\x18\x03 \x03(\x04R\x03ids\x122\n" +
+	"\achanges\x18\x04 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12#\n" +
+	"\n" +
+	"dependents\x18\x05 \x01(\bH\x00R\n" +
+	"dependents\x88\x01\x01\x12\x1b\n" +
+	"\tfrom_step\x18\x06 \x01(\tR\bfromStep\x12:\n" +
+	"\vconsistency\x18\a \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
+	"\tmin_index\x18\b \x01(\x04R\bminIndexB\r\n" +
+	"\v_dependents\"\xf3\x03\n" +
+	"\x14PreviewTasksResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x126\n" +
+	"\baffected\x18\x02 \x03(\v2\x1a.taskraft.v1.AffectedTasksR\baffected\x123\n" +
+	"\askipped\x18\x03 \x03(\v2\x19.taskraft.v1.SkippedTasksR\askipped\x12'\n" +
+	"\x05tasks\x18\x04 \x03(\v2\x11.taskraft.v1.TaskR\x05tasks\x12A\n" +
+	"\rscheduled_for\x18\x05 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor\x12\x16\n" +
+	"\x06filter\x18\x06 \x01(\tR\x06filter\x12\x1e\n" +
+	"\n" +
+	"reversible\x18\a \x01(\bR\n" +
+	"reversible\x12\x1f\n" +
+	"\vundo_filter\x18\b \x01(\tR\n" +
+	"undoFilter\x12D\n" +
+	"\x10last_finish_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0elastFinishTime\x12\x1a\n" +
+	"\bwarnings\x18\n" +
+	" \x03(\tR\bwarnings\x121\n" +
+	"\bposition\x18\v \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xa0\x01\n" +
+	"\rAffectedTasks\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12,\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x125\n" +
+	"\brelation\x18\x03 \x01(\x0e2\x19.taskraft.v1.TaskRelationR\brelation\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\"Y\n" +
+	"\fSkippedTasks\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x1b\n" +
+	"\tcan_force\x18\x03 \x01(\bR\bcanForce\"J\n" +
 	"\x11DeleteTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"G\n" +
@@ -7748,7 +8259,22 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fLINEARIZABLE\x10\x01\x12\t\n" +
-	"\x05STALE\x10\x02*\xd7\x01\n" +
+	"\x05STALE\x10\x02*r\n" +
+	"\n" +
+	"TaskAction\x12\x1b\n" +
+	"\x17TASK_ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rACTION_CANCEL\x10\x01\x12\x0f\n" +
+	"\vACTION_KILL\x10\x02\x12\x10\n" +
+	"\fACTION_RETRY\x10\x03\x12\x11\n" +
+	"\rACTION_UPDATE\x10\x04*\xb3\x01\n" +
+	"\fTaskRelation\x12\x1d\n" +
+	"\x19TASK_RELATION_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11RELATION_SELECTED\x10\x01\x12\x16\n" +
+	"\x12RELATION_DEPENDENT\x10\x02\x12\x12\n" +
+	"\x0eRELATION_CHILD\x10\x03\x12\x13\n" +
+	"\x0fRELATION_CALLER\x10\x04\x12\x15\n" +
+	"\x11RELATION_RELEASED\x10\x05\x12\x15\n" +
+	"\x11RELATION_CALLBACK\x10\x06*\xd7\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bACCEPTED\x10\x01\x12\r\n" +
@@ -7761,7 +8287,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\tFORGOTTEN\x10\b\x12\x10\n" +
 	"\fUNKNOWN_TASK\x10\t\x12\x12\n" +
 	"\x0eSIGNAL_PENDING\x10\n" +
-	"2\xec\x0e\n" +
+	"2\xc1\x0f\n" +
 	"\vTaskService\x12M\n" +
 	"\n" +
 	"SubmitTask\x12\x1e.taskraft.v1.SubmitTaskRequest\x1a\x1f.taskraft.v1.SubmitTaskResponse\x12P\n" +
@@ -7778,7 +8304,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"RetryTasks\x12\x1e.taskraft.v1.RetryTasksRequest\x1a\x1f.taskraft.v1.RetryTasksResponse\x12M\n" +
 	"\n" +
 	"UpdateTask\x12\x1e.taskraft.v1.UpdateTaskRequest\x1a\x1f.taskraft.v1.UpdateTaskResponse\x12P\n" +
-	"\vUpdateTasks\x12\x1f.taskraft.v1.UpdateTasksRequest\x1a .taskraft.v1.UpdateTasksResponse\x12M\n" +
+	"\vUpdateTasks\x12\x1f.taskraft.v1.UpdateTasksRequest\x1a .taskraft.v1.UpdateTasksResponse\x12S\n" +
+	"\fPreviewTasks\x12 .taskraft.v1.PreviewTasksRequest\x1a!.taskraft.v1.PreviewTasksResponse\x12M\n" +
 	"\n" +
 	"DeleteTask\x12\x1e.taskraft.v1.DeleteTaskRequest\x1a\x1f.taskraft.v1.DeleteTaskResponse\x12Y\n" +
 	"\x0eForgetRequests\x12\".taskraft.v1.ForgetRequestsRequest\x1a#.taskraft.v1.ForgetRequestsResponse\x12G\n" +
@@ -7811,8 +8338,8 @@ func file_taskraft_v1_task_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_task_proto_rawDescData
 }
 
-var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
+var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_taskraft_v1_task_proto_goTypes = []any{
 	(TaskState)(0),                 // 0: taskraft.v1.TaskState
 	(AfterPolicy)(0),               // 1: taskraft.v1.AfterPolicy
@@ -7823,291 +8350,310 @@ var file_taskraft_v1_task_proto_goTypes = []any{
 	(OutputStream)(0),              // 6: taskraft.v1.OutputStream
 	(TargetState)(0),               // 7: taskraft.v1.TargetState
 	(Consistency)(0),               // 8: taskraft.v1.Consistency
-	(Outcome)(0),                   // 9: taskraft.v1.Outcome
-	(*Position)(nil),               // 10: taskraft.v1.Position
-	(*Call)(nil),                   // 11: taskraft.v1.Call
-	(*Backoff)(nil),                // 12: taskraft.v1.Backoff
-	(*TaskSpec)(nil),               // 13: taskraft.v1.TaskSpec
-	(*BroadcastSpec)(nil),          // 14: taskraft.v1.BroadcastSpec
-	(*Attempt)(nil),                // 15: taskraft.v1.Attempt
-	(*EndedAttempt)(nil),           // 16: taskraft.v1.EndedAttempt
-	(*Superseded)(nil),             // 17: taskraft.v1.Superseded
-	(*Task)(nil),                   // 18: taskraft.v1.Task
-	(*Step)(nil),                   // 19: taskraft.v1.Step
-	(*RunningStep)(nil),            // 20: taskraft.v1.RunningStep
-	(*StepWait)(nil),               // 21: taskraft.v1.StepWait
-	(*Progress)(nil),               // 22: taskraft.v1.Progress
-	(*OutputChunk)(nil),            // 23: taskraft.v1.OutputChunk
-	(*BroadcastState)(nil),         // 24: taskraft.v1.BroadcastState
-	(*TargetOf)(nil),               // 25: taskraft.v1.TargetOf
-	(*Target)(nil),                 // 26: taskraft.v1.Target
-	(*GetBroadcastRequest)(nil),    // 27: taskraft.v1.GetBroadcastRequest
-	(*GetBroadcastResponse)(nil),   // 28: taskraft.v1.GetBroadcastResponse
-	(*SubmitTaskRequest)(nil),      // 29: taskraft.v1.SubmitTaskRequest
-	(*SubmitTaskResponse)(nil),     // 30: taskraft.v1.SubmitTaskResponse
-	(*SubmitTasksRequest)(nil),     // 31: taskraft.v1.SubmitTasksRequest
-	(*SubmitTasksResponse)(nil),    // 32: taskraft.v1.SubmitTasksResponse
-	(*GetTaskRequest)(nil),         // 33: taskraft.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),        // 34: taskraft.v1.GetTaskResponse
-	(*ListTasksRequest)(nil),       // 35: taskraft.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),      // 36: taskraft.v1.ListTasksResponse
-	(*SignalTaskRequest)(nil),      // 37: taskraft.v1.SignalTaskRequest
-	(*SignalTaskResponse)(nil),     // 38: taskraft.v1.SignalTaskResponse
-	(*AskTaskRequest)(nil),         // 39: taskraft.v1.AskTaskRequest
-	(*AskTaskResponse)(nil),        // 40: taskraft.v1.AskTaskResponse
-	(*GetValueRequest)(nil),        // 41: taskraft.v1.GetValueRequest
-	(*GetValueResponse)(nil),       // 42: taskraft.v1.GetValueResponse
-	(*ListInputsRequest)(nil),      // 43: taskraft.v1.ListInputsRequest
-	(*ListInputsResponse)(nil),     // 44: taskraft.v1.ListInputsResponse
-	(*Input)(nil),                  // 45: taskraft.v1.Input
-	(*CancelTaskRequest)(nil),      // 46: taskraft.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),     // 47: taskraft.v1.CancelTaskResponse
-	(*CancelTasksRequest)(nil),     // 48: taskraft.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),    // 49: taskraft.v1.CancelTasksResponse
-	(*ScheduledCounts)(nil),        // 50: taskraft.v1.ScheduledCounts
-	(*Sweep)(nil),                  // 51: taskraft.v1.Sweep
-	(*GetSweepRequest)(nil),        // 52: taskraft.v1.GetSweepRequest
-	(*GetSweepResponse)(nil),       // 53: taskraft.v1.GetSweepResponse
-	(*KillTaskRequest)(nil),        // 54: taskraft.v1.KillTaskRequest
-	(*KillTaskResponse)(nil),       // 55: taskraft.v1.KillTaskResponse
-	(*RetryTaskRequest)(nil),       // 56: taskraft.v1.RetryTaskRequest
-	(*RetryTaskResponse)(nil),      // 57: taskraft.v1.RetryTaskResponse
-	(*RetryTasksRequest)(nil),      // 58: taskraft.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),     // 59: taskraft.v1.RetryTasksResponse
-	(*TaskChanges)(nil),            // 60: taskraft.v1.TaskChanges
-	(*UpdateTaskRequest)(nil),      // 61: taskraft.v1.UpdateTaskRequest
-	(*UpdateTaskResponse)(nil),     // 62: taskraft.v1.UpdateTaskResponse
-	(*UpdateTasksRequest)(nil),     // 63: taskraft.v1.UpdateTasksRequest
-	(*UpdateTasksResponse)(nil),    // 64: taskraft.v1.UpdateTasksResponse
-	(*DeleteTaskRequest)(nil),      // 65: taskraft.v1.DeleteTaskRequest
-	(*DeleteTaskResponse)(nil),     // 66: taskraft.v1.DeleteTaskResponse
-	(*ForgetRequestsRequest)(nil),  // 67: taskraft.v1.ForgetRequestsRequest
-	(*ForgetRequestsResponse)(nil), // 68: taskraft.v1.ForgetRequestsResponse
-	(*WaitTaskRequest)(nil),        // 69: taskraft.v1.WaitTaskRequest
-	(*WaitTaskResponse)(nil),       // 70: taskraft.v1.WaitTaskResponse
-	(*WatchTasksRequest)(nil),      // 71: taskraft.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),     // 72: taskraft.v1.WatchTasksResponse
-	(*FollowTaskRequest)(nil),      // 73: taskraft.v1.FollowTaskRequest
-	(*FollowTaskResponse)(nil),     // 74: taskraft.v1.FollowTaskResponse
-	(*ReadOutputRequest)(nil),      // 75: taskraft.v1.ReadOutputRequest
-	(*ReadOutputResponse)(nil),     // 76: taskraft.v1.ReadOutputResponse
-	(*AttemptOutput)(nil),          // 77: taskraft.v1.AttemptOutput
-	(*SearchOutputRequest)(nil),    // 78: taskraft.v1.SearchOutputRequest
-	(*SearchOutputResponse)(nil),   // 79: taskraft.v1.SearchOutputResponse
-	(*OutputLine)(nil),             // 80: taskraft.v1.OutputLine
-	nil,                            // 81: taskraft.v1.TaskSpec.RequireEntry
-	nil,                            // 82: taskraft.v1.TaskSpec.LabelsEntry
-	nil,                            // 83: taskraft.v1.TaskSpec.NeedsEntry
-	nil,                            // 84: taskraft.v1.BroadcastSpec.SelectorEntry
-	(*durationpb.Duration)(nil),    // 85: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),  // 86: google.protobuf.Timestamp
+	(TaskAction)(0),                // 9: taskraft.v1.TaskAction
+	(TaskRelation)(0),              // 10: taskraft.v1.TaskRelation
+	(Outcome)(0),                   // 11: taskraft.v1.Outcome
+	(*Position)(nil),               // 12: taskraft.v1.Position
+	(*Call)(nil),                   // 13: taskraft.v1.Call
+	(*Backoff)(nil),                // 14: taskraft.v1.Backoff
+	(*TaskSpec)(nil),               // 15: taskraft.v1.TaskSpec
+	(*BroadcastSpec)(nil),          // 16: taskraft.v1.BroadcastSpec
+	(*Attempt)(nil),                // 17: taskraft.v1.Attempt
+	(*EndedAttempt)(nil),           // 18: taskraft.v1.EndedAttempt
+	(*Superseded)(nil),             // 19: taskraft.v1.Superseded
+	(*Task)(nil),                   // 20: taskraft.v1.Task
+	(*Step)(nil),                   // 21: taskraft.v1.Step
+	(*RunningStep)(nil),            // 22: taskraft.v1.RunningStep
+	(*StepWait)(nil),               // 23: taskraft.v1.StepWait
+	(*Progress)(nil),               // 24: taskraft.v1.Progress
+	(*OutputChunk)(nil),            // 25: taskraft.v1.OutputChunk
+	(*BroadcastState)(nil),         // 26: taskraft.v1.BroadcastState
+	(*TargetOf)(nil),               // 27: taskraft.v1.TargetOf
+	(*Target)(nil),                 // 28: taskraft.v1.Target
+	(*GetBroadcastRequest)(nil),    // 29: taskraft.v1.GetBroadcastRequest
+	(*GetBroadcastResponse)(nil),   // 30: taskraft.v1.GetBroadcastResponse
+	(*SubmitTaskRequest)(nil),      // 31: taskraft.v1.SubmitTaskRequest
+	(*SubmitTaskResponse)(nil),     // 32: taskraft.v1.SubmitTaskResponse
+	(*SubmitTasksRequest)(nil),     // 33: taskraft.v1.SubmitTasksRequest
+	(*SubmitTasksResponse)(nil),    // 34: taskraft.v1.SubmitTasksResponse
+	(*GetTaskRequest)(nil),         // 35: taskraft.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),        // 36: taskraft.v1.GetTaskResponse
+	(*ListTasksRequest)(nil),       // 37: taskraft.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),      // 38: taskraft.v1.ListTasksResponse
+	(*SignalTaskRequest)(nil),      // 39: taskraft.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),     // 40: taskraft.v1.SignalTaskResponse
+	(*AskTaskRequest)(nil),         // 41: taskraft.v1.AskTaskRequest
+	(*AskTaskResponse)(nil),        // 42: taskraft.v1.AskTaskResponse
+	(*GetValueRequest)(nil),        // 43: taskraft.v1.GetValueRequest
+	(*GetValueResponse)(nil),       // 44: taskraft.v1.GetValueResponse
+	(*ListInputsRequest)(nil),      // 45: taskraft.v1.ListInputsRequest
+	(*ListInputsResponse)(nil),     // 46: taskraft.v1.ListInputsResponse
+	(*Input)(nil),                  // 47: taskraft.v1.Input
+	(*CancelTaskRequest)(nil),      // 48: taskraft.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),     // 49: taskraft.v1.CancelTaskResponse
+	(*CancelTasksRequest)(nil),     // 50: taskraft.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),    // 51: taskraft.v1.CancelTasksResponse
+	(*ScheduledCounts)(nil),        // 52: taskraft.v1.ScheduledCounts
+	(*Sweep)(nil),                  // 53: taskraft.v1.Sweep
+	(*GetSweepRequest)(nil),        // 54: taskraft.v1.GetSweepRequest
+	(*GetSweepResponse)(nil),       // 55: taskraft.v1.GetSweepResponse
+	(*KillTaskRequest)(nil),        // 56: taskraft.v1.KillTaskRequest
+	(*KillTaskResponse)(nil),       // 57: taskraft.v1.KillTaskResponse
+	(*RetryTaskRequest)(nil),       // 58: taskraft.v1.RetryTaskRequest
+	(*RetryTaskResponse)(nil),      // 59: taskraft.v1.RetryTaskResponse
+	(*RetryTasksRequest)(nil),      // 60: taskraft.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),     // 61: taskraft.v1.RetryTasksResponse
+	(*TaskChanges)(nil),            // 62: taskraft.v1.TaskChanges
+	(*UpdateTaskRequest)(nil),      // 63: taskraft.v1.UpdateTaskRequest
+	(*UpdateTaskResponse)(nil),     // 64: taskraft.v1.UpdateTaskResponse
+	(*UpdateTasksRequest)(nil),     // 65: taskraft.v1.UpdateTasksRequest
+	(*UpdateTasksResponse)(nil),    // 66: taskraft.v1.UpdateTasksResponse
+	(*PreviewTasksRequest)(nil),    // 67: taskraft.v1.PreviewTasksRequest
+	(*PreviewTasksResponse)(nil),   // 68: taskraft.v1.PreviewTasksResponse
+	(*AffectedTasks)(nil),          // 69: taskraft.v1.AffectedTasks
+	(*SkippedTasks)(nil),           // 70: taskraft.v1.SkippedTasks
+	(*DeleteTaskRequest)(nil),      // 71: taskraft.v1.DeleteTaskRequest
+	(*DeleteTaskResponse)(nil),     // 72: taskraft.v1.DeleteTaskResponse
+	(*ForgetRequestsRequest)(nil),  // 73: taskraft.v1.ForgetRequestsRequest
+	(*ForgetRequestsResponse)(nil), // 74: taskraft.v1.ForgetRequestsResponse
+	(*WaitTaskRequest)(nil),        // 75: taskraft.v1.WaitTaskRequest
+	(*WaitTaskResponse)(nil),       // 76: taskraft.v1.WaitTaskResponse
+	(*WatchTasksRequest)(nil),      // 77: taskraft.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),     // 78: taskraft.v1.WatchTasksResponse
+	(*FollowTaskRequest)(nil),      // 79: taskraft.v1.FollowTaskRequest
+	(*FollowTaskResponse)(nil),     // 80: taskraft.v1.FollowTaskResponse
+	(*ReadOutputRequest)(nil),      // 81: taskraft.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),     // 82: taskraft.v1.ReadOutputResponse
+	(*AttemptOutput)(nil),          // 83: taskraft.v1.AttemptOutput
+	(*SearchOutputRequest)(nil),    // 84: taskraft.v1.SearchOutputRequest
+	(*SearchOutputResponse)(nil),   // 85: taskraft.v1.SearchOutputResponse
+	(*OutputLine)(nil),             // 86: taskraft.v1.OutputLine
+	nil,                            // 87: taskraft.v1.TaskSpec.RequireEntry
+	nil,                            // 88: taskraft.v1.TaskSpec.LabelsEntry
+	nil,                            // 89: taskraft.v1.TaskSpec.NeedsEntry
+	nil,                            // 90: taskraft.v1.BroadcastSpec.SelectorEntry
+	(*durationpb.Duration)(nil),    // 91: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),  // 92: google.protobuf.Timestamp
 }
 var file_taskraft_v1_task_proto_depIdxs = []int32{
-	85,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
-	85,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
-	85,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
-	85,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
-	86,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
-	85,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
-	12,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
-	85,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
-	85,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
-	81,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
+	91,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
+	91,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
+	91,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
+	91,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
+	92,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
+	91,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
+	14,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
+	91,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
+	91,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
+	87,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
 	3,   // 10: taskraft.v1.TaskSpec.unique_until:type_name -> taskraft.v1.UniqueUntil
-	82,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
+	88,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
 	1,   // 12: taskraft.v1.TaskSpec.after_policy:type_name -> taskraft.v1.AfterPolicy
-	13,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
-	13,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
-	14,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
+	15,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
+	15,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
+	16,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
 	2,   // 16: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
-	85,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
-	83,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
-	85,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
-	84,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
-	85,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
-	86,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
-	86,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
-	86,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
-	22,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
-	86,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	91,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
+	89,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
+	91,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
+	90,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
+	91,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
+	92,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	92,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
+	92,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
+	92,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
+	24,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
+	92,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
 	0,   // 28: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
-	13,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	86,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	86,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	86,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	86,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
-	15,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
-	16,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
-	17,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	86,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
-	24,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
-	25,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
-	22,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
-	19,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
-	21,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
-	21,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	86,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	86,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
-	20,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
+	15,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
+	92,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	92,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	92,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	92,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	17,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
+	18,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
+	19,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
+	92,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	26,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
+	27,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
+	24,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
+	21,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
+	23,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
+	23,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
+	92,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	92,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	22,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
 	4,   // 47: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	86,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	86,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	92,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	92,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
 	5,   // 50: taskraft.v1.Step.outcome:type_name -> taskraft.v1.RequestOutcome
-	86,  // 51: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	92,  // 51: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
 	4,   // 52: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	86,  // 53: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	86,  // 54: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	86,  // 55: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	92,  // 53: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	92,  // 54: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	92,  // 55: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
 	6,   // 56: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	86,  // 57: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	86,  // 58: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	92,  // 57: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	92,  // 58: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
 	7,   // 59: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	86,  // 60: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 61: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	92,  // 60: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	92,  // 61: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
 	8,   // 62: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
-	18,  // 63: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
-	26,  // 64: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
-	10,  // 65: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
-	13,  // 66: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
-	11,  // 67: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
-	10,  // 68: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
-	13,  // 69: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
-	11,  // 70: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	86,  // 71: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
-	10,  // 72: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
+	20,  // 63: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
+	28,  // 64: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
+	12,  // 65: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
+	15,  // 66: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
+	13,  // 67: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 68: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
+	15,  // 69: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
+	13,  // 70: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
+	92,  // 71: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	12,  // 72: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
 	8,   // 73: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
-	18,  // 74: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
-	10,  // 75: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
+	20,  // 74: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 75: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
 	8,   // 76: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
-	18,  // 77: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
-	10,  // 78: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
-	11,  // 79: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
-	13,  // 80: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	9,   // 81: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	10,  // 82: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
-	11,  // 83: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
-	13,  // 84: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	85,  // 85: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
-	19,  // 86: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
-	10,  // 87: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
+	20,  // 77: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
+	12,  // 78: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
+	13,  // 79: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
+	15,  // 80: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	11,  // 81: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	12,  // 82: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 83: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
+	15,  // 84: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	91,  // 85: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	21,  // 86: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
+	12,  // 87: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
 	0,   // 88: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
-	85,  // 89: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
-	19,  // 90: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
+	91,  // 89: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	21,  // 90: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
 	0,   // 91: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
-	10,  // 92: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
-	45,  // 93: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
-	10,  // 94: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
+	12,  // 92: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
+	47,  // 93: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
+	12,  // 94: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
 	0,   // 95: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
-	11,  // 96: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 97: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	18,  // 98: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
-	10,  // 99: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
-	11,  // 100: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
-	10,  // 101: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	50,  // 102: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	86,  // 103: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 104: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	13,  // 96: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
+	11,  // 97: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	20,  // 98: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 99: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 100: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
+	12,  // 101: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
+	52,  // 102: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	92,  // 103: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	92,  // 104: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
 	8,   // 105: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	51,  // 106: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	10,  // 107: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	11,  // 108: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 109: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	18,  // 110: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	10,  // 111: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	11,  // 112: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	60,  // 113: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	18,  // 114: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	10,  // 115: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	60,  // 116: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	11,  // 117: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	10,  // 118: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	85,  // 119: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	86,  // 120: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	85,  // 121: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	60,  // 122: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	11,  // 123: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	18,  // 124: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	10,  // 125: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	60,  // 126: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	11,  // 127: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	10,  // 128: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	50,  // 129: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	11,  // 130: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	10,  // 131: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	11,  // 132: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	10,  // 133: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	86,  // 134: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	85,  // 135: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	18,  // 136: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	10,  // 137: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	18,  // 138: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	10,  // 139: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	18,  // 140: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	23,  // 141: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	22,  // 142: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	10,  // 143: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 144: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	23,  // 145: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	77,  // 146: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	10,  // 147: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	8,   // 148: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	80,  // 149: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	10,  // 150: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	6,   // 151: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	29,  // 152: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	31,  // 153: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	33,  // 154: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	35,  // 155: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	46,  // 156: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	48,  // 157: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	52,  // 158: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	54,  // 159: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	56,  // 160: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	58,  // 161: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	61,  // 162: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	63,  // 163: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	65,  // 164: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	67,  // 165: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	69,  // 166: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	71,  // 167: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	73,  // 168: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	75,  // 169: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	78,  // 170: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	37,  // 171: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	39,  // 172: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	41,  // 173: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	43,  // 174: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	27,  // 175: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	30,  // 176: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	32,  // 177: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	34,  // 178: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	36,  // 179: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	47,  // 180: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	49,  // 181: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	53,  // 182: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	55,  // 183: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	57,  // 184: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	59,  // 185: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	62,  // 186: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	64,  // 187: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	66,  // 188: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	68,  // 189: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	70,  // 190: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	72,  // 191: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	74,  // 192: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	76,  // 193: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	79,  // 194: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	38,  // 195: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	40,  // 196: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	42,  // 197: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	44,  // 198: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	28,  // 199: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	176, // [176:200] is the sub-list for method output_type
-	152, // [152:176] is the sub-list for method input_type
-	152, // [152:152] is the sub-list for extension type_name
-	152, // [152:152] is the sub-list for extension extendee
-	0,   // [0:152] is the sub-list for field type_name
+	53,  // 106: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	12,  // 107: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	13,  // 108: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	11,  // 109: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	20,  // 110: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 111: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 112: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	62,  // 113: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	20,  // 114: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 115: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	62,  // 116: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 117: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	12,  // 118: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	91,  // 119: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	92,  // 120: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	91,  // 121: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	62,  // 122: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 123: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	20,  // 124: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 125: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	62,  // 126: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 127: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	12,  // 128: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	52,  // 129: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	9,   // 130: taskraft.v1.PreviewTasksRequest.action:type_name -> taskraft.v1.TaskAction
+	62,  // 131: taskraft.v1.PreviewTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	8,   // 132: taskraft.v1.PreviewTasksRequest.consistency:type_name -> taskraft.v1.Consistency
+	69,  // 133: taskraft.v1.PreviewTasksResponse.affected:type_name -> taskraft.v1.AffectedTasks
+	70,  // 134: taskraft.v1.PreviewTasksResponse.skipped:type_name -> taskraft.v1.SkippedTasks
+	20,  // 135: taskraft.v1.PreviewTasksResponse.tasks:type_name -> taskraft.v1.Task
+	52,  // 136: taskraft.v1.PreviewTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	92,  // 137: taskraft.v1.PreviewTasksResponse.last_finish_time:type_name -> google.protobuf.Timestamp
+	12,  // 138: taskraft.v1.PreviewTasksResponse.position:type_name -> taskraft.v1.Position
+	0,   // 139: taskraft.v1.AffectedTasks.state:type_name -> taskraft.v1.TaskState
+	10,  // 140: taskraft.v1.AffectedTasks.relation:type_name -> taskraft.v1.TaskRelation
+	13,  // 141: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 142: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 143: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	12,  // 144: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	92,  // 145: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	91,  // 146: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	20,  // 147: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 148: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	20,  // 149: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	12,  // 150: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	20,  // 151: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	25,  // 152: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	24,  // 153: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	12,  // 154: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 155: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	25,  // 156: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	83,  // 157: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	12,  // 158: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	8,   // 159: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	86,  // 160: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	12,  // 161: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	6,   // 162: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	31,  // 163: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	33,  // 164: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	35,  // 165: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	37,  // 166: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	48,  // 167: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	50,  // 168: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	54,  // 169: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	56,  // 170: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	58,  // 171: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	60,  // 172: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	63,  // 173: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	65,  // 174: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	67,  // 175: taskraft.v1.TaskService.PreviewTasks:input_type -> taskraft.v1.PreviewTasksRequest
+	71,  // 176: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	73,  // 177: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	75,  // 178: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	77,  // 179: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	79,  // 180: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	81,  // 181: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	84,  // 182: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	39,  // 183: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	41,  // 184: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	43,  // 185: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	45,  // 186: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	29,  // 187: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	32,  // 188: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	34,  // 189: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	36,  // 190: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	38,  // 191: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	49,  // 192: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	51,  // 193: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	55,  // 194: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	57,  // 195: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	59,  // 196: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	61,  // 197: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	64,  // 198: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	66,  // 199: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	68,  // 200: taskraft.v1.TaskService.PreviewTasks:output_type -> taskraft.v1.PreviewTasksResponse
+	72,  // 201: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	74,  // 202: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	76,  // 203: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	78,  // 204: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	80,  // 205: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	82,  // 206: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	85,  // 207: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	40,  // 208: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	42,  // 209: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	44,  // 210: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	46,  // 211: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	30,  // 212: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	188, // [188:213] is the sub-list for method output_type
+	163, // [163:188] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }
@@ -8130,13 +8676,14 @@ func file_taskraft_v1_task_proto_init() {
 		(*TaskChanges_RunAt)(nil),
 		(*TaskChanges_KeepStart)(nil),
 	}
+	file_taskraft_v1_task_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_task_proto_rawDesc), len(file_taskraft_v1_task_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   75,
+			NumEnums:      12,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	TaskService_RetryTasks_FullMethodName     = "/taskraft.v1.TaskService/RetryTasks"
 	TaskService_UpdateTask_FullMethodName     = "/taskraft.v1.TaskService/UpdateTask"
 	TaskService_UpdateTasks_FullMethodName    = "/taskraft.v1.TaskService/UpdateTasks"
+	TaskService_PreviewTasks_FullMethodName   = "/taskraft.v1.TaskService/PreviewTasks"
 	TaskService_DeleteTask_FullMethodName     = "/taskraft.v1.TaskService/DeleteTask"
 	TaskService_ForgetRequests_FullMethodName = "/taskraft.v1.TaskService/ForgetRequests"
 	TaskService_WaitTask_FullMethodName       = "/taskraft.v1.TaskService/WaitTask"
@@ -89,6 +90,9 @@ type TaskServiceClient interface {
 	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied. It proceeds in the
 	// background, and GetSweep reports its progress.
 	UpdateTasks(ctx context.Context, in *UpdateTasksRequest, opts ...grpc.CallOption) (*UpdateTasksResponse, error)
+	// PreviewTasks reports what cancelling, killing, retrying or updating tasks would do now, also to their related
+	// tasks, and changes nothing. It examines every task. To only count the matches, use validate_only.
+	PreviewTasks(ctx context.Context, in *PreviewTasksRequest, opts ...grpc.CallOption) (*PreviewTasksResponse, error)
 	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
 	// stays until it expires.
 	DeleteTask(ctx context.Context, in *DeleteTaskRequest, opts ...grpc.CallOption) (*DeleteTaskResponse, error)
@@ -250,6 +254,16 @@ func (c *taskServiceClient) UpdateTasks(ctx context.Context, in *UpdateTasksRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UpdateTasksResponse)
 	err := c.cc.Invoke(ctx, TaskService_UpdateTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *taskServiceClient) PreviewTasks(ctx context.Context, in *PreviewTasksRequest, opts ...grpc.CallOption) (*PreviewTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewTasksResponse)
+	err := c.cc.Invoke(ctx, TaskService_PreviewTasks_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -430,6 +444,9 @@ type TaskServiceServer interface {
 	// UpdateTasks changes the SCHEDULED or READY tasks that match a filter when the call is applied. It proceeds in the
 	// background, and GetSweep reports its progress.
 	UpdateTasks(context.Context, *UpdateTasksRequest) (*UpdateTasksResponse, error)
+	// PreviewTasks reports what cancelling, killing, retrying or updating tasks would do now, also to their related
+	// tasks, and changes nothing. It examines every task. To only count the matches, use validate_only.
+	PreviewTasks(context.Context, *PreviewTasksRequest) (*PreviewTasksResponse, error)
 	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
 	// stays until it expires.
 	DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error)
@@ -512,6 +529,9 @@ func (UnimplementedTaskServiceServer) UpdateTask(context.Context, *UpdateTaskReq
 }
 func (UnimplementedTaskServiceServer) UpdateTasks(context.Context, *UpdateTasksRequest) (*UpdateTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateTasks not implemented")
+}
+func (UnimplementedTaskServiceServer) PreviewTasks(context.Context, *PreviewTasksRequest) (*PreviewTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewTasks not implemented")
 }
 func (UnimplementedTaskServiceServer) DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTask not implemented")
@@ -786,6 +806,24 @@ func _TaskService_UpdateTasks_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TaskService_PreviewTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TaskServiceServer).PreviewTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TaskService_PreviewTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TaskServiceServer).PreviewTasks(ctx, req.(*PreviewTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TaskService_DeleteTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteTaskRequest)
 	if err := dec(in); err != nil {
@@ -1038,6 +1076,10 @@ var TaskService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateTasks",
 			Handler:    _TaskService_UpdateTasks_Handler,
+		},
+		{
+			MethodName: "PreviewTasks",
+			Handler:    _TaskService_PreviewTasks_Handler,
 		},
 		{
 			MethodName: "DeleteTask",

@@ -54,6 +54,9 @@ http:
     - selector: taskraft.v1.TaskService.UpdateTasks
       post: /v1/tasks:update
       body: "*"
+    - selector: taskraft.v1.TaskService.PreviewTasks
+      post: /v1/tasks:preview
+      body: "*"
     - selector: taskraft.v1.TaskService.DeleteTask
       delete: /v1/tasks/{id}
     - selector: taskraft.v1.TaskService.ForgetRequests

@@ -48,13 +48,28 @@ func (cr *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
 	return nil, errUndecryptable
 }
 
-// cipher returns a cipher whose key is derived for one purpose, and is the same on every master.
-func (k *Key) cipher(purpose string) (cipher.AEAD, error) {
+// SigningSecret returns a secret for one purpose, which only holders of the current signing key know.
+// It returns nil if there is no cluster key.
+func (cr *Credentials) SigningSecret(purpose string) ([]byte, error) {
+	keys := cr.secrets().keys
+	if len(keys) == 0 {
+		return nil, nil
+	}
+	return keys[0].derive("taskraft signs " + purpose)
+}
+
+// derive returns 32 bytes that depend only on the key and on info.
+func (k *Key) derive(info string) ([]byte, error) {
 	secret, err := k.ca.Bytes()
 	if err != nil {
 		return nil, err
 	}
-	derivedKey, err := hkdf.Key(sha256.New, secret, nil, "taskraft encrypts "+purpose, 32)
+	return hkdf.Key(sha256.New, secret, nil, info, 32)
+}
+
+// cipher returns a cipher whose key is derived for one purpose, and is the same on every master.
+func (k *Key) cipher(purpose string) (cipher.AEAD, error) {
+	derivedKey, err := k.derive("taskraft encrypts " + purpose)
 	if err != nil {
 		return nil, err
 	}

@@ -90,7 +90,7 @@ func (req *apiRequest) isIdempotent() bool {
 	}
 	path := req.URL.Path
 	switch path[max(strings.LastIndexAny(path, "/:"), 0):] {
-	case ":poll", ":heartbeat", ":complete", ":fail", ":report", ":steps", ":output", ":waits", ":handlers", ":cancel", ":pause", ":resume", ":prepare", ":release":
+	case ":poll", ":heartbeat", ":complete", ":fail", ":report", ":steps", ":output", ":waits", ":handlers", ":cancel", ":pause", ":resume", ":prepare", ":release", ":preview":
 		return true
 	}
 	return req.deduplicated
