@@ -13,7 +13,6 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
@@ -160,11 +159,11 @@ func newGroupList(a *app.App) *show.List[*taskraftv1.DeadGroup] {
 func deadRetryCommand(a *app.App) *cobra.Command {
 	f := new(deadFlags)
 	var ids []uint64
-	var all, skipConfirm bool
+	var all bool
+	var confirm confirmFlags
 	retry := new(retryFlags)
 	rows := settings.Table{
 		{Flag: "all", Value: settings.Switch(&all), Doc: "all DEAD tasks in the cluster"},
-		{Flag: "yes", Short: "y", Value: settings.Switch(&skipConfirm), Doc: "do not ask for confirmation"},
 		retry.skipDependentsRow(),
 	}
 	return a.Command(app.Spec{
@@ -178,8 +177,11 @@ A match stays DEAD, and is not counted, if its queue is full, if a later task ha
 unique key, if it has expired, or if it is the child of a workflow that has gone on
 without it. taskraft task retry has more filters, and can change the tasks.`,
 		Example: "  taskraft dead retry 1042\n  taskraft dead retry --group 9a3f01c2d4e5b687\n  taskraft dead retry --queue mail --yes",
-		Rows:    slices.Concat(f.rows(), rows, a.DataRows()),
+		Rows:    slices.Concat(f.rows(), rows, confirm.rows(), a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
+			if len(args) > 0 && confirm.dryRun {
+				return dryRunWithIDs
+			}
 			var bad []settings.Problem
 			ids, bad = parseIDsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft dead retry 1042 (or select tasks with --queue, --kind, --group or --all)")
 			return bad
@@ -193,57 +195,31 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 				})
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return retryDead(ctx, a, c, f.deadFilter(), retry.options(), skipConfirm)
+				return retryDead(ctx, a, c, f.deadFilter(), retry.options(), confirm)
 			})
 		},
 	})
 }
 
-// retryDead counts the matching DEAD tasks, asks for confirmation on a terminal, and retries them.
-func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadFilter, o client.RetryOptions, skipConfirm bool) error {
+// retryDead retries the matching DEAD tasks. If there are none, it points to those in the archive.
+func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadFilter, o client.RetryOptions, confirm confirmFlags) error {
+	filter := client.TaskFilter{States: []string{"DEAD"}, Queue: f.Queue, Error: f.Group}
+	if f.Kind != nil {
+		filter.Kind = *f.Kind
+	}
+	op := newBulkRetry(c, confirm, "dead task", filter.String(), o)
+	if err := op.run(ctx, a, c); err != nil || op.matchCount > 0 {
+		return err
+	}
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
-	n, err := c.CountDead(callCtx, f)
-	if err != nil {
-		return err
+	if archived := findArchivedDead(callCtx, c, f); archived.filter != "" {
+		a.Info("no dead task can be retried in bulk: retry the archived ones by their ids")
+		archived.report(a)
+	} else {
+		a.Info("no dead task matches")
 	}
-	var matched uint64
-	for g, err := range c.DeadGroups(callCtx, f, client.WithLinearizable()) {
-		if err != nil {
-			return err
-		}
-		matched += g.GetCount()
-	}
-	if matched > n {
-		a.Info("skipped %s: a retry by id runs an outdated or expired task, and otherwise gives the reason", phrase.Plural(int(matched-n), "matching task"))
-	}
-	if n > 0 && !skipConfirm && !a.Confirm(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
-		return exit.With(exit.Error, "{same} --yes", "nothing was retried")
-	}
-	// Even without matches, the call brings back the dependents that an interrupted retry has left.
-	callCtx, cancel = a.BulkContext(ctx, n)
-	defer cancel()
-	n, err = c.RetryDeadWith(callCtx, f, o)
-	if err != nil {
-		return err
-	}
-	if matched+n == 0 {
-		archived := findArchivedDead(callCtx, c, f)
-		if archived.filter == "" {
-			a.Info("no dead task matches")
-		} else {
-			a.Info("no dead task can be retried in bulk: retry the archived ones by their ids")
-			archived.report(a)
-		}
-		return nil
-	}
-	return printRetried(a, n)
-}
-
-func printRetried(a *app.App, n uint64) error {
-	err := printCount(a, n)
-	a.Info("%s retried", phrase.Plural(int(n), "task"))
-	return err
+	return nil
 }
 
 // printCount prints n on stdout for scripts. On a terminal it prints nothing, because the next

@@ -104,7 +104,7 @@ func taskRetryCommand(a *app.App) *cobra.Command {
 	f := new(retryFlags)
 	changes := new(changeFlags)
 	payload := new(payloadFlags)
-	bulk := new(bulkFlags)
+	bulk := &bulkFlags{canMove: true}
 	single := settings.Table{
 		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps"},
 		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.fromStep, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},
@@ -161,12 +161,7 @@ A retry also brings back archived tasks, and their dependents.`,
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				start := time.Now()
 				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[5:6], o.Changes.Queue)
-				err := runOrPreview(ctx, a, c, bulk, taskStates[5:6], bulkOperation{
-					noun: "matching task", verb: "retry", pastVerb: "retried",
-					skipCondition: "a later task has had its unique key, it has expired or would expire before its start, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
-					count:         func(ctx context.Context) (uint64, error) { return c.CountRetry(ctx, bulk.filterExpr(), o) },
-					start:         func(ctx context.Context) (uint64, uint64, error) { return c.RetryAll(ctx, bulk.filterExpr(), o) },
-				})
+				err := newBulkRetry(c, bulk.confirmFlags, "matching task", bulk.filterExpr(), o).run(ctx, a, c)
 				if err == nil && !bulk.dryRun {
 					ReportSkippedArchived(ctx, a, c, bulk.filterExpr(), start)
 				}

@@ -1,7 +1,6 @@
 package taskcmd
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -59,71 +58,6 @@ func (f *changeFlags) check() []settings.Problem {
 	return nil
 }
 
-// bulkFlags are the flags that select the tasks of a command that takes either ids or a filter.
-type bulkFlags struct {
-	filterFlags
-	all, skipConfirm, dryRun bool
-}
-
-func (f *bulkFlags) rows(states []string, allDoc string) settings.Table {
-	return slices.Concat(f.filterFlags.rows(states), settings.Table{
-		{Flag: "all", Value: settings.Switch(&f.all), Doc: allDoc},
-		{Flag: "dry-run", Value: settings.Switch(&f.dryRun), Doc: "with a filter: list the newest matches and count all of them, and change nothing"},
-		{Flag: "yes", Short: "y", Value: settings.Switch(&f.skipConfirm), Doc: "do not ask for confirmation"},
-	})
-}
-
-// parseIDs parses the task ids in args. It returns no ids if filter flags select the tasks.
-func (f *bulkFlags) parseIDs(args []string, example string) ([]uint64, []settings.Problem) {
-	switch {
-	case len(args) > 0 && f.filter.Queue != "":
-		return nil, []settings.Problem{{Where: "--queue", Problem: "selects tasks, and is given together with ids", Do: "use --to-queue to move a task"}}
-	case len(args) > 0 && f.dryRun:
-		return nil, []settings.Problem{{Where: "--dry-run", Problem: "given together with ids", Want: "filter flags", Do: "use taskraft task get to look at a task"}}
-	}
-	return parseIDsOrFlags(args, f.all || f.table.AnySetByFlag(), example+" (or select tasks with --queue, --label, … or --all)")
-}
-
-// filterExpr returns the filter expression. If no filter flag is set, the expression matches every
-// task.
-func (f *bulkFlags) filterExpr() string { return cmp.Or(f.String(), "id>=1") }
-
-// maxPreviewTasks is the maximum number of tasks that a dry run lists.
-const maxPreviewTasks = 20
-
-// runOrPreview carries out a bulk update or retry, or previews it with --dry-run. If the filter
-// names no state, the preview lists the tasks in defaultStates.
-func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, defaultStates []string, s bulkOperation) error {
-	s.skipConfirm = f.skipConfirm
-	if !f.dryRun {
-		return runBulkOperation(ctx, a, c, s)
-	}
-	flushWarnings := a.DeferWarnings()
-	defer flushWarnings()
-	callCtx, cancel := a.CallContext(ctx)
-	defer cancel()
-	n, err := s.count(callCtx)
-	if err != nil {
-		return err
-	}
-	byReason, err := describeScheduledMatches(ctx, a, c, s.waitingFilter)
-	if err != nil {
-		return err
-	}
-	if len(f.filter.States) == 0 && !strings.Contains(" "+f.filterFlags.extraFilterExpr, " state=") {
-		f.filter.States = defaultStates
-	}
-	f.archivedSet = !strings.Contains(f.filterFlags.extraFilterExpr, "archived=")
-	if n > 0 {
-		err = listTasks(ctx, a, c, &f.filterFlags, maxPreviewTasks)
-	}
-	a.Info("%s%s, nothing was %s", s.formatCount(n), byReason, s.pastVerb)
-	if n > 0 {
-		a.Info("without --dry-run, a match is %s unless %s", s.pastVerb, s.skipCondition)
-	}
-	return err
-}
-
 // isOnCommandLine reports whether a flag appears on the command line, even with an invalid value.
 func isOnCommandLine(a *app.App, row *settings.Row) bool {
 	return slices.ContainsFunc(a.Args, func(arg string) bool { return arg == "--"+row.Flag || strings.HasPrefix(arg, "--"+row.Flag+"=") })
@@ -131,7 +65,7 @@ func isOnCommandLine(a *app.App, row *settings.Row) bool {
 
 func taskUpdateCommand(a *app.App) *cobra.Command {
 	var ids []uint64
-	changes, bulk := new(changeFlags), new(bulkFlags)
+	changes, bulk := new(changeFlags), &bulkFlags{canMove: true}
 	options := changes.rows()
 	return a.Command(app.Spec{
 		Use: "update ID… | FLAGS", Short: "Run waiting tasks now, or change their time, priority or queue",
@@ -170,14 +104,15 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[:2], requested.Queue)
-				return runOrPreview(ctx, a, c, bulk, taskStates[:2], bulkOperation{
-					noun: "matching task", verb: "update", pastVerb: "updated", waitingFilter: bulk.filterExpr(),
-					skipCondition: "it has started, it cannot take the changes, it would expire before its new start, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
-					count:         func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.filterExpr(), requested) },
-					start: func(ctx context.Context) (uint64, uint64, error) {
-						return c.UpdateAll(ctx, bulk.filterExpr(), requested)
+				op := bulkOperation{
+					confirmFlags: bulk.confirmFlags, noun: "matching task", verb: "update", pastVerb: "updated",
+					action: client.Action{Kind: taskraftv1.TaskAction_ACTION_UPDATE, Filter: bulk.filterExpr(), Changes: requested},
+					count:  func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.filterExpr(), requested) },
+					start: func(ctx context.Context, filter string) (uint64, uint64, error) {
+						return c.UpdateAll(ctx, filter, requested)
 					},
-				})
+				}
+				return op.run(ctx, a, c)
 			})
 		},
 	})
