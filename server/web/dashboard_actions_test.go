@@ -1,14 +1,19 @@
 package web_test
 
 import (
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
 	"html"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -19,6 +24,7 @@ func (m *testMaster) visit(path string, form url.Values) (status int, text strin
 	method := http.MethodGet
 	if form != nil {
 		method = http.MethodPost
+		form = withHiddenFields(path, form, func(page string) (int, string) { return m.visit(page, nil) })
 	}
 	req, err := http.NewRequestWithContext(m.t.Context(), method, "http://"+m.addr+path, strings.NewReader(form.Encode()))
 	if err != nil {
@@ -39,25 +45,62 @@ func (m *testMaster) visit(path string, form url.Values) (status int, text strin
 
 var hiddenFieldPattern = regexp.MustCompile(`<input type="hidden" name="([a-z_]+)" value="([^"]*)">`)
 
+// withHiddenFields returns a form with the fields that a browser would have from the form's page: the
+// request id, and what the page shows of the target. It leaves a form with a request id unchanged.
+func withHiddenFields(path string, form url.Values, getPage func(path string) (int, string)) url.Values {
+	switch {
+	case form.Has("intent"), strings.HasPrefix(path, "/ui/log"), path == "/ui/code":
+		return form
+	case path == "/ui/do":
+		path = "/ui/confirm?" + form.Encode()
+	case form.Has("old"):
+		path += "?name=" + form.Get("name")
+	}
+	_, page := getPage(path)
+	hidden := hiddenFields(page)
+	out := maps.Clone(form)
+	out.Set("intent", freshIntent())
+	for _, name := range []string{"seen", "shown"} {
+		if hidden.Has(name) && !form.Has(name) {
+			out[name] = hidden[name]
+		}
+	}
+	if hidden.Has("shown") && form.Has("yes") {
+		out["target"] = hidden["target"]
+	}
+	return out
+}
+
+func freshIntent() string { return fmt.Sprint(time.Now().Unix(), ".", rand.Text()) }
+
+func hiddenFields(page string) url.Values {
+	fields := url.Values{}
+	for _, f := range hiddenFieldPattern.FindAllStringSubmatch(page, -1) {
+		fields.Add(f[1], html.UnescapeString(f[2]))
+	}
+	return fields
+}
+
+// findForm returns the hidden fields of the first form on a page that contains a text, or nil.
+func findForm(page, text string) url.Values {
+	for form := range strings.SplitSeq(page, "<form") {
+		if form, _, isForm := strings.Cut(form, "</form>"); isForm && strings.Contains(form, text) {
+			return hiddenFields(form)
+		}
+	}
+	return nil
+}
+
 // pressButton submits the first form on a page that has a button for verb, with the form's hidden
 // fields.
 func (m *testMaster) pressButton(page, verb string) (status int, text string) {
 	m.t.Helper()
-	for form := range strings.SplitSeq(page, "<form") {
-		form, _, _ = strings.Cut(form, "</form>")
-		if !strings.Contains(form, `value="`+verb+`"`) {
-			continue
-		}
-		values := url.Values{"verb": {verb}}
-		for _, f := range hiddenFieldPattern.FindAllStringSubmatch(form, -1) {
-			if f[1] != "verb" {
-				values.Add(f[1], html.UnescapeString(f[2]))
-			}
-		}
-		return m.visit("/ui/do", values)
+	fields := findForm(page, `value="`+verb+`"`)
+	if fields == nil {
+		m.t.Fatalf("no button for %s on %s", verb, page)
 	}
-	m.t.Fatalf("no button for %s on %s", verb, page)
-	return 0, ""
+	fields.Set("verb", verb)
+	return m.visit("/ui/do", fields)
 }
 
 func mustContain(t *testing.T, step, page string, texts ...string) {
@@ -94,7 +137,7 @@ func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 			t.Errorf("task %s is %s, want %s", id, got, want)
 		}
 	}
-	_, page = m.pressButton(page, "task.retry") // the Undo button in the confirmation
+	_, page = m.pressButton(page, "filter.retry") // the Undo button in the confirmation
 	mustContain(t, "the undo", page, "Done: 4 tasks retried.")
 	if got := m.wantStatus(200, "GET", "/v1/tasks/1", "").stringAt("state"); got != "READY" {
 		t.Errorf("task 1 is %s after the undo", got)
@@ -110,15 +153,14 @@ func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 	_, page = m.pressButton(preview, "filter.purge")
 	mustContain(t, "a purge", page, "Done: 5 tasks purged.")
 	_, page = m.visit("/ui/do", url.Values{"verb": {"task.cancel"}, "target": {"1", "5"}})
-	mustContain(t, "a choice of which one has ended", page, "Cancel task 5?", "1 task already finished")
+	mustContain(t, "a choice of which one has ended", page, "Cancel task 5?", "1 task is skipped, because it has been stopped already")
 	status, page = m.visit("/ui/do", url.Values{"verb": {"task.cancel"}, "target": {"1"}})
 	if status != http.StatusConflict || !strings.Contains(page, "Nothing to do") {
 		t.Errorf("nothing to cancel: %d %s", status, page)
 	}
 }
 
-// The preview for cancelling a large batch reports the batch's total number of tasks, not only the
-// number that it has scanned.
+// The preview for cancelling a large batch reports the batch's total number of tasks.
 func TestCancelPreviewCountsWholeBatch(t *testing.T) {
 	m := startMaster(t)
 	batch, err := taskraftv1.NewBatchServiceClient(m.conn).SubmitBatch(t.Context())
@@ -135,7 +177,7 @@ func TestCancelPreviewCountsWholeBatch(t *testing.T) {
 	}
 	_, page := m.visit("/ui/batches/1", nil)
 	_, preview := m.pressButton(page, "batch.cancel")
-	mustContain(t, "the preview", preview, "Cancel batch 1?", "The table covers the newest 5\u202f000 of 6\u202f000.")
+	mustContain(t, "the preview", preview, "Cancel 6\u202f000 tasks of batch 1?")
 }
 
 // All dead tasks in a list are retried together, whichever fields the filter has.
@@ -158,14 +200,16 @@ func TestPauseCanBeUndone(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
 	_, page := m.visit("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {"mail"}, "back": {"/ui/tasks"}})
-	mustContain(t, "a pause", page, "Done: mail paused.", ">Undo<")
+	mustContain(t, "a pause", page, "Done: queue mail paused.", ">Undo<")
 	_, page = m.pressButton(page, "queue.resume")
 	if strings.Contains(m.wantStatus(200, "GET", "/v1/queues/mail", "").stringAt("held_by"), "paused") {
 		t.Errorf("still paused: %s", page)
 	}
-	_, page = m.visit("/ui/tasks?said=queue.pause.1&undo=queue.pause", nil)
-	if strings.Contains(page, ">Undo<") {
-		t.Error("an address makes a button")
+	crafted := base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"t":"Done.","u":{"verb":["queue.pause"]},"e":%d}`, time.Now().Unix()+60))
+	for _, done := range []string{crafted, crafted + ".", crafted + ".AAAAAAAAAAAAAAAAAAAAAA"} {
+		if strings.Contains(m.mustGetPage("/ui/tasks?done="+done), ">Undo<") {
+			t.Errorf("the parameter %s makes a button", done)
+		}
 	}
 }
 
@@ -188,11 +232,7 @@ func TestScheduleForm(t *testing.T) {
 	_, page = m.visit("/ui/schedule?name=full", nil)
 	mustContain(t, "a change", page, `value="@every 30s"`, ":30 UTC", "hello</textarea>", ">Save<")
 	change := url.Values{"old": {"1"}, "name": {"full"}, "cron": {"@hourly"}, "time_zone": {""}, "overlap": {"OVERLAP_ALLOW"}, "misfire": {"MISFIRE_LAST"}, "queue": {"q"}, "cmd": {""}, "kind": {"k"}, "payload": {"hello"}, "do": {"save"}, "looked": {"@hourly "}}
-	for _, f := range hiddenFieldPattern.FindAllStringSubmatch(page, -1) {
-		if f[1] == "version" {
-			change.Set("version", f[2])
-		}
-	}
+	change["seen"] = hiddenFields(page)["seen"]
 	_, page = m.visit("/ui/schedule", change)
 	if !strings.Contains(page, `id="s-full"`) {
 		t.Fatalf("not saved: %s", page)
@@ -202,7 +242,7 @@ func TestScheduleForm(t *testing.T) {
 		t.Errorf("saved as %s", got.raw)
 	}
 	_, page = m.visit("/ui/schedule", change) // with the outdated version
-	mustContain(t, "somebody was faster", page, "changed while you were editing it")
+	mustContain(t, "somebody was faster", page, "schedule full has been changed")
 	form.Set("cron", "at night")
 	_, page = m.visit("/ui/schedule", form)
 	mustContain(t, "a wrong rule", page, `id="wrong-cron"`, `value="at night"`)

@@ -51,7 +51,7 @@ func TestButtonsMatchPermissions(t *testing.T) {
 				{"task.cancel", waiting, "/ui/tasks/" + waiting, "POST /v1/tasks/{task}:cancel"},
 				{"task.retry", dead, "/ui/tasks/" + dead, "POST /v1/tasks/{task}:retry"},
 				{"task.retry", dead, "/ui/tasks?queue=mail", "POST /v1/tasks/{task}:retry"},
-				{"dead.retry", group + " mail", "/ui/dead", "POST /v1/dead:retry"},
+				{"filter.retry", "queue=mail error=" + group, "/ui/dead", "POST /v1/tasks:retry"},
 			} {
 				at := slices.IndexFunc(rows, func(row []string) bool { return row[2] == x.request })
 				want := rows[at][4+i] == "queue" || role == "admin"

@@ -15,7 +15,7 @@ func TestInlineHandlersHaveSeparateErrorGroups(t *testing.T) {
 	m.failNextTask("q", "Error: unsupported image format"+stack, true)
 	mustContain(t, "the list", mainElement(m.mustGetPage("/ui/dead")), "card declined", "unsupported image format")
 	page := m.followLink(m.mustGetPage("/ui/tasks/2"), "Tasks with this error")
-	_, preview := m.pressButton(page, "dead.retry")
+	_, preview := m.pressButton(page, "filter.retry")
 	mustContain(t, "the preview", preview, "Retry 1 task", `href="ui/tasks/2"`)
 	var pages strings.Builder
 	for _, link := range findSubmatches(mainElement(m.mustGetPage("/ui/batches/1")), `href="(ui/errors/\w+)"`) {

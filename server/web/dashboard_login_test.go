@@ -38,7 +38,7 @@ func (b *testBrowser) getPage(path string) (int, string) {
 // postForm posts a form as if from one of the master's own pages.
 func (b *testBrowser) postForm(path string, form url.Values) (int, string) {
 	b.t.Helper()
-	return b.request(b.client, b.master, "", "POST", path, form.Encode(),
+	return b.request(b.client, b.master, "", "POST", path, withHiddenFields(path, form, b.getPage).Encode(),
 		"Content-Type", "application/x-www-form-urlencoded", "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
 }
 
@@ -69,6 +69,7 @@ func TestLoginAndLogoutAtEveryMaster(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	ada := k.createToken("ada", "watch", "operate:mail")
 	k.postAsRoot("/v1/tasks", `{"queue": "mail"}`, "id")
+	k.postAsRoot("/v1/tasks", `{"queue": "other"}`, "id")
 	for i, m := range k.masters {
 		k.awaitCatchUp(m)
 		b := k.newBrowser(m)

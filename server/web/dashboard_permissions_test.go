@@ -63,15 +63,15 @@ func TestPagesRespectPermissions(t *testing.T) {
 	}
 	b := k.newBrowser(k.masters[0])
 	b.logIn(secrets[3])
-	for verb, message := range map[string]string{"worker.drain": "Done: w receives no new tasks.", "worker.undrain": "Done: w receives tasks again."} {
+	for verb, message := range map[string]string{"worker.drain": "Done: worker w receives no new tasks.", "worker.undrain": "Done: worker w receives tasks again."} {
 		if status, body := b.postForm("/ui/do", url.Values{"verb": {verb}, "target": {"w"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, message) {
 			t.Errorf("%s: %d %s", verb, status, body)
 		}
 	}
-	if status, body := b.postForm("/ui/do", url.Values{"verb": {"worker.remove"}, "target": {"w"}, "yes": {"1"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, "Done: removed.") {
+	if status, body := b.postForm("/ui/do", url.Values{"verb": {"worker.remove"}, "target": {"w"}, "yes": {"1"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, "Done: worker w removed.") {
 		t.Errorf("worker.remove: %d %s", status, body)
 	}
-	if _, body := b.postForm("/ui/do", url.Values{"verb": {"batch.cancel"}, "target": {"1"}, "yes": {"1"}, "back": {"/ui/batches/1"}}); !strings.Contains(body, "Done: cancelled") || !strings.Contains(body, "1 cancelled") {
+	if _, body := b.postForm("/ui/do", url.Values{"verb": {"batch.cancel"}, "target": {"1"}, "yes": {"1"}, "back": {"/ui/batches/1"}}); !strings.Contains(body, "Done: 1 task cancelled.") || !strings.Contains(body, "1 cancelled") {
 		t.Errorf("batch.cancel: %s", body)
 	}
 }

@@ -66,13 +66,13 @@ func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 		t.Errorf("only %d pages and files: %v", len(seen), seen)
 	}
 	for form, want := range map[string]string{
-		"do?verb=queue.pause&target=a&back=/ui/queues/a": "/some/where/ui/queues/a?said=queue.pause.1",
+		"do?verb=queue.pause&target=a&back=/ui/queues/a": "/some/where/ui/queues/a?done=",
 		"submit?queue=x&kind=k":                          "/some/where/ui/tasks/",
 	} {
 		path, query, _ := strings.Cut(form, "?")
 		values, _ := url.ParseQuery(query)
 		client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-		resp, err := client.PostForm(proxy.URL+"/some/where/ui/"+path, values)
+		resp, err := client.PostForm(proxy.URL+"/some/where/ui/"+path, withHiddenFields("/ui/"+path, values, func(page string) (int, string) { return m.visit(page, nil) }))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -60,7 +60,8 @@ func TestDashboardSeparatesRetriesFromReminders(t *testing.T) {
 	list := m.mustGetPage("/ui/tasks?state=SCHEDULED")
 	mustContain(t, "the list", list, "retrying <b>3</b>", "delayed <b>1</b>", "snoozed <b>1</b>", "suspended <b>1</b>", "retrying, due <time")
 	_, preview := m.pressButton(list, "filter.now")
-	mustContain(t, "the confirmation", preview, "1 delayed, 3 retrying, 1 snoozed, 1 waiting for other tasks, 1 suspended")
+	mustContain(t, "the confirmation", preview, "Run 5 tasks now?", "1 delayed, 3 retrying, 1 snoozed.",
+		"1 task is skipped, because it is due, but waits for other tasks.", "1 task is skipped, because it has started, waits in a workflow's step")
 
 	var page string
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

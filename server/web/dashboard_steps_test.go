@@ -177,7 +177,7 @@ func TestRetryFromAStep(t *testing.T) {
 	_, page = m.pressButton(page, "task.retry")
 	mustContain(t, "the second question", page, "Retry task 1 anyway?", "has run compensations")
 	_, page = m.pressButton(page, "task.retry")
-	wantAll(t, "the page", visibleText(page), "Done: retried.", "step recorded: charge before the retry, which has dropped it")
+	wantAll(t, "the page", visibleText(page), "Done: task 1 retried.", "step recorded: charge before the retry, which has dropped it")
 	if steps := m.wantStatus(200, "GET", "/v1/tasks/1", "").body["steps"].([]any); len(steps) != 1 {
 		t.Errorf("the retry has kept %v, want only reserve", steps)
 	}

@@ -16,6 +16,7 @@ func TestSubmitFormPreservesInput(t *testing.T) {
 	m := startMaster(t)
 	submit := func(form url.Values) (status int, page string) {
 		t.Helper()
+		form.Set("intent", freshIntent())
 		req, err := http.NewRequestWithContext(t.Context(), "POST", "http://"+m.addr+"/ui/submit", strings.NewReader(form.Encode()))
 		if err != nil {
 			t.Fatal(err)

@@ -50,7 +50,7 @@ func TestButtonsChangeTasks(t *testing.T) {
 		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "payload": {"to": "ada@example.com"}, "labels": {"tenant": "`+tenant+`"}}`)
 		m.failNextTask("mail", "refused", true)
 	}
-	confirm(m.mustGetPage("/ui/tasks?label=tenant%3D7&text=ada"), "filter.again", "Retry 2 tasks?")
+	confirm(m.mustGetPage("/ui/tasks?label=tenant%3D7&text=ada"), "filter.retry", "Retry 2 tasks?")
 	wantField("2", "READY", "state")
 	wantField("3", "DEAD", "state")
 

@@ -32,9 +32,9 @@ func TestForwardedCallerKeepsItsToken(t *testing.T) {
 			{"GET", "/v1/tasks/" + task, "", drop, 403, "NO_RIGHT"},
 			{"POST", "/v1/tasks/" + task + ":cancel", "{}", drop, 403, "NO_RIGHT"},
 			{"POST", "/v1/batches", `{"tasks": [{"queue": "mail", "cmd": "true"}]}`, append([]string{"Content-Type", "application/x-ndjson"}, drop...), 403, "NO_RIGHT"},
-			{"POST", "/ui/do", url.Values{"verb": {"task.cancel"}, "target": {task}, "yes": {"1"}}.Encode(), form, 403, "ci may not operate"},
-			{"POST", "/ui/submit", url.Values{"queue": {"mail"}, "kind": {"k"}}.Encode(), form, 403, "ci may submit to build"},
-			{"POST", "/ui/submit", url.Values{"queue": {"build"}, "kind": {"k"}}.Encode(), form, 303, ""},
+			{"POST", "/ui/do", url.Values{"verb": {"task.priority"}, "target": {task}, "seen": {""}, "intent": {freshIntent()}}.Encode(), form, 403, "ci may not"},
+			{"POST", "/ui/submit", url.Values{"queue": {"mail"}, "kind": {"k"}, "intent": {freshIntent()}}.Encode(), form, 403, "ci may submit to build"},
+			{"POST", "/ui/submit", url.Values{"queue": {"build"}, "kind": {"k"}, "intent": {freshIntent()}}.Encode(), form, 303, ""},
 		} {
 			got, body := k.request(k.anonClient, m, ci, c.method, c.path, c.body, c.header...)
 			if got != c.status || !strings.Contains(body, c.says) {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/coder/websocket"
+
+	"github.com/taskraft/taskraft/server/web/dashboard"
 )
 
 // routePlaceholders turns the parameters in a route's path into placeholders.
@@ -54,6 +57,7 @@ var routeVariants = map[string][]string{
 	"POST /v1/tasks:cancel":              {` {"filter": "queue={queue}"}`},
 	"POST /v1/tasks:retry":               {` {"filter": "queue={queue}"}`},
 	"POST /v1/tasks:update":              {` {"filter": "queue={queue}", "changes": {"priority": 2}}`},
+	"POST /v1/tasks:preview":             {` {"action": "ACTION_CANCEL", "filter": "id>=1"}`, ` {"action": "ACTION_RETRY", "ids": [{task}]}`},
 	"POST /v1/tasks:signal":              {` {"unique_key": "{key}", "name": "go"}`},
 	"POST /v1/tasks/{id}:signal":         {` {"name": "go"}`},
 	"POST /v1/tasks:ask":                 {` {"unique_key": "{key}", "name": "go", "timeout": "0.001s"}`},
@@ -84,12 +88,13 @@ var routeVariants = map[string][]string{
 	"GET /ui/find":      {"?q={word}", "?q={key}", "?q=4", "?q=KeyError"},
 	"GET /ui/dead":      {"", "?queue={queue}"},
 	"GET /ui/kinds":     {"", "?queue={queue}", "?queue={queue}&kind="},
+	"GET /ui/confirm":   {"?verb=filter.retry&target=error%3D{group}+queue%3D{queue}", "?verb=filter.cancel&target=id>%3D1"},
 	"GET /ui/charts":    {"", "?queue={queue}"},
 	"GET /ui/schedule":  {"", "?name={schedule}"},
 	"GET /ui/static/":   {"{version}/app.css"},
 
 	"POST /ui/submit":          {" queue={queue}", " queue={queue}&kind=k&request_id={key}"},
-	"POST /ui/schedule":        {" name={schedule}&old=1&version=1&cron=@yearly&kind=k", " name=new&cron=@yearly&kind=k"},
+	"POST /ui/schedule":        {" name={schedule}&old=1&cron=@yearly&kind=k", " name=new&cron=@yearly&kind=k"},
 	"POST /ui/limits/{name}":   {" max_running=8"},
 	"POST /ui/backfill/{name}": {" start_time=2025-01-01&end_time=2025-02-01"},
 }
@@ -97,7 +102,7 @@ var routeVariants = map[string][]string{
 // actionTargets has the targets of the dashboard's actions, keyed by the first word of their verbs.
 var actionTargets = map[string]string{
 	"task": "{task}", "queue": "{queue}", "filter": "queue%3D{queue}", "schedule": "{schedule}", "cluster": "{master}",
-	"worker": "{worker}", "batch": "{batch}", "dead": "{group}+{queue}",
+	"worker": "{worker}", "batch": "{batch}",
 }
 
 // findInSources returns the first capture group of every match in the source files that a glob
@@ -126,21 +131,20 @@ func (c *tenantCluster) allRoutes() []string {
 		all = append(all, strings.ToUpper(method)+path)
 	}
 	all = slices.DeleteFunc(all, func(route string) bool { return route == "POST /ui/do" })
-	for _, verb := range findInSources(c.t, "dashboard/action.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
+	for _, verb := range dashboard.Verbs() {
 		kind, _, _ := strings.Cut(verb, ".")
-		all = append(all, "POST /ui/do verb="+verb+"&back=/ui/submit&priority=4&signal=go&yes={yes}&target="+actionTargets[kind])
+		fields := "verb=" + verb + "&back=/ui/submit&priority=4&signal=go&target=" + actionTargets[kind]
+		if verb == "schedule.delete" { // the API's own deletion takes the other schedules
+			fields = strings.Replace(fields, "{schedule}", "spare", 1)
+			c.mustSend("acme", `POST /v1/schedules {"name": "spare", "spec": {"cron": "@yearly", "task": {"queue": "acme.main"}}}`)
+		}
+		all = append(all, "GET /ui/confirm?"+fields, "POST /ui/do yes=1&"+fields)
 	}
 	for _, list := range findInSources(c.t, "dashboard/download.go", `(?m)^\t"(\w+)": +\{`) {
 		c.addPlaceholderValues("{file}", list+".json", list+".csv")
 	}
-	c.addPlaceholderValues("{yes}", "", "1")
 	c.addPlaceholderValues("{version}", findGroups(`static/(\w+)/`, c.mustSend("admin", "GET /ui/"))[0])
-	rank := func(route string) int {
-		if strings.Contains(route, ".delete") {
-			return 3
-		}
-		return strings.IndexByte("GPD", route[0])
-	}
+	rank := func(route string) int { return strings.IndexByte("GPD", route[0]) }
 	slices.SortStableFunc(all, func(a, b string) int { return rank(a) - rank(b) })
 	return all
 }
@@ -186,6 +190,9 @@ func (c *tenantCluster) send(who, request string) (int, string) {
 	media := "application/json"
 	if strings.HasPrefix(path, "/ui/") {
 		media = "application/x-www-form-urlencoded"
+	}
+	if form, err := url.ParseQuery(body); err == nil && method == "POST" && strings.HasPrefix(path, "/ui/") {
+		body = withHiddenFields(path, form, func(page string) (int, string) { return c.send(who, "GET "+page) }).Encode()
 	}
 	resp := c.openRequest(c.anonClient, c.masters[0], c.tokens[who], method, path, body, "Content-Type", media)
 	defer resp.Body.Close()

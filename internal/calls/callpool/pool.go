@@ -3,6 +3,7 @@ package callpool
 import (
 	"bytes"
 	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
 	"sync"
 
@@ -15,6 +16,13 @@ const clientIDPrefix = "pool"
 // IsPooled reports whether a client id comes from a Pool. Such an id does not identify the original
 // caller.
 func IsPooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(clientIDPrefix)) }
+
+// DeriveClientID returns the client id of a call that a master makes on behalf of a caller. The same seed gives
+// the same id on every master. Like an id from a Pool, it does not identify the caller.
+func DeriveClientID(seed []byte) []byte {
+	sum := sha256.Sum256(seed)
+	return append([]byte(clientIDPrefix), sum[:12]...)
+}
 
 // Pool is a free list of one master's client ids. Each id makes one call at a time, so the cluster
 // stores only one outcome per id. The zero value is ready to use, and is safe for concurrent use.

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
 )
 
@@ -30,13 +29,10 @@ func (p *taskListPage) Bulk() (out []bulkAction) {
 			out = append(out, bulkAction{verb, text, f.withStates(states)})
 		}
 	}
-	switch {
-	case f.DeadQuery() != "" && (p.counts == nil || p.counts["DEAD"] > 0):
-		out = append(out, bulkAction{"filter.retry", "Retry all that match", f.DeadQuery()})
-	case len(f.States) == 0:
-		add("filter.again", "Retry all that failed", "DEAD")
-	default:
-		add("filter.again", "Retry all that match", retryableStates...)
+	if len(f.States) == 0 {
+		add("filter.retry", "Retry all that failed", "DEAD")
+	} else {
+		add("filter.retry", "Retry all that match", retryableStates...)
 	}
 	add("filter.now", "Run all now", "SCHEDULED")
 	add("filter.priority", "Set priority", waitingStates...)
@@ -55,27 +51,3 @@ func (f *taskFilter) withStates(states []string) string {
 
 // Queue returns the queue that the filter selects, or "*" for all queues.
 func (f *taskFilter) Queue() string { return cmp.Or(f.value("queue"), "*") }
-
-// deadFilterFields maps the filter fields that a bulk retry of dead tasks supports to their names
-// in that API call.
-var deadFilterFields = map[string]string{"queue": "queue", "kind": "kind", "error": "group"}
-
-// DeadQuery returns the filter as the target of the action filter.retry. It returns "" if the
-// filter selects other states than DEAD, or uses a field that the action does not support.
-func (f *taskFilter) DeadQuery() string {
-	if !slices.Equal(f.States, []string{"DEAD"}) {
-		return ""
-	}
-	q := url.Values{"dead": {"1"}}
-	for field := range f.fields {
-		name, known := deadFilterFields[field.Name]
-		switch {
-		case len(field.Values) == 0:
-		case !known:
-			return ""
-		default:
-			q.Set(name, field.Value())
-		}
-	}
-	return q.Encode()
-}

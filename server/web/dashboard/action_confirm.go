@@ -1,251 +1,152 @@
 package dashboard
 
 import (
-	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
+	"github.com/taskraft/taskraft/internal/explain/effects"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
-	"github.com/taskraft/taskraft/server/web/problem"
 )
 
-const (
-	previewTaskCount = 8 // tasks that a preview lists individually
-	// maxPreviewTasks limits how many tasks a preview reads for each target, to count them by queue
-	// and state.
-	maxPreviewTasks = 5000
-)
+// previewTaskCount is how many tasks the preview of a filter lists individually.
+const previewTaskCount = 8
 
 // confirmation is the page that asks the user to confirm an action, and previews what it would
 // change.
 type confirmation struct {
-	Verb, Yes, Back string
-	Hint            string // further effects of the action
-	Priority        string // the new priority of the tasks
-	FromStep        string // the step at which a retry starts
-	// Risk is the API's reason for rejecting a retry that the user can still force.
-	Risk    string
-	Targets []string
+	Fields url.Values // the hidden fields of its form; nil if there is nothing to confirm
+	Button string
+	Back   string
+	// Again is the URL of a new confirmation page, after a rejection.
+	Again string
+
+	Hint     string // further effects of the action
+	Priority string // the new priority of the tasks
+	Warning  string // a consequence that depends on the target's state
+	Problem  string // why the action was rejected, or has no known outcome
+
+	Preview *taskraftv1.PreviewTasksResponse // may be nil
 	Groups  []affectedGroup
 	Reasons []string // counts of the SCHEDULED tasks by the reason why they wait, such as "40 delayed"
-	// Sorted is the number of tasks that are counted in Groups. It can be less than Count.
-	Sorted     int
-	Count      int // the number of objects that the action would change
-	First      []*taskraftv1.Task
-	Spared     int // selected tasks that the action does not apply to
-	Dependents bool
-	Final      bool // the action cannot be undone
+	Skipped []string
+	// UndoNote says whether a cancellation can be undone.
+	UndoNote string
 }
 
-// affectedGroup counts the affected tasks of one queue in one state.
+// affectedGroup is a row of the table of affected tasks.
 type affectedGroup struct {
-	Queue string
-	State taskraftv1.TaskState
-	Count int
+	*taskraftv1.AffectedTasks
+	Effect string
 }
 
-// showConfirmation responds with the confirmation page of an action.
-func (h *Handler) showConfirmation(w http.ResponseWriter, r *http.Request, verb string, targets []string, back string) {
-	a := actions[verb]
-	c := &confirmation{Verb: verb, Yes: a.confirmButton, Priority: r.PostForm.Get("priority"), Back: back, Targets: targets, Count: len(targets)}
-	if kind, _, _ := strings.Cut(verb, "."); kind == "task" || kind == "filter" || kind == "dead" || kind == "batch" {
-		if status, message := h.previewAction(r, c); message != "" {
-			h.showError(w, r, status, message)
+// serveConfirmation shows the confirmation page of the action in the URL. It changes nothing, so the page
+// can be reloaded, and opened on another master.
+func (h *Handler) serveConfirmation(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	h.awaitIndex(r.Context(), query.Get("after"))
+	a := h.parseAction(w, r, &form{Values: query})
+	if a == nil {
+		return
+	}
+	c := &confirmation{Fields: a.request(), Button: a.button, Back: a.back, Priority: a.Get("priority")}
+	if a.preview != 0 {
+		p, err := h.loadPreview(r.Context(), a, 0)
+		if err != nil {
+			status, detail := errorStatus(err)
+			h.showError(w, r, status, detail)
 			return
 		}
+		c.setPreview(a, p)
+		if p.Count == 0 && !a.isForceable(p) {
+			c.Fields = nil
+			h.redisplayForm(w, r, http.StatusConflict, "confirm", "Nothing to do", c)
+			return
+		}
+		if p.Count > 0 {
+			a.targets = p.targets
+		}
+		c.Fields["target"] = a.targets
+		c.Fields.Set("shown", p.summary().String())
 	}
-	question, hint, _ := strings.Cut(fmt.Sprintf(a.confirmPrompt, describeTargets(verb, c.Targets, c.Count)), "? ")
-	c.Hint = hint
-	if verb == "task.retry" && r.PostForm.Get("from_step") != "" {
-		c.FromStep = r.PostForm.Get("from_step")
-		question = strings.TrimSuffix(question, "?") + " from step " + shortenText(c.FromStep)
+	if !h.addRevisions(w, r, a, c) {
+		return
 	}
-	v := h.newPageView(r, "confirm", strings.TrimSuffix(question, "?")+"?")
-	v.Data = c
-	h.render(w, http.StatusOK, v)
+	if a.warning != nil {
+		c.Warning = a.warning(h, r, a.form, a.targets[0])
+	}
+	c.Fields.Set("yes", "1")
+	c.Fields.Set("intent", newIntent())
+	var question string
+	question, c.Hint = a.question(c.Preview.GetCount())
+	h.redisplayForm(w, r, http.StatusOK, "confirm", question, c)
 }
 
-// previewAction fills in c with the tasks that its action would change. On failure it returns an
-// HTTP status and a message for the user.
-func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, message string) {
-	var all []*taskraftv1.Task
-	c.Dependents = actions[c.Verb].isRetry()
-	if strings.HasPrefix(c.Verb, "task.") {
-		all, c.Spared = h.eligibleTasks(r.Context(), c.Verb, c.Targets)
-		if len(all) == 0 {
-			return http.StatusConflict, "Nothing to do: " + skippedText(c.Verb, c.Spared)
-		}
-		c.Targets, c.Count = taskIDs(all), len(all)
-	} else {
-		c.Count = 0
-		var scheduledCounts []*taskraftv1.ScheduledCounts
-		for i, target := range c.Targets {
-			matches, err := h.matchingTasks(r.Context(), c.Verb, target, maxPreviewTasks)
-			if err != nil {
-				return http.StatusBadRequest, problem.FromError(err).Detail
-			}
-			if len(matches) == 0 {
-				continue
-			}
-			if c.Verb == "batch.cancel" { // cancelling a batch affects all its tasks, even those added after the preview
-				c.Count += max(h.countUnfinishedInBatch(r.Context(), target), len(matches))
-				all = append(all, matches...)
-				continue
-			}
-			if actions[c.Verb].targetField == "filter" && !strings.Contains(target, "id<=") { // bound the filter, so that tasks submitted after the preview are not affected
-				c.Targets[i] = strings.TrimSpace(fmt.Sprintf("%s id<=%d", target, matches[0].GetId()))
-				c.Final = len(matches) > pageSize && (c.Verb == "filter.cancel" || c.Verb == "filter.purge")
-			}
-			affected, status, message := h.countAffected(r, c.Verb, c.Targets[i])
-			if message != "" {
-				return status, message
-			}
-			all = append(all, matches...)
-			c.Count += int(affected.GetCount())
-			scheduledCounts = append(scheduledCounts, affected.GetScheduledFor())
-		}
-		c.Reasons = describeByReason(scheduledCounts)
-		if len(all) == 0 {
-			return http.StatusConflict, "Nothing to do: no task matches any more. This action leaves out archived tasks."
-		}
-	}
-	c.Sorted = len(all)
-	c.First = all[:min(len(all), previewTaskCount)]
-	c.Groups = groupByQueueAndState(all)
-	return 0, ""
+// isForceable reports whether an action that its preview skips can be confirmed nevertheless.
+func (a *actionForm) isForceable(p *taskPreview) bool {
+	return a.isSingleRetry() && slices.ContainsFunc(p.Skipped, (*taskraftv1.SkippedTasks).GetCanForce)
 }
 
-// eligibleTasks returns the target tasks whose state the action applies to, and the number of other
-// targets.
-func (h *Handler) eligibleTasks(ctx context.Context, verb string, targets []string) (out []*taskraftv1.Task, skipped int) {
-	for _, t := range targets {
-		id, _ := strconv.ParseUint(t, 10, 64) // an invalid id yields 0, which matches no task
-		resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
-		cancelsDeadSaga := verb == "task.cancel" && resp.GetTask().GetInSaga()
-		if err == nil && (cancelsDeadSaga || slices.Contains(actions[verb].states, resp.GetTask().GetState().String())) {
-			out = append(out, resp.GetTask())
-		} else {
-			skipped++
-		}
+// addRevisions binds a confirmation to the current revisions of its targets. On failure it responds with an
+// error page and returns false.
+func (h *Handler) addRevisions(w http.ResponseWriter, r *http.Request, a *actionForm, c *confirmation) bool {
+	if a.subject == nil {
+		return true
 	}
-	return out, skipped
+	for _, target := range a.targets {
+		current, resp := a.subject.read(h, r, target)
+		if resp.Status >= http.StatusBadRequest {
+			h.showError(w, r, resp.Status, apiErrorText(resp.Status, resp.Body.Bytes()))
+			return false
+		}
+		c.Fields.Add("seen", current.Encode())
+	}
+	return true
 }
 
-// skippedText explains why an action skips n tasks.
-func skippedText(verb string, n int) string {
-	if verb == "task.cancel" {
-		return plural(n, "task") + " already finished or removed."
+func (c *confirmation) setPreview(a *actionForm, p *taskPreview) {
+	c.Preview = p.PreviewTasksResponse
+	if a.subject == nil {
+		p.Tasks = p.Tasks[:min(len(p.Tasks), previewTaskCount)]
 	}
-	return plural(n, "task") + " neither dead nor cancelled."
-}
-
-// matchingTasks returns up to limit of the newest tasks that match a target, which is a filter, a
-// batch or a group of dead tasks.
-func (h *Handler) matchingTasks(ctx context.Context, verb, target string, limit int) ([]*taskraftv1.Task, error) {
-	var all []*taskraftv1.Task
-	token := ""
-	for {
-		var page interface {
-			GetTasks() []*taskraftv1.Task
-			GetNextPageToken() string
-		}
-		var err error
-		size := int32(min(limit-len(all), 1000))
-		if verb == "batch.cancel" {
-			target = "batch=" + target + " state=" + strings.Join(unfinishedStates, ",")
-			verb = "filter.cancel"
-		}
-		if actions[verb].targetField == "filter" { // bulk actions never touch the archive
-			page, err = h.tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: size, PageToken: token, Filter: target + " archived=false", Consistency: stale})
-		} else {
-			page, err = h.dead.ListDead(ctx, &taskraftv1.ListDeadRequest{PageSize: size, PageToken: token, Filter: deadFilter(verb, target), Consistency: stale})
-		}
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.GetTasks()...)
-		token = page.GetNextPageToken()
-		if token == "" || len(all) >= limit {
-			return all, nil
-		}
+	for _, g := range p.Affected {
+		c.Groups = append(c.Groups, affectedGroup{g, effects.DescribeRelation(g.GetRelation(), a.preview)})
+	}
+	c.Reasons = effects.DescribeScheduled(p.ScheduledFor)
+	for _, s := range p.Skipped {
+		c.Skipped = append(c.Skipped, capitalize(effects.DescribeSkipped(s))+".")
+	}
+	switch s := p.summary(); {
+	case a.preview != actionCancel:
+	case s.Reversible && (s.UndoFilter != "" || a.subject == taskSubject):
+		c.UndoNote = "You can undo this for ten minutes."
+	default:
+		c.UndoNote = "This has no undo. You can retry a cancelled task while its record is retained."
 	}
 }
 
-// countUnfinishedInBatch returns the number of a batch's unfinished tasks.
-func (h *Handler) countUnfinishedInBatch(ctx context.Context, batch string) int {
-	id, _ := strconv.ParseUint(batch, 10, 64) // the id is valid, because it has just matched tasks
-	resp, err := h.batches.GetBatch(ctx, &taskraftv1.GetBatchRequest{Id: id, Consistency: stale})
-	if err != nil {
-		return 0 // the batch has just been removed
+// question returns the title of an action's confirmation page, and the explanation below it. taskCount is the
+// number of tasks in its preview.
+func (a *actionForm) question(taskCount uint64) (question, hint string) {
+	question, hint, _ = strings.Cut(a.prompt, "?")
+	question = fmt.Sprintf(question, a.describeTargets(taskCount))
+	if step := a.Get("from_step"); step != "" {
+		question += " from step " + shortenText(step)
 	}
-	b := resp.GetBatch()
-	return int(b.GetScheduled() + b.GetReady() + b.GetRunning() + b.GetStopping())
+	return question + "?", strings.TrimSpace(hint)
 }
 
-func deadFilter(verb, target string) *taskraftv1.DeadFilter {
-	f := parseDeadTarget(target)
-	if verb == "dead.retry" {
-		f = parseGroupTarget(target)
-	}
-	out := &taskraftv1.DeadFilter{Queue: f["queue"], Group: f["group"]}
-	if kind, named := f["kind"]; named {
-		out.Kind = &kind
-	}
-	return out
-}
-
-// countAffected asks the leader how many tasks an action would change, with a dry run. On failure
-// it returns an HTTP status and a message. The responses of all dry runs name their counts as
-// CancelTasksResponse does.
-func (h *Handler) countAffected(r *http.Request, verb, target string) (counts *taskraftv1.CancelTasksResponse, status int, message string) {
-	body := actionBody(verb, target, r.PostForm)
-	body["validate_only"] = true
-	status, data := h.callAPIBody(r, http.MethodPost, actions[verb].path, body)
-	counts = new(taskraftv1.CancelTasksResponse)
-	decoder := protojson.UnmarshalOptions{DiscardUnknown: true}
-	if status != http.StatusOK || decoder.Unmarshal(data, counts) != nil {
-		return nil, status, apiErrorText(status, data)
-	}
-	return counts, status, ""
-}
-
-// groupByQueueAndState counts tasks by queue and state, the largest group first.
-func groupByQueueAndState(tasks []*taskraftv1.Task) []affectedGroup {
-	var out []affectedGroup
-	for _, t := range tasks {
-		i := slices.IndexFunc(out, func(g affectedGroup) bool { return g.Queue == t.GetSpec().GetQueue() && g.State == t.GetState() })
-		if i < 0 {
-			i = len(out)
-			out = append(out, affectedGroup{Queue: t.GetSpec().GetQueue(), State: t.GetState()})
-		}
-		out[i].Count++
-	}
-	slices.SortStableFunc(out, func(a, b affectedGroup) int { return b.Count - a.Count })
-	return out
-}
-
-func taskIDs(tasks []*taskraftv1.Task) []string {
-	var out []string
-	for _, t := range tasks {
-		out = append(out, strconv.FormatUint(t.GetId(), 10))
-	}
-	return out
-}
-
-// describeTargets names the targets of an action for its confirmation prompt. n is the number of
-// affected tasks.
-func describeTargets(verb string, targets []string, n int) string {
-	kind, _, _ := strings.Cut(verb, ".")
+// describeTargets names the targets of an action. taskCount is the number of tasks that it changes.
+func (a *actionForm) describeTargets(taskCount uint64) string {
 	switch {
-	case kind == "cluster", kind == "schedule":
-		return revealInvisible(targets[0])
-	case kind == "batch", kind == "worker", kind == "task" && n == 1:
-		return kind + " " + revealInvisible(targets[0])
+	case a.subject == masterSubject:
+		return a.targets[0]
+	case a.subject != nil && len(a.targets) == 1:
+		return a.subject.noun + " " + a.targets[0]
+	case a.filterPrefix != "":
+		return fmt.Sprintf("%s of %s %s", plural(int(taskCount), "task"), strings.TrimSuffix(a.filterPrefix, "="), a.targets[0])
 	}
-	return plural(n, "task")
+	return plural(int(taskCount), "task")
 }

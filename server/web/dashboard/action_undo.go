@@ -1,97 +1,106 @@
 package dashboard
 
 import (
-	"crypto/rand"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
-	"sync"
-	"time"
+	"strings"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/internal/calls/httprecord"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const (
-	undoTTL        = 10 * time.Minute
-	maxStoredUndos = 1000
-)
+// An undo is an ordinary action, whose form the dashboard fills in and confirms. It is therefore bound to the
+// state that the first action has left, and takes effect once. It is offered only if it restores the earlier
+// state.
 
-// undoAction is an action that reverses another one. Only the success message of that other action
-// offers it.
-type undoAction struct {
-	Verb, Back string
-	Targets    []string
-	// Said is the success message of the original action, which names its targets. It is "" for an
-	// action on tasks.
-	Said string
-}
-
-// undoStore holds the undo actions that pages may still offer. A URL carries only a random code for
-// an action, so that a crafted link cannot put a button onto a page.
-type undoStore struct {
-	mu   sync.Mutex
-	list []storedUndo // oldest first
-}
-
-type storedUndo struct {
-	undoAction
-	code      string
-	createdAt time.Time
-}
-
-// put stores an undo action and returns its code. It returns "" if x is empty.
-func (u *undoStore) put(x undoAction, back string) string {
-	if x.Verb == "" {
-		return ""
+// prepareUndo returns the fields of the form that reverses an action, or nil. resp is the API's response for
+// the first target, and index the log index of the action.
+func (h *Handler) prepareUndo(r *http.Request, a *actionForm, resp *httprecord.Response, index uint64) url.Values {
+	var fields url.Values
+	if a.undo != nil {
+		if after := a.subject.newRecord(); decodeResponse(resp, after) {
+			fields = a.undo(parseRevision(a.Get("seen")), after)
+		}
+	} else if a.shown().Reversible {
+		fields = h.undoCancellation(r, a, index)
 	}
-	x.Back = back
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.list = slices.DeleteFunc(u.list, func(k storedUndo) bool { return time.Since(k.createdAt) > undoTTL })
-	if len(u.list) == maxStoredUndos {
-		u.list = slices.Delete(u.list, 0, 1)
+	if fields == nil {
+		return nil
 	}
-	code := rand.Text()
-	u.list = append(u.list, storedUndo{x, code, time.Now()})
-	return code
+	if !fields.Has("target") {
+		fields["target"] = a.targets
+	}
+	fields.Set("back", a.back)
+	fields.Set("yes", "1")
+	fields.Set("intent", newIntent())
+	return fields
 }
 
-// get returns the undo action for a code. It returns nil if the action has expired, or if another
-// master stored it.
-func (u *undoStore) get(code string) *undoAction {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for _, k := range u.list {
-		if k.code == code && time.Since(k.createdAt) <= undoTTL {
-			return &k.undoAction
+// undoWith returns the undo of an action whose opposite is the action verb.
+func undoWith(verb string) func(revision, proto.Message) url.Values {
+	return func(_ revision, after proto.Message) url.Values {
+		return url.Values{"verb": {verb}, "seen": {formatRevision(after)}}
+	}
+}
+
+// undoQueuePause has no undo for a queue with a hold, which resuming it would end too.
+func undoQueuePause(before revision, after proto.Message) url.Values {
+	if before.Has(aspectHold) || before.Has(aspectPause) || newRevision(after).Has(aspectHold) {
+		return nil
+	}
+	return undoWith("queue.resume")(before, after)
+}
+
+// undoQueueResume restores a pause with its end. It has no undo for a hold, which only a handler can set.
+func undoQueueResume(before revision, after proto.Message) url.Values {
+	if before.Has(aspectHold) || !before.Has(aspectPause) {
+		return nil
+	}
+	fields := undoWith("queue.pause")(before, after)
+	if end := before.Get(aspectPause); end != pausedIndefinitely {
+		fields.Set("until", end)
+	}
+	return fields
+}
+
+func undoTransfer(before revision, after proto.Message) url.Values {
+	oldLeader, _, _ := strings.Cut(before.Get(aspectLeader), " ")
+	if oldLeader == "" {
+		return nil
+	}
+	fields := undoWith("cluster.transfer")(before, after)
+	fields.Set("target", oldLeader)
+	return fields
+}
+
+// undoCancellation returns the retry of the tasks that an action has just cancelled. It returns nil unless the
+// viewer may retry them, and the retry would now bring back all of them with their dependents.
+func (h *Handler) undoCancellation(r *http.Request, cancellation *actionForm, index uint64) url.Values {
+	shown := cancellation.shown()
+	verb, targets := "filter.retry", []string{shown.UndoFilter}
+	if cancellation.subject == taskSubject {
+		verb, targets = "task.retry", cancellation.targets
+	}
+	undo := &actionForm{form: new(form), action: actions[verb], verb: verb, targets: targets}
+	p, err := h.loadPreview(r.Context(), undo, index)
+	if err != nil || p.Count != shown.Count || p.summary().Related < shown.Related {
+		return nil
+	}
+	isForbidden := func(g *taskraftv1.AffectedTasks) bool {
+		return g.GetRelation() == taskraftv1.TaskRelation_RELATION_SELECTED && !requestViewer(r).May("operate", g.GetQueue())
+	}
+	if slices.ContainsFunc(p.Affected, isForbidden) {
+		return nil
+	}
+	fields := url.Values{"verb": {verb}, "target": p.targets, "shown": {p.summary().String()}}
+	if undo.subject == taskSubject {
+		for _, t := range slices.Backward(p.Tasks) {
+			fields.Add("seen", aspectGeneration+"="+strconv.FormatUint(uint64(t.GetGeneration()), 10))
 		}
 	}
-	return nil
+	return fields
 }
-
-// prepareUndo returns the action that would reverse verb, or the zero value. Call it before
-// performing verb, because it reads the current state.
-func (h *Handler) prepareUndo(r *http.Request, verb string, targets []string) undoAction {
-	switch lead, _ := h.cfg.Node.Leader(); {
-	case verb == "cluster.transfer" && lead.Name != "":
-		return undoAction{Verb: verb, Targets: []string{lead.Name}}
-	case verb == "filter.cancel" || verb == "filter.purge":
-		// Cancelled tasks are retried one by one, so offer no undo for more than a page of them.
-		found, err := h.matchingTasks(r.Context(), verb, targets[0], pageSize+1)
-		if err != nil || len(found) > pageSize || slices.ContainsFunc(found, compensatesIfCancelled) {
-			return undoAction{}
-		}
-		return undoAction{Verb: "task.retry", Targets: taskIDs(found)}
-	case verb == "task.cancel":
-		for _, target := range targets {
-			id, _ := strconv.ParseUint(target, 10, 64) // the action itself reports an invalid target
-			if t, err := h.getTask(r.Context(), id); err == nil && compensatesIfCancelled(t) {
-				return undoAction{}
-			}
-		}
-	}
-	return undoAction{Verb: actions[verb].undoVerb, Targets: targets}
-}
-
-// compensatesIfCancelled reports whether cancelling t has effects that a retry does not undo.
-func compensatesIfCancelled(t *taskraftv1.Task) bool { return t.GetInSaga() || t.GetCompensating() }

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"embed"
@@ -96,7 +95,6 @@ type Handler struct {
 	callbacks   callbackSearchCache
 	workers     taskraftv1.WorkerServiceClient
 	health      *healthMonitor
-	undos       undoStore
 	logins      *auth.Logins
 	members     memberCache
 	cancel      context.CancelFunc
@@ -157,6 +155,7 @@ func New(cfg Config) *Handler {
 	h.mux.HandleFunc("GET /ui/submit", h.pageHandler("submit", h.loadSubmitForm))
 	h.mux.HandleFunc("POST /ui/submit", h.handleSubmit)
 	h.mux.HandleFunc("POST /ui/do", h.handleAction)
+	h.mux.HandleFunc("GET /ui/confirm", h.serveConfirmation)
 	h.mux.HandleFunc("GET /ui/live", h.serveLive)
 	h.mux.HandleFunc("POST /ui/handover", h.checkHandover)
 	h.mux.HandleFunc("GET /ui/charts", h.serveChartValues)
@@ -282,13 +281,12 @@ type pageView struct {
 	Stale       bool // there has been no recent contact with the leader
 	Trouble     healthBanner
 	Alerts      []alert
-	Others      string      // the HTTP addresses of the other masters, for failover
-	Path        string      // the page's path and query
-	Said        string      // the success message of an action
-	Undo        *undoAction // the Undo button of the success message; may be nil
-	Refused     string      // the message of an error page
-	Lost        string      // the failed master that the browser has switched from
-	Sought      string      // the text of the search box
+	Others      string   // the HTTP addresses of the other masters, for failover
+	Path        string   // the page's path and query
+	Outcome     *outcome // the message of the preceding action; may be nil
+	Refused     string   // the message of an error page
+	Lost        string   // the failed master that the browser has switched from
+	Sought      string   // the text of the search box
 	Now         time.Time
 	Data        any
 	Refreshable bool
@@ -319,13 +317,7 @@ func (h *Handler) pageHandler(name string, load func(*http.Request) (title strin
 		v.Data = data
 		v.Index = index
 		v.Refreshable = !ok || !s.Still()
-		v.Said = doneMessage(r.URL.Query().Get("said"))
-		if v.Said != "" {
-			v.Undo = h.undos.get(r.URL.Query().Get("undo"))
-			if v.Undo != nil {
-				v.Said = cmp.Or(v.Undo.Said, v.Said)
-			}
-		}
+		v.Outcome = h.parseOutcome(r.URL.Query().Get("done"))
 		h.render(w, http.StatusOK, v)
 	}
 }

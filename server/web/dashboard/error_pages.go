@@ -49,8 +49,7 @@ type errorRow struct {
 	*errorCause
 	Trend     template.HTML
 	Retryable uint64 // dead tasks that the viewer may retry
-	// Targets identifies the groups of dead tasks that the row's Retry button applies to, each as
-	// "GROUP QUEUE".
+	// Targets has a filter for each group of dead tasks that the row's Retry button applies to.
 	Targets []string
 }
 
@@ -88,7 +87,7 @@ func newErrorRow(c *errorCause, who viewer, w errorWindow) errorRow {
 	for _, g := range c.Groups {
 		if who.May("operate", g.Queue) {
 			row.Retryable += uint64(g.Count)
-			row.Targets = append(row.Targets, groupID(g)+" "+g.Queue)
+			row.Targets = append(row.Targets, "state=DEAD queue="+g.Queue+" error="+groupID(g))
 		}
 	}
 	return row

@@ -15,6 +15,10 @@ type form struct {
 	url.Values
 	Wrong map[string]string // errors by field name
 	Why   string            // an error that belongs to no field
+
+	posted           string // the fields as they were posted, encoded
+	isRepeat         bool   // the form had taken effect before this submission
+	IsOutcomeUnknown bool   // the form may have taken effect, but no master has confirmed that
 }
 
 // formField is one field of a form, for a template.
@@ -64,6 +68,9 @@ func (f *form) setAPIError(resp *httprecord.Response) {
 	}
 	if json.Unmarshal(resp.Body.Bytes(), &p) != nil || len(p.Fields) == 0 {
 		f.Why = apiErrorText(resp.Status, resp.Body.Bytes())
+		if f.IsOutcomeUnknown {
+			f.Why = "The masters have not confirmed this: " + f.Why + ". You can safely send the form again unchanged, because it takes effect only once."
+		}
 		return
 	}
 	for _, x := range p.Fields {
@@ -91,5 +98,5 @@ func (h *Handler) parsePostedForm(w http.ResponseWriter, r *http.Request, maxByt
 		h.showError(w, r, http.StatusBadRequest, "Invalid form data: "+err.Error())
 		return nil, false
 	}
-	return &form{Values: r.PostForm}, true
+	return &form{Values: r.PostForm, posted: r.PostForm.Encode()}, true
 }

@@ -40,9 +40,10 @@ var parentPage = map[string]string{
 }
 
 var templateFuncs = template.FuncMap{
+	"newIntent": newIntent, "revision": formatRevision,
 	"link": newMenuItem, "rows": newTaskRows, "amounts": quantity.FormatAmounts,
 	"age": formatAge, "clock": formatTimestamp, "content": formatContent, "duration": formatProtoDuration, "lower": strings.ToLower, "number": formatNumber,
-	"short": shortenText, "spared": skippedText, "span": formatDuration, "state": stateName, "upper": strings.ToUpper, "visible": revealInvisible, "percent": progressPercent,
+	"short": shortenText, "span": formatDuration, "state": stateName, "upper": strings.ToUpper, "visible": revealInvisible, "percent": progressPercent,
 	"activities": timeline.Activities, "ago": timestamppb.New, "since": func(t time.Time) string { return formatCoarseDuration(max(time.Since(t), 0)) },
 	"usedAttempts": timeline.UsedAttempts, "errorRows": newErrorRows, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "waitReason": scheduled.ReasonOf, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": formatISOTimestamp, "moment": formatDateTime, "rfc": formatRFC3339,
 	"eventLabel": eventLabel, "holdLabel": holdLabel, "causeLabel": causeLabel, "reasonLabel": reasonLabel, "rejectionLabel": rejectionLabel, "countReachable": countReachable,

@@ -39,6 +39,7 @@ func (h *Handler) loadLimitsForm(r *http.Request) (string, any, error) {
 		return "", nil, err
 	}
 	f := &limitsForm{&form{Values: url.Values{}}, r.PathValue("name")}
+	f.Set("seen", formatRevision(resp.GetQueue()))
 	s := resp.GetQueue().GetSettings()
 	for name, n := range map[string]uint64{"max_running": uint64(s.GetMaxRunning()), "max_running_per_key": uint64(s.GetMaxRunningPerKey()), "max_tasks": s.GetMaxTasks()} {
 		if n > 0 {
@@ -110,11 +111,12 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 		redirect(w, r, page)
 		return
 	}
-	resp := h.callAPI(r, http.MethodPatch, "/v1/queues/"+url.PathEscape(f.Queue)+"?update_mask="+strings.Join(mask, ","), settings)
+	update := apiCall{http.MethodPatch, "/v1/queues/" + url.PathEscape(f.Queue) + "?update_mask=" + strings.Join(mask, ","), settings}
+	resp := h.perform(r, typed, h.unchanged(r, queueSubject, f.Queue, f.Get("seen"), aspectSettings), update)[0]
 	if resp.Status >= 300 {
 		f.setAPIError(resp)
 		h.redisplayForm(w, r, resp.Status, "limits", f.title(), f)
 		return
 	}
-	redirect(w, r, withParam(page, "after", resp.Header.Get("Taskraft-Index")))
+	h.showOutcome(w, r, typed, page, logIndex(resp), outcome{Text: "Done: limits of queue " + f.Queue + " saved."})
 }

@@ -1,14 +1,14 @@
 package dashboard
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
 	"github.com/taskraft/taskraft/cluster/cron"
+	"github.com/taskraft/taskraft/internal/calls/httprecord"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -25,6 +25,9 @@ func (f *backfillForm) title() string { return "Backfill schedule " + f.Name }
 
 func (h *Handler) newBackfillForm(r *http.Request, typed *form) (*backfillForm, error) {
 	s, err := h.getSchedule(r.Context(), r.PathValue("name"))
+	if !typed.Has("previewed") { // only a preview binds the form to the schedule's revision
+		typed.Set("seen", formatRevision(s))
+	}
 	return &backfillForm{form: typed, Name: s.GetName(), Zone: zoneName(s.GetSpec().GetTimeZone())}, err
 }
 
@@ -72,13 +75,20 @@ func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	confirmed := f.Get("previewed") == start+" "+end
-	apiResp := h.callAPI(r, http.MethodPost, "/v1/schedules/"+url.PathEscape(f.Name)+":backfill", map[string]any{"start_time": start, "end_time": end, "dry_run": !confirmed})
+	call := apiCall{http.MethodPost, "/v1/schedules/" + url.PathEscape(f.Name) + ":backfill", map[string]any{"start_time": start, "end_time": end, "dry_run": !confirmed}}
+	var apiResp *httprecord.Response
+	if confirmed {
+		apiResp = h.perform(r, typed, h.unchanged(r, scheduleSubject, f.Name, f.Get("seen"), aspectVersion), call)[0]
+	} else {
+		apiResp = h.callAPIOnce(r, call, nil)
+	}
 	resp := new(taskraftv1.BackfillScheduleResponse)
 	switch {
-	case apiResp.Status >= 300 || protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(apiResp.Body.Bytes(), resp) != nil:
+	case !decodeResponse(apiResp, resp):
 		f.setAPIError(apiResp)
 	case confirmed:
-		redirect(w, r, withParam(withParam("/ui/schedules", "show", f.Name), "after", apiResp.Header.Get("Taskraft-Index")))
+		text := fmt.Sprintf("Done: %s of schedule %s submitted.", plural(len(resp.GetFireTimes()), "run"), f.Name)
+		h.showOutcome(w, r, typed, "/"+scheduleURL(f.Name), logIndex(apiResp), outcome{Text: text})
 		return
 	default:
 		f.Times = formatInZone(toTimes(resp.GetFireTimes()), f.Zone)

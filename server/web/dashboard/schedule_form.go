@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -86,7 +85,7 @@ func (h *Handler) loadScheduleForm(r *http.Request) (string, any, error) {
 	}
 	spec := s.GetSpec()
 	for field, value := range map[string]string{
-		"cron": spec.GetCron(), "time_zone": spec.GetTimeZone(), "overlap": spec.GetOverlap().String(), "misfire": spec.GetMisfire().String(), "version": strconv.FormatUint(s.GetVersion(), 10),
+		"cron": spec.GetCron(), "time_zone": spec.GetTimeZone(), "overlap": spec.GetOverlap().String(), "misfire": spec.GetMisfire().String(), "seen": formatRevision(s),
 	} {
 		f.Set(field, value)
 	}
@@ -151,13 +150,19 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 		h.redisplayForm(w, r, status, "schedule", f.title(), f)
 		return
 	}
-	resp := h.callAPI(r, http.MethodPost, "/v1/schedules", map[string]any{"name": f.trimmed("name"), "spec": spec, "replace": f.Old, "keep_owner": f.Old})
+	name := f.trimmed("name")
+	var check precondition
+	if f.Old {
+		check = h.unchanged(r, scheduleSubject, name, f.Get("seen"), aspectVersion)
+	}
+	save := apiCall{http.MethodPost, "/v1/schedules", map[string]any{"name": name, "spec": spec, "replace": f.Old, "keep_owner": f.Old}}
+	resp := h.perform(r, typed, check, save)[0]
 	if resp.Status >= 300 {
 		f.setAPIError(resp)
 		h.redisplayForm(w, r, resp.Status, "schedule", f.title(), f)
 		return
 	}
-	redirect(w, r, withParam(withParam("/ui/schedules", "show", f.trimmed("name")), "after", resp.Header.Get("Taskraft-Index")))
+	h.showOutcome(w, r, typed, "/"+scheduleURL(name), logIndex(resp), outcome{Text: "Done: schedule " + name + " saved."})
 }
 
 // buildScheduleSpec converts the form to a schedule spec for the API. When it edits a schedule, the
@@ -168,9 +173,6 @@ func (h *Handler) buildScheduleSpec(ctx context.Context, f *scheduleForm) (map[s
 		s, err := h.getSchedule(ctx, f.trimmed("name"))
 		if err != nil {
 			return nil, err
-		}
-		if f.Get("version") != strconv.FormatUint(s.GetVersion(), 10) {
-			f.Why = "This schedule was changed while you were editing it. Reopen it to see the current version."
 		}
 		if err := specToMap(s.GetSpec(), &spec); err != nil {
 			return nil, err

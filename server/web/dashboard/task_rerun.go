@@ -28,10 +28,10 @@ type rerunForm struct {
 	Task *taskraftv1.Task
 }
 
-// Copies reports whether the form submits a new task, because a task that has succeeded cannot be
-// retried.
+// Copies reports whether the form submits a new task, because its task had succeeded when the form was
+// opened, and so cannot be retried.
 func (f *rerunForm) Copies() bool {
-	return f.Task.GetState() == taskraftv1.TaskState_SUCCEEDED
+	return parseRevision(f.Get("seen")).Get(aspectOutcome) == taskraftv1.TaskState_SUCCEEDED.String()
 }
 
 // Opaque reports whether the payload cannot be edited in a text area. Such a payload stays
@@ -73,6 +73,7 @@ func (h *Handler) loadRerunForm(r *http.Request) (string, any, error) {
 		return "", nil, err
 	}
 	f := &rerunForm{&form{Values: rerunFormValues(t.GetSpec())}, t}
+	f.Set("seen", formatRevision(t))
 	if timeout := r.URL.Query().Get("timeout"); timeout != "" {
 		f.Set("timeout", timeout)
 	}
@@ -104,20 +105,26 @@ func (h *Handler) handleRerun(w http.ResponseWriter, r *http.Request) {
 	if f.Copies() {
 		resp = h.copyBlobs(r, t, f.trimmed("queue"))
 	}
+	id := strconv.FormatUint(t.GetId(), 10)
 	if resp == nil {
-		resp = h.callAPI(r, http.MethodPost, path, body)
+		check := h.unchanged(r, taskSubject, id, f.Get("seen"), aspectGeneration, aspectOutcome)
+		resp = h.perform(r, typed, check, apiCall{http.MethodPost, path, body})[0]
 	}
-	var task struct{ ID, Reason string } // a task or an error
-	if json.Unmarshal(resp.Body.Bytes(), &task) != nil || resp.Status >= 300 {
+	if resp.Status >= 300 {
 		f.setAPIError(resp)
-		if task.Reason == reason.StepsRecorded {
+		if errorReason(resp) == reason.StepsRecorded {
 			f.Why = ""
 			f.setError("steps", "The recorded steps have results of the old payload. Choose which of them to keep.")
 		}
 		h.redisplayForm(w, r, resp.Status, "rerun", f.title(), f)
 		return
 	}
-	redirect(w, r, withParam("/ui/tasks/"+url.PathEscape(task.ID), "after", resp.Header.Get("Taskraft-Index")))
+	text := "Done: task " + id + " retried."
+	if copied := new(taskraftv1.SubmitTaskResponse); f.Copies() && decodeResponse(resp, copied) {
+		text = fmt.Sprintf("Done: task %d submitted as a copy of task %s.", copied.GetId(), id)
+		id = strconv.FormatUint(copied.GetId(), 10)
+	}
+	h.showOutcome(w, r, typed, "/ui/tasks/"+id, logIndex(resp), outcome{Text: text})
 }
 
 func (f *rerunForm) buildRequest() (path string, body map[string]any) {
@@ -142,7 +149,7 @@ func (f *rerunForm) buildRequest() (path string, body map[string]any) {
 		maps.Copy(body, options)
 		return "/v1/tasks", body
 	}
-	body = dependentsBody(nil)
+	body = map[string]any{"dependents": true}
 	if len(options) > 0 {
 		body["changes"] = options
 	}

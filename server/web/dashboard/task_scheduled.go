@@ -56,20 +56,6 @@ func (p *queuePage) ScheduledLinks() (links []menuItem) {
 	return links
 }
 
-// describeByReason adds up counts of SCHEDULED tasks, and returns texts such as "40 delayed".
-func describeByReason(counts []*taskraftv1.ScheduledCounts) (texts []string) {
-	for _, reason := range scheduled.Reasons {
-		total := uint64(0)
-		for _, c := range counts {
-			total += reason.Count(c)
-		}
-		if total > 0 {
-			texts = append(texts, formatNumber(total)+" "+reason.Label)
-		}
-	}
-	return texts
-}
-
 // retryingTasks describes the tasks that wait for a retry after one error.
 type retryingTasks struct {
 	Count  int

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"strings"
 )
 
 const submitTitle = "Submit a task"
@@ -24,18 +25,34 @@ func (h *Handler) handleSubmit(w http.ResponseWriter, r *http.Request) {
 			spec[name] = v
 		}
 	}
+	if f.HasBrokenJSON() && f.Get("plain") == "" {
+		f.setError("payload", "This is not valid JSON. Correct it, or mark it as plain text.")
+	}
 	if f.Bad() {
 		h.redisplayForm(w, r, http.StatusUnprocessableEntity, "submit", submitTitle, f)
 		return
 	}
-	resp := h.callAPI(r, http.MethodPost, "/v1/tasks", spec)
-	var task struct{ ID string }
+	resp := h.perform(r, f, nil, apiCall{http.MethodPost, "/v1/tasks", spec})[0]
+	var task struct {
+		ID       string
+		Existing bool
+	}
 	if resp.Status >= 300 || json.Unmarshal(resp.Body.Bytes(), &task) != nil {
 		f.setAPIError(resp)
 		h.redisplayForm(w, r, resp.Status, "submit", submitTitle, f)
 		return
 	}
-	redirect(w, r, "/ui/tasks/"+url.PathEscape(task.ID)+"?after="+url.QueryEscape(resp.Header.Get("Taskraft-Index")))
+	o := outcome{Text: "Done: task " + task.ID + " submitted."}
+	if task.Existing {
+		o = outcome{Text: "Nothing new was submitted, because task " + task.ID + " already has this idempotency key.", IsPartial: true}
+	}
+	h.showOutcome(w, r, f, "/ui/tasks/"+url.PathEscape(task.ID), logIndex(resp), o)
+}
+
+// HasBrokenJSON reports whether the form's payload begins like a JSON object or array, but is not valid JSON.
+func (f *form) HasBrokenJSON() bool {
+	payload := strings.TrimSpace(f.Get("payload"))
+	return (strings.HasPrefix(payload, "{") || strings.HasPrefix(payload, "[")) && !json.Valid([]byte(payload))
 }
 
 // taskSpec converts the form to a task for the API. The values stay as the user typed them, and the
