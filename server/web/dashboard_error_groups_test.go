@@ -23,3 +23,27 @@ func TestInlineHandlersHaveSeparateErrorGroups(t *testing.T) {
 	}
 	mustContain(t, "the batch's errors", pages.String(), "card declined", "unsupported image format")
 }
+
+// The way from one kind's or queue's failures to "Retry all" never takes in other tasks.
+func TestErrorKeepsItsQueueAndKind(t *testing.T) {
+	t.Parallel()
+	m := startMaster(t)
+	for _, x := range []struct {
+		queue, kind string
+		n           int
+	}{{"q", "charge", 7}, {"q", "refund", 12}, {"q", "", 2}, {"other", "charge", 3}} {
+		for range x.n {
+			m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "`+x.queue+`", "kind": "`+x.kind+`"}`)
+			m.failNextTask(x.queue, "the bank is closed", true)
+		}
+	}
+	for path, want := range map[string]string{
+		"/ui/kinds?queue=q&kind=charge": "7", "/ui/kinds?queue=q&kind=": "2", "/ui/queues/q": "21", "/ui/dead?queue=other": "3", "/ui/dead": "24",
+	} {
+		list := m.mustGetPage(path)
+		for where, page := range map[string]string{"the list": list, "the error": m.follow(list, "<bdi>the bank is closed</bdi>")} {
+			_, preview := m.pressButton(page, "filter.retry")
+			mustContain(t, path+", "+where, preview, "Retry "+want+" tasks")
+		}
+	}
+}

@@ -30,6 +30,7 @@ const (
 // master's time series store counts the attempts and workflow steps that failed with it.
 type errorCause struct {
 	causeID
+	Scope errorScope // the queues and kinds that the other fields cover
 	// Message is the full error of the task that failed last. It is "" if that task has since
 	// succeeded or was removed.
 	Message        string
@@ -47,6 +48,12 @@ type errorCause struct {
 
 // queueKind is a queue and a task kind in which an error occurs.
 type queueKind struct{ Queue, Kind string }
+
+// To returns the URL of the error's page, with the same scope.
+func (c *errorCause) To() string { return pageURL(c.UnscopedURL(), c.Scope.query()) }
+
+// UnscopedURL returns the URL of the error's page for all queues and kinds.
+func (c *errorCause) UnscopedURL() string { return c.causeID.To() }
 
 // Archived returns the URL of the list of archived tasks that failed with this error in one queue
 // and kind.
@@ -137,25 +144,24 @@ func (c *errorCause) addGroup(g deadGroup) {
 	}
 }
 
-// listCauses returns the errors that the viewer may read, unsorted. If queue is not "", it returns
-// only that queue's.
-func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
+// listCauses returns the errors in a scope that the viewer may read, unsorted.
+func (h *Handler) listCauses(ctx context.Context, scope errorScope) []*errorCause {
 	var out []*errorCause
 	byID := make(map[causeID]*errorCause)
 	causeFor := func(id causeID) *errorCause {
 		if byID[id] == nil {
-			byID[id] = &errorCause{causeID: id}
+			byID[id] = &errorCause{causeID: id, Scope: scope}
 			out = append(out, byID[id])
 		}
 		return byID[id]
 	}
 	for _, g := range h.deadGroups(ctx) {
-		if queue == "" || g.Queue == queue {
+		if scope.contains(g.Queue, g.Kind) {
 			causeFor(g.cause()).addGroup(g)
 		}
 	}
 	for _, e := range h.countedErrors(ctx) {
-		if queue == "" || e.Queue == queue {
+		if scope.contains(e.Queue, e.Kind) {
 			c := causeFor(newCauseID(e.Kind, e.Title))
 			c.Steps = append(c.Steps, e.Steps...)
 			c.failureCounts = append(c.failureCounts, e)

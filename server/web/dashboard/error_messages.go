@@ -74,12 +74,12 @@ func (h *Handler) loadErrorMessages(r *http.Request, c *errorCause) errorMessage
 	if tally.Examined() < errortally.DefaultSample {
 		examine(h.newestTaskIDs(ctx, nearby, maxScannedTasks), func(_ stateview.View, t *fsm.Task) (string, bool) {
 			message := findMessage(t, c.Title)
-			return message, message != "" && newCauseID(t.Kind, c.Title) == c.causeID
+			return message, message != "" && c.Scope.contains(t.Queue, t.Kind) && newCauseID(t.Kind, c.Title) == c.causeID
 		})
 	}
 
 	paging := newListPaging(r, messagesPerPage)
-	paging.anchor = "#messages"
+	paging.query, paging.anchor = c.Scope.query(), "#messages"
 	out := errorMessages{Examined: tally.Examined()}
 	out.Rows, out.listRange = paginate(tally.Messages(), paging, "messages")
 	return out

@@ -57,7 +57,7 @@ type errorRow struct {
 // queue is not "", it lists only that queue's errors.
 func (h *Handler) newErrorList(r *http.Request, queue string, order causeOrder, offset, limit int) *errorList {
 	paging := listPaging{offset: offset, size: limit, page: "ui/dead", query: errorListQuery(queue, order)}
-	all := h.listCauses(r.Context(), queue)
+	all := h.listCauses(r.Context(), errorScope{Queue: queue})
 	slices.SortFunc(all, func(a, b *errorCause) int {
 		return cmp.Or(order.compare(a, b), cmp.Compare(a.Title, b.Title), cmp.Compare(a.Kind, b.Kind))
 	})
@@ -139,7 +139,7 @@ func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
 	if err := h.authorizeReadErrors(r); err != nil {
 		return "", nil, err
 	}
-	all := h.listCauses(r.Context(), "")
+	all := h.listCauses(r.Context(), parseErrorScope(r.URL.Query()))
 	i := slices.IndexFunc(all, func(c *errorCause) bool { return c.Key() == r.PathValue("key") })
 	if i < 0 {
 		return "", nil, &pageError{http.StatusNotFound, "No dead task has this error, and it has not occurred in the last seven days."}

@@ -30,7 +30,7 @@ type alert struct {
 // findAlerts returns alerts for new errors, rising failure rates and failing schedules. They are
 // sorted by category, and then newest first.
 func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
-	for _, c := range h.listCauses(ctx, "") {
+	for _, c := range h.listCauses(ctx, errorScope{}) {
 		if !c.New() || (c.Dead == 0 && time.Since(c.Last) > time.Hour) {
 			continue
 		}

@@ -84,8 +84,7 @@ func (h *Handler) listKinds(r *http.Request, queue, window string) (*taskraftv1.
 // newKindErrorList returns the most recently seen errors of one kind in one queue, as far as the
 // viewer may read them.
 func (h *Handler) newKindErrorList(r *http.Request, place queueKind) *errorList {
-	causes := h.listCauses(r.Context(), place.Queue)
-	causes = slices.DeleteFunc(causes, func(c *errorCause) bool { return !slices.Contains(c.Places, place) })
+	causes := h.listCauses(r.Context(), errorScope{Queue: place.Queue, Kind: place.Kind, HasKind: true})
 	slices.SortFunc(causes, func(a, b *errorCause) int { return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Title, b.Title)) })
 	shown := causes[:min(len(causes), pageSize)]
 	h.addMessages(r.Context(), shown)

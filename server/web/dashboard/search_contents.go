@@ -21,7 +21,7 @@ import (
 func (s *searcher) findErrors() searchGroup {
 	g := searchGroup{Title: "Errors"}
 	normalized := strings.ToLower(traceback.Title(s.text))
-	all := s.h.listCauses(s.r.Context(), "")
+	all := s.h.listCauses(s.r.Context(), errorScope{})
 	slices.SortFunc(all, causeOrders[0].compare)
 	for _, c := range all {
 		// Skip an error that has occurred only once. The search of task contents already finds that
