@@ -22,7 +22,7 @@ func (l *List) checkLongHold(q *taskraftv1.Queue) {
 		return
 	}
 	task := q.GetHeldByTask()
-	advice := fmt.Sprintf("see taskraft task get %d, and cancel that task if it is always the cause; taskraft queue resume %s ends the hold", task, q.GetName())
+	advice := fmt.Sprintf("see taskraft task get %d, and cancel that task if it is always the cause; to end the hold, run taskraft queue resume %s", task, q.GetName())
 	held := "queue " + q.GetName()
 	if key := q.GetHeldKey(); key != "" {
 		held = fmt.Sprintf("the key %q of %s", key, held)

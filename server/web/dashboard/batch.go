@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -112,6 +114,10 @@ func (h *Handler) loadBatchList(r *http.Request) (string, any, error) {
 // batchPage is the page of one batch.
 type batchPage struct {
 	batchView
+	Own bool // the viewer's token created the batch, and so may cancel it
+	// RetryTargets has the filters of the dead tasks that the viewer may retry.
+	RetryTargets []string
+
 	Failed      []batchFailure
 	FailedRange listRange
 	// Cut is set if the batch has too many dead tasks to scan, so that the counts in the field
@@ -153,10 +159,32 @@ func (h *Handler) loadBatchPage(r *http.Request) (string, any, error) {
 	p := &batchPage{batchView: newBatchView(resp.GetBatch())}
 	failures, cut := h.batchFailures(r, id)
 	p.Cut = cut
+	who := requestViewer(r)
+	h.readState(r.Context(), func(m stateview.View) {
+		b := m.Batch(id)
+		p.Own = b != nil && who.created(b.Maker)
+	})
+	p.RetryTargets = batchRetryTargets(who, id, failures)
 	p.Failed, p.FailedRange = paginate(failures, newListPaging(r, 20), "errors")
 	p.After, p.Searching = h.findCallbacks(r.Context(), id)
 	p.Newest, err = h.newestTasks(r.Context(), "batch="+strconv.FormatUint(id, 10), 20)
 	return "Batch " + strconv.FormatUint(id, 10), p, err
+}
+
+// batchRetryTargets returns filters for the dead tasks of a batch that a viewer may retry. A viewer
+// who may operate only some queues must name the queue in each filter.
+func batchRetryTargets(who viewer, id uint64, failures []batchFailure) (targets []string) {
+	all := fmt.Sprintf("batch=%d state=DEAD", id)
+	if who.May("operate", auth.AllQueues) {
+		return []string{all}
+	}
+	for _, f := range failures {
+		if who.May("operate", f.Queue) {
+			targets = append(targets, all+" queue="+f.Queue)
+		}
+	}
+	slices.Sort(targets)
+	return slices.Compact(targets)
 }
 
 // batchFailures groups the newest dead tasks of a batch, the largest group first. A viewer

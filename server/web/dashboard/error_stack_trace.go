@@ -43,7 +43,7 @@ func (b traceBlock) Lines() (out []traceLine) {
 }
 
 func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stackTrace {
-	trace := parseStackTrace(t.GetError())
+	trace := parseStackTrace(failureText(t))
 	title := traceback.Title(t.GetError())
 	if trace == nil {
 		return nil

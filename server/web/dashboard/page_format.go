@@ -46,6 +46,7 @@ var templateFuncs = template.FuncMap{
 	"short": shortenText, "span": formatDuration, "state": stateName, "upper": strings.ToUpper, "visible": revealInvisible, "percent": progressPercent,
 	"activities": timeline.Activities, "ago": timestamppb.New, "since": func(t time.Time) string { return formatCoarseDuration(max(time.Since(t), 0)) },
 	"usedAttempts": timeline.UsedAttempts, "errorRows": newErrorRows, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "waitReason": scheduled.ReasonOf, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": formatISOTimestamp, "moment": formatDateTime, "rfc": formatRFC3339,
+	"failure": failureText, "snoozeMessage": snoozeMessage,
 	"eventLabel": eventLabel, "holdLabel": holdLabel, "causeLabel": causeLabel, "reasonLabel": reasonLabel, "rejectionLabel": rejectionLabel, "countReachable": countReachable,
 	"answer": targetStateText, "author": parseAuthor, "masterPage": masterURL, "plain": formatEnumName, "saved": func(list string) downloadLinks { return newDownloadLinks(list, nil) }, "stamp": formatColumnTime, "tasksIn": newTaskListLink, "schedulePage": scheduleURL,
 }
@@ -94,7 +95,7 @@ func formatContent(b []byte) string {
 	}
 	rest := ""
 	if len(b) > maxBytes {
-		rest = fmt.Sprintf("\n… and %d bytes more", len(b)-maxBytes)
+		rest = "\n… and " + plural(len(b)-maxBytes, "byte") + " more"
 		b = b[:maxBytes]
 	}
 	if utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 {

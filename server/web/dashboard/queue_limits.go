@@ -1,11 +1,16 @@
 package dashboard
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
+	"github.com/taskraft/taskraft/internal/calls/httprecord"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -24,7 +29,7 @@ var limitFields = []limitField{
 	{"max_running", "Concurrency limit", "Tasks that run at the same time, across all workers."},
 	{"max_running_per_key", "Concurrency limit per key", "The same for each concurrency key. The default is 1."},
 	{"max_tasks", "Maximum tasks", "Submits are rejected while the queue has this many unfinished tasks."},
-	{"rate", "Rate limit", "Attempts that start, such as 100/s or 5/10m burst 2."},
+	{"rate", "Rate limit", "Attempts that start, such as 100/s. With 100/s burst 20, up to 20 start together after an idle period."},
 	{"rate_per_key", "Rate limit per key", "The same for each concurrency key."},
 }
 
@@ -71,13 +76,56 @@ func (f *limitsForm) parseRate(name string) map[string]any {
 	text, burst, hasBurst := strings.Cut(f.trimmed(name), "burst")
 	tokens, period, err := quantity.ParseRate(strings.TrimSpace(text))
 	if err != nil {
-		f.setError(name, capitalize(err.Error()))
+		f.setError(name, "Enter a number per period, such as 100/s, 5/10m or 100/s burst 20.")
+	}
+	if tokens > math.MaxUint32 {
+		f.setError(name, tooLargeText)
 	}
 	out := map[string]any{"tokens": tokens, "period": quantity.FormatDuration(period)}
 	if hasBurst {
-		out["burst"] = strings.TrimSpace(burst)
+		out["burst"] = f.parseCount(name, "burst", burst)
 	}
 	return out
+}
+
+const tooLargeText = "This number is too large."
+
+// parseCount parses a whole number, which is the field called name or a part of it. noun names that
+// part in an error.
+func (f *limitsForm) parseCount(name, noun, text string) uint64 {
+	bits := 32
+	if name == "max_tasks" {
+		bits = 63
+	}
+	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, bits)
+	switch {
+	case errors.Is(err, strconv.ErrRange):
+		f.setError(name, tooLargeText)
+	case err != nil:
+		f.setError(name, "The "+noun+" must be a whole number, such as 20.")
+	}
+	return n
+}
+
+// limitPartNouns names the parts of a limit, by their fields in the API's RateLimit.
+var limitPartNouns = map[string]string{"": "limit", "tokens": "number of attempts", "period": "period", "burst": "burst"}
+
+// setLimitErrors is like setAPIError, but also attaches the violations of a rate limit's parts to
+// its field, and words a violated range as a sentence.
+func (f *limitsForm) setLimitErrors(resp *httprecord.Response) {
+	var p struct {
+		Fields []struct{ Field, Description string }
+	}
+	_ = json.Unmarshal(resp.Body.Bytes(), &p) // any other response has no violations
+	for _, x := range p.Fields {
+		name, part, _ := strings.Cut(strings.TrimPrefix(x.Field, "settings."), ".")
+		if _, want, isRange := strings.Cut(x.Description, ", want "); isRange && f.Has(name) {
+			f.setError(name, "The "+limitPartNouns[part]+" must be "+want+".")
+		}
+	}
+	if !f.Bad() {
+		f.setAPIError(resp)
+	}
 }
 
 func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
@@ -99,7 +147,7 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 		case strings.HasPrefix(field.Name, "rate"):
 			settings[field.Name] = f.parseRate(field.Name)
 		default:
-			settings[field.Name] = v
+			settings[field.Name] = f.parseCount(field.Name, "limit", v)
 		}
 	}
 	page := "/ui/queues/" + url.PathEscape(f.Queue)
@@ -114,7 +162,7 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 	update := apiCall{http.MethodPatch, "/v1/queues/" + url.PathEscape(f.Queue) + "?update_mask=" + strings.Join(mask, ","), settings}
 	resp := h.perform(r, typed, h.unchanged(r, queueSubject, f.Queue, f.Get("seen"), aspectSettings), update)[0]
 	if resp.Status >= 300 {
-		f.setAPIError(resp)
+		f.setLimitErrors(resp)
 		h.redisplayForm(w, r, resp.Status, "limits", f.title(), f)
 		return
 	}

@@ -100,9 +100,14 @@ func describeQueueSettings(s *taskraftv1.QueueSettings) (out []settingRow) {
 	addCount("Concurrency limit", s.MaxRunning != nil, s.GetMaxRunning())
 	addCount("Concurrency limit per key", s.MaxRunningPerKey != nil, s.GetMaxRunningPerKey())
 	addRate := func(name string, r *taskraftv1.RateLimit) {
-		if r != nil {
-			out = append(out, settingRow{name, fmt.Sprintf("%s per %s", formatNumber(r.GetTokens()), formatProtoDuration(r.GetPeriod()))})
+		if r == nil {
+			return
 		}
+		text := fmt.Sprintf("%s per %s", formatNumber(r.GetTokens()), formatProtoDuration(r.GetPeriod()))
+		if r.GetBurst() > 1 {
+			text += ", in bursts of up to " + formatNumber(r.GetBurst())
+		}
+		out = append(out, settingRow{name, text})
 	}
 	addRate("Rate limit", s.GetRate())
 	addRate("Rate limit per key", s.GetRatePerKey())

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/cron"
@@ -44,15 +43,12 @@ func (f *backfillForm) resolveTime(name string) string {
 	if err != nil { // the zone may come from another version's time zone database
 		zone = time.UTC
 	}
-	at, err := quantity.ParseTimeOrAgo(f.trimmed(name), time.Now(), zone)
-	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} { // quantity.ParseTimeOrAgo accepts these layouts only with a zone
-		if local, parseErr := time.ParseInLocation(layout, strings.Replace(f.trimmed(name), "T", " ", 1), zone); parseErr == nil {
-			at, err = local, nil
+	at, isLocal := cron.ParseLocalTime(f.trimmed(name), zone)
+	if !isLocal {
+		if at, err = quantity.ParseTimeOrAgo(f.trimmed(name), time.Now(), zone); err != nil {
+			f.setError(name, capitalize(err.Error()))
+			return ""
 		}
-	}
-	if err != nil {
-		f.setError(name, capitalize(err.Error()))
-		return ""
 	}
 	f.Set(name, at.In(zone).Format(time.RFC3339))
 	return f.Get(name)

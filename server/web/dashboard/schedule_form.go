@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/taskraft/taskraft/cluster/cron"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -32,14 +34,22 @@ type scheduleForm struct {
 	Opaque  bool // the payload is not editable text, and stays unchanged
 	Choices map[string][]selectOption
 	App     string // the application that declares the edited schedule, if any
+	// Locked is set if the schedule belongs to an application, and the cluster's feature level
+	// cannot record an edit of such a schedule. Saving would take it from its application.
+	Locked          bool
+	Paused, Dormant bool
+	Start, End      *zonedTime // nil if the edited schedule has none
 
 	startAt, endAt int64 // the edited schedule's start and end in Unix nanoseconds, or 0
 }
 
 // setUneditedFields takes from the edited schedule what the form shows but cannot change.
-func (f *scheduleForm) setUneditedFields(s *taskraftv1.Schedule) {
+func (f *scheduleForm) setUneditedFields(s *taskraftv1.Schedule, featureLevel uint16) {
 	f.Opaque = hasOpaquePayload(s.GetSpec().GetTask())
 	f.App = s.GetApp()
+	f.Locked = f.App != "" && featureLevel < feature.CodeOwners
+	f.Paused, f.Dormant = s.GetPaused(), s.GetDormantSince() != nil
+	f.Start, f.End = inScheduleZone(s, s.GetSpec().GetStartTime()), inScheduleZone(s, s.GetSpec().GetEndTime())
 	f.startAt = s.GetSpec().GetStartTime().AsTime().UnixNano()
 	f.endAt = s.GetSpec().GetEndTime().AsTime().UnixNano()
 }
@@ -92,7 +102,7 @@ func (h *Handler) loadScheduleForm(r *http.Request) (string, any, error) {
 	for field, value := range taskFormValues(spec.GetTask()) {
 		f.Set(field, value)
 	}
-	f.setUneditedFields(s)
+	f.setUneditedFields(s, h.featureLevel(r.Context()))
 	f.previewTimes()
 	return f.title(), f, nil
 }
@@ -100,6 +110,11 @@ func (h *Handler) loadScheduleForm(r *http.Request) (string, any, error) {
 func (h *Handler) getSchedule(ctx context.Context, name string) (*taskraftv1.Schedule, error) {
 	resp, err := h.schedules.GetSchedule(ctx, &taskraftv1.GetScheduleRequest{Name: name, Consistency: stale})
 	return resp.GetSchedule(), err
+}
+
+func (h *Handler) featureLevel(ctx context.Context) (level uint16) {
+	h.readState(ctx, func(m stateview.View) { level = m.FeatureLevel() })
+	return level
 }
 
 // previewTimes computes the next fire times, or records an error for the rule or the zone.
@@ -177,7 +192,10 @@ func (h *Handler) buildScheduleSpec(ctx context.Context, f *scheduleForm) (map[s
 		if err := specToMap(s.GetSpec(), &spec); err != nil {
 			return nil, err
 		}
-		f.setUneditedFields(s)
+		f.setUneditedFields(s, h.featureLevel(ctx))
+		if f.Locked {
+			f.Why = "Nothing was saved."
+		}
 		task, _ := spec["task"].(map[string]any)
 		if task == nil {
 			task = make(map[string]any)

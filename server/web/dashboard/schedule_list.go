@@ -22,6 +22,7 @@ type scheduleRow struct {
 	*taskraftv1.Schedule
 	Zone string
 	Next []zonedTime
+	Own  bool // the viewer's token created the schedule, and so may edit and delete it
 }
 
 // zonedTime is a time as text for display, and in RFC 3339 for scripts.
@@ -47,13 +48,22 @@ func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
 	}
 	page := new(scheduleListPage)
 	names, page.listRange = paginate(names, paging, "schedules")
+	who, isOwn := requestViewer(r), make(map[string]bool)
+	h.readState(r.Context(), func(m stateview.View) {
+		for s := range m.Schedules() {
+			isOwn[s.Name] = who.created(s.Maker)
+		}
+	})
 	for _, name := range names {
 		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: name, Next: 5, Consistency: stale})
 		if err != nil { // the schedule was deleted after the list was read
 			continue
 		}
 		s := resp.GetSchedule()
-		page.Rows = append(page.Rows, scheduleRow{s, zoneName(s.GetSpec().GetTimeZone()), formatInZone(toTimes(s.GetNextTimes()), s.GetSpec().GetTimeZone())})
+		zone := s.GetSpec().GetTimeZone()
+		row := scheduleRow{Schedule: s, Zone: zoneName(zone), Next: formatInZone(toTimes(s.GetNextTimes()), zone)}
+		row.Own = isOwn[name]
+		page.Rows = append(page.Rows, row)
 	}
 	return "Schedules", page, nil
 }
@@ -119,12 +129,24 @@ func formatInZone(all []time.Time, zone string) []zonedTime {
 	return out
 }
 
-// LastOne returns the schedule's last fire time in its own zone.
-func (s scheduleRow) LastOne() zonedTime {
-	if s.GetLastTime() == nil {
-		return zonedTime{}
+// inScheduleZone formats a time in a schedule's zone. It returns nil if the time is not set.
+func inScheduleZone(s *taskraftv1.Schedule, t *timestamppb.Timestamp) *zonedTime {
+	if t == nil {
+		return nil
 	}
-	return formatInZone(toTimes([]*timestamppb.Timestamp{s.GetLastTime()}), s.GetSpec().GetTimeZone())[0]
+	return &formatInZone([]time.Time{t.AsTime()}, s.GetSpec().GetTimeZone())[0]
+}
+
+// InZone formats a time in the schedule's zone. It returns nil if the time is not set.
+func (s scheduleRow) InZone(t *timestamppb.Timestamp) *zonedTime {
+	return inScheduleZone(s.Schedule, t)
+}
+
+// Ended reports whether the schedule has an end, and no fire time is left before it.
+func (s scheduleRow) Ended() bool {
+	end := s.GetSpec().GetEndTime()
+	isActive := !s.GetPaused() && s.GetDormantSince() == nil // otherwise the API omits the next times
+	return end != nil && (end.AsTime().Before(time.Now()) || (isActive && len(s.Next) == 0))
 }
 
 // Queue returns the queue of the schedule's tasks.
@@ -170,6 +192,9 @@ func (s scheduleRow) Failing() string { return scheduleFailureText(s.outcomes())
 // Score describes how many of the recent runs succeeded.
 func (s scheduleRow) Score() string {
 	all := s.outcomes()
+	if len(all) == 0 {
+		return "no run has finished yet"
+	}
 	good := slices.DeleteFunc(slices.Clone(all), func(s fsm.State) bool { return s != fsm.Succeeded })
 	return formatNumber(len(good)) + " of " + plural(len(all), "run") + " succeeded"
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -68,5 +69,20 @@ func TestScheduleNewestRun(t *testing.T) {
 	row := scheduleRow{Schedule: &taskraftv1.Schedule{LastRun: retried, History: []*taskraftv1.ScheduleRun{retried, {Skipped: "OVERLAP"}, dead}}}
 	if got := row.NewestRun(); got != dead {
 		t.Errorf("got %v, want %v", got, dead)
+	}
+}
+
+// Below this feature level, saving an application's schedule would take it from the application.
+func TestApplicationScheduleIsLockedDuringAnUpgrade(t *testing.T) {
+	for _, tt := range []struct {
+		app   string
+		level uint16
+		want  bool
+	}{{"shop", feature.CodeOwners - 1, true}, {"shop", feature.CodeOwners, false}, {"", feature.CodeOwners - 1, false}} {
+		f := newScheduleForm(new(form), true)
+		f.setUneditedFields(&taskraftv1.Schedule{App: tt.app}, tt.level)
+		if f.Locked != tt.want {
+			t.Errorf("%+v: got %t", tt, f.Locked)
+		}
 	}
 }

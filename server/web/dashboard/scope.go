@@ -65,3 +65,9 @@ func (h *Handler) deadGroups(ctx context.Context) []deadGroup {
 	}
 	return groups
 }
+
+// created reports whether the viewer's token has created a task, batch or schedule, given the
+// field Maker of its record.
+func (v viewer) created(maker uint64) bool {
+	return v.caller != nil && v.caller.Token != nil && v.caller.IsCreator(maker)
+}
