@@ -132,10 +132,11 @@ func TestDashboardInputSurvivesItsMaster(t *testing.T) {
 		}
 		prepare()
 		b.waitUntil("document.body.dataset.tickets === '2'")
-		fields, heading := b.formFields("main form[method=post]"), evalJS[string](b, `document.querySelector("h1").innerText`)
+		const form = "main form.card, #says form"
+		fields, heading := b.formFields(form), evalJS[string](b, `document.querySelector("h1").innerText`)
 		must(t, m.Kill())
 		b.waitForText("#says", m.Name+" was lost")
-		b.waitForFields("main form[method=post]", fields)
+		b.waitForFields(form, fields)
 		b.waitForText("h1", heading)
 		must(t, m.Start())
 		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
@@ -154,6 +155,17 @@ func TestDashboardInputSurvivesItsMaster(t *testing.T) {
 		b.clickButton("Preview")
 	})
 	b.clickButton("Submit 3 tasks")
+
+	moveAway("tasks?queue=mail&state=READY", func() {
+		b.clickButton("Cancel all that match")
+		mustRunCLI(t, c, "submit", "--kind", "none", "--queue", "mail", "--cluster-key-file", key)
+	})
+	b.clickButton("Cancel all")
+	b.waitForText("#says", "1 task cancelled")
+
+	moveAway("queues", func() { b.clickButton("Pause reports") })
+	b.clickButton("Undo")
+	b.waitForText("#q-reports", "Pause")
 
 	b.mu.Lock()
 	for _, r := range b.requestURLs {

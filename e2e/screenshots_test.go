@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chromedp/chromedp"
 )
 
 var healthyFor = flag.Duration("healthy-for", 6*time.Minute, "how long the shop runs before its faulty release")
@@ -43,7 +45,9 @@ func TestTakeScreenshots(t *testing.T) {
 		s.post("/tasks", `{"queue": "imports", "kind": "import", "max_attempts": 1, "payload": {"columns": ["sku", "price"]}}`)
 	}
 	traffic.run(*healthyFor / 4)
+	b.run(chromedp.EmulateViewport(1280, 1080)) // so that the chart of run times fits
 	shoot("queue", "queues/thumbnails", "The typical run time rose from")
+	b.run(chromedp.EmulateViewport(1280, 720))
 	shoot("dead", "dead?sort=new", "KeyError in convert")
 	b.checkNoErrors()
 }
@@ -51,20 +55,21 @@ func TestTakeScreenshots(t *testing.T) {
 // shopTraffic submits the shop's tasks at rates that rise and fall.
 type shopTraffic struct {
 	*store
-	random *rand.Rand
-	second int
+	random  *rand.Rand
+	elapsed time.Duration
 }
 
 func (s *shopTraffic) run(d time.Duration) {
-	tick := time.Tick(time.Second)
-	for range d / time.Second {
+	const interval = 130 * time.Millisecond // out of step with the samples of the charts
+	tick := time.Tick(interval)
+	for range d / interval {
 		<-tick
-		s.second++
+		s.elapsed += interval
 		var tasks []string
-		// add appends one second's tasks for a mean rate, which swings with a period in seconds.
+		// add appends one interval's tasks for a mean rate per second, which swings with a period in seconds.
 		add := func(rate, period float64, task func(n int) string) {
-			swing := 1 + 0.4*math.Sin(2*math.Pi*float64(s.second)/period)
-			for range int(rate*swing*(0.7+0.6*s.random.Float64()) + s.random.Float64()) {
+			swing := 1 + 0.4*math.Sin(2*math.Pi*s.elapsed.Seconds()/period)
+			for range int(rate*swing*interval.Seconds() + s.random.Float64()) {
 				tasks = append(tasks, task(1000+s.random.IntN(9000)))
 			}
 		}
@@ -77,8 +82,10 @@ func (s *shopTraffic) run(d time.Duration) {
 		add(3, 410, func(n int) string {
 			return fmt.Sprintf(`{"queue": "billing", "kind": "charge", "max_attempts": 2, "payload": {"customer": "cus_%d", "amount": %d, "currency": "EUR"}}`, n, 10+n%90)
 		})
-		add(0.5, 130, func(n int) string { return fmt.Sprintf(`{"queue": "reports", "cmd": "sleep %d"}`, 2+n%8) })
-		add(1.5, 300, func(int) string { return `{"queue": "orders", "kind": "pack"}` })
-		s.post("/v1/tasks:batch", `{"tasks": [%s]}`, strings.Join(tasks, ","))
+		add(0.4, 130, func(n int) string { return fmt.Sprintf(`{"queue": "reports", "cmd": "sleep %d"}`, 2+n%8) })
+		add(7, 300, func(int) string { return `{"queue": "orders", "kind": "pack"}` })
+		if len(tasks) > 0 {
+			s.post("/v1/tasks:batch", `{"tasks": [%s]}`, strings.Join(tasks, ","))
+		}
 	}
 }

@@ -31,6 +31,10 @@ function createHandover(isPaused, request) {
 // addressAt returns the address of this page at another master, at the same position of the log.
 function addressAt(other, { name, lastId, isPaused }, request) {
   const page = new URL(location.pathname + location.search, `${location.protocol}//${other}`);
+  // A confirmation's form has narrowed the targets in the address to the tasks of its preview.
+  const previewed = page.searchParams.has("target") ? document.querySelectorAll("form.confirm [name=target]") : [];
+  if (previewed.length) page.searchParams.delete("target");
+  for (const field of previewed) page.searchParams.append("target", field.value);
   page.searchParams.set("lost", name);
   page.searchParams.set("after", lastId);
   const to = tickets[other] ? new URL("/ui/login?" + new URLSearchParams({ to: page.pathname + page.search }), page) : page;

@@ -48,18 +48,23 @@ function writeHiddenFields(form, fields) {
   for (const field of old) field.remove();
 }
 
-// sentIntents has the intent of each form that was sent from this page, by the form's key.
-const sentIntents = new Map();
+// sentForms has the hidden fields of each form that was sent from this page, by the form's key.
+const sentForms = new Map();
 
 // markSent makes a form keep its intent through refreshes, so that sending it again is a duplicate.
 export function markSent(form) {
-  sentIntents.set(formKey(form), form.querySelector("[name=intent]")?.value);
+  sentForms.set(formKey(form), readHiddenFields(form));
 }
+
+// isSameRevision reports whether a form shows the revision of its target that hidden fields name.
+const isSameRevision = (form, fields) => new Map(readHiddenFields(form)).get("seen") === new Map(fields).get("seen");
 
 // prepareForms adjusts the forms of a page that the master has rendered.
 function prepareForms(root) {
-  for (const [key, intent] of sentIntents) {
-    if (intent) findForm(root, key)?.querySelector("[name=intent]")?.setAttribute("value", intent);
+  for (const [key, fields] of isLive ? sentForms : []) {
+    const form = findForm(root, key);
+    if (form && isSameRevision(form, fields)) writeHiddenFields(form, fields);
+    else form?.querySelector("[name=intent]")?.setAttribute("value", new Map(fields).get("intent"));
   }
   // After Back, a browser would restore a selection by its position, which is another task's by then.
   for (const box of root.querySelectorAll("[type=checkbox][name=target]")) box.setAttribute("autocomplete", "off");
@@ -72,12 +77,12 @@ export function captureForms() {
   return [...document.forms].flatMap((form) => {
     const key = formKey(form);
     const isWhole = !isLive && isPostForm(form) && form.closest("main") !== null;
-    if (!isWhole && !isTyped(form) && !sentIntents.has(key)) return [];
+    if (!isWhole && !isTyped(form) && !sentForms.has(key)) return [];
     const controls = controlsOf(form).filter((x) => isWhole || isEdited(x));
     return {
       key,
       action: isWhole ? form.getAttribute("action") : undefined,
-      wasSent: sentIntents.has(key),
+      wasSent: sentForms.has(key),
       hidden: readHiddenFields(form),
       controls: controls.map(({ name, type, value, checked }) => ({ name, type, value, checked })),
     };
@@ -98,10 +103,9 @@ function locateForm({ key, action }) {
 export function restoreForms(states, isSameStep) {
   for (const state of states) {
     const form = locateForm(state);
-    const captured = new Map(state.hidden);
-    if (state.wasSent) sentIntents.set(state.key, captured.get("intent"));
+    if (state.wasSent) sentForms.set(state.key, state.hidden);
     // A live page has moved on if the request has taken effect, so its input is used up.
-    if (state.wasSent && isLive && (!form || new Map(readHiddenFields(form)).get("seen") !== captured.get("seen"))) continue;
+    if (state.wasSent && isLive && !(form && isSameRevision(form, state.hidden))) continue;
     if (form && isPostForm(form)) writeHiddenFields(form, state.hidden.filter(([name]) => isSameStep || form.elements.namedItem(name)));
     const unplaced = [];
     for (const saved of state.controls) {
