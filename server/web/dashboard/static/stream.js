@@ -2,7 +2,7 @@
 
 // The master sends a heartbeat every 500 ms. After silenceTimeout the page reconnects, and only if
 // that fails within reconnectTimeout does the master count as lost.
-const silenceTimeout = 1500;
+const silenceTimeout = 1250;
 const reconnectTimeout = 1000;
 const connectTimeout = 3000;
 // A browser opens at most six HTTP/1.1 connections to one host, so only a visible page keeps its stream.
