@@ -64,22 +64,22 @@ func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	s.scanDuration = time.Since(start)
 	s.results.Finish()
 	s.disconnected = disconnectedSessions(workers)
-	s.fingerprint = s.computeFingerprint(workers)
+	s.fingerprint = computeFingerprint(&s.cluster, workers, s.results.Findings)
 	return s
 }
 
-func (s *healthSnapshot) computeFingerprint(workers []*taskraftv1.Worker) uint64 {
+func computeFingerprint(c *healthcheck.Cluster, workers []*taskraftv1.Worker, findings []healthcheck.Finding) uint64 {
 	sum := fnv.New64a()
-	for _, m := range s.cluster.Masters {
+	for _, m := range c.Masters {
 		fmt.Fprintln(sum, m.Name, m.Error, m.Status.GetRole(), m.Status.GetVersion(), m.Status.GetAlarms(), m.Status.GetStartTime().GetSeconds(), m.Lag > maxUpToDateLag)
 	}
-	for _, m := range s.cluster.Members {
+	for _, m := range c.Members {
 		fmt.Fprintln(sum, m.GetName(), m.GetReachable())
 	}
 	for _, w := range workers {
 		fmt.Fprintln(sum, w.GetWorkerId(), w.GetState(), w.GetPushError())
 	}
-	for _, f := range s.results.Findings {
+	for _, f := range findings {
 		fmt.Fprintln(sum, f.Check, f.Who, f.Queue)
 	}
 	return sum.Sum64()
