@@ -47,7 +47,9 @@ type Forecast struct {
 	// reached has the tasks on which the operation has an effect, and spreading those of them whose
 	// related tasks have yet to be examined.
 	reached   index.IDSet
-	spreading []uint64
+	spreading index.IDSet
+	// retried has those of the reached tasks that a retry itself starts again, instead of their workflows.
+	retried index.IDSet
 	// candidates lists the related tasks that have yet to be examined.
 	candidates []candidate
 	// bystanders lists the tasks that only notice the effect on another task. They are examined last,
@@ -77,9 +79,10 @@ func (m *Machine) ContinueForecast(f *Forecast, limit int, report func(Effect)) 
 			next, f.IDs = candidate{f.IDs[0], Matched}, f.IDs[1:]
 		case len(f.candidates) > 0:
 			next, f.candidates = f.candidates[0], f.candidates[1:]
-		case len(f.spreading) > 0:
-			m.findRelatedTasks(f, f.spreading[0])
-			f.spreading = f.spreading[1:]
+		case f.spreading.Len() > 0:
+			id, _ := f.spreading.First() // in the order of continueDependentRetries
+			f.spreading.Remove(id)
+			m.findRelatedTasks(f, id)
 			continue
 		case len(f.bystanders) > 0:
 			next, f.bystanders = f.bystanders[0], f.bystanders[1:]
@@ -124,7 +127,7 @@ func (m *Machine) findRelatedTasks(f *Forecast, id uint64) {
 			add(w.Task, Child)
 		}
 		f.Redo = Redo{} // it applies only to the selected task
-		if f.Operation.GetDependents() {
+		if f.Operation.GetDependents() && f.retried.Has(id) {
 			for dependent := range m.dependencies.cancelledDependentsByParent[id].From(0) {
 				add(dependent, Dependent)
 			}
@@ -147,5 +150,5 @@ func (m *Machine) findRelatedTasks(f *Forecast, id uint64) {
 // spread records that the operation has an effect on t, which may spread to related tasks.
 func (f *Forecast) spread(t *Task) {
 	f.reached.Add(t.ID)
-	f.spreading = append(f.spreading, t.ID)
+	f.spreading.Add(t.ID)
 }

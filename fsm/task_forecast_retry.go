@@ -13,19 +13,19 @@ func (m *Machine) forecastRetry(f *Forecast, t *Task, relation Relation) Outcome
 	var o Outcome
 	switch {
 	case t.State != Dead && t.State != Cancelled:
-		o = NotTerminal
-	case relation == Child: // its workflow retries it, and waits for capacity if necessary
-		o = Accepted
+		return NotTerminal
+	case relation == Child, relation == Matched && !f.ByID && f.resumesWithCaller(m, t):
+		f.spread(t) // its workflow retries it, and waits for capacity if necessary
+		return Accepted
 	case relation == Dependent:
-		o = f.entries.planRetry(m, t, retryOptions{}, &f.reached)
+		o = f.entries.planRetry(m, t, retryOptions{}, &f.retried)
 	case f.ByID:
-		o = f.entries.planRetry(m, t, retryOptions{change: f.Operation.GetChange(), redo: f.Redo, requesterToken: f.Token}, &f.reached)
-	case f.resumesWithCaller(m, t):
-		o = Accepted
+		o = f.entries.planRetry(m, t, retryOptions{change: f.Operation.GetChange(), redo: f.Redo, requesterToken: f.Token}, &f.retried)
 	default:
-		o = f.entries.planBulkRetry(m, t, retryOptions{change: f.Operation.GetChange(), requesterToken: f.Token}, &f.reached)
+		o = f.entries.planBulkRetry(m, t, retryOptions{change: f.Operation.GetChange(), requesterToken: f.Token}, &f.retried)
 	}
 	if o == Accepted {
+		f.retried.Add(t.ID)
 		f.spread(t)
 	}
 	return o
@@ -39,8 +39,8 @@ func (f *Forecast) resumesWithCaller(m *Machine, t *Task) bool {
 	}
 	for t.IsChild() {
 		t = m.taskMetadata(t.Extras.Follows)
-		if t.Unfinished() || f.reached.Has(t.ID) {
-			return t.Attempts == 0 || f.reached.Has(t.ID)
+		if t.Unfinished() || f.retried.Has(t.ID) {
+			return t.Attempts == 0 || f.retried.Has(t.ID)
 		}
 	}
 	return false
