@@ -116,7 +116,7 @@ func (m *Machine) confirmStop(q *queueState, old *Task, isCutOff bool) {
 // repeatChildForSaga requeues a child task that was cut off while its saga was stopping it. t is a
 // modifiable copy of the stored task old, and has no attempt.
 func (m *Machine) repeatChildForSaga(q *queueState, old, t *Task, cause Cause) {
-	q.editOptions(t, func(o *Options) { o.AfterKill = 0 })
+	q.editOptions(t, func(o *Options) { o.AfterKill, o.Spared = 0, true })
 	t.Failures = min(t.Failures, t.MaxAttempts-1) // the last attempt may have timed out before the saga stopped it
 	m.requeue(q, old, t, cause)
 }

@@ -13,12 +13,12 @@ import (
 //
 //   - A saga's compensating run first repeats the steps that may have been running. If they keep failing,
 //     the task becomes Dead.
-//   - A child task that is no workflow runs to its end before its saga compensates, unless it has lost
-//     a race. If it keeps failing, it becomes Dead.
+//   - A child task without a saga of its own runs to its end or its next wait before its parent's saga
+//     compensates, unless it has lost a race. If it keeps failing, it becomes Dead.
 //
 // The mark outlasts failed attempts, because an error says nothing about an earlier call. A suspension
-// removes it, since no step is then in progress. So does an operator who kills the compensating task,
-// or cancels it again when it is Dead.
+// or a restart removes it, since no step is then in progress. So does an operator who kills the
+// compensating task, or cancels it again when it is Dead.
 
 // markCutOff is called before the attempt of t ends at an unknown point. t must be a copy of the stored
 // task.
@@ -65,7 +65,7 @@ func (m *Machine) mayReportUnfinishedWork(t *Task) bool {
 	return t.Saga == NoSaga && t.StopCause == CauseCancelled && t.Reason == ReasonCaller
 }
 
-// mustRepeatForSaga reports whether t is a child task that runs to its end before its saga compensates.
+// mustRepeatForSaga reports whether t is a child task that runs again before its saga compensates.
 func mustRepeatForSaga(t *Task) bool {
 	return t.CutOff && isPlainChild(t)
 }

@@ -32,6 +32,10 @@ func (w workflowTest) play(id uint64, events string) {
 		case "backoff":
 			backoff := &fsmpb.Park{Kind: uint32(StepBackoff), Name: "ship", Patience: Second}
 			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{backoff}}}))
+		case "step":
+			w.do(&fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: "w01", Boot: "a", Items: []*fsmpb.StepDone{{Task: id, Fence: t.Fence, Name: "pack"}}}}})
+		case "restart":
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Restart: new(fsmpb.Restart)}))
 		case "cancel":
 			w.do(cancelCmd("", id))
 		case "cancel-parent":
@@ -127,6 +131,12 @@ func TestASagaWaitsForAChildThatRunsOrWasCutOff(t *testing.T) {
 		"kill-parent fail cancel-parent":  Ready,
 		"crash give-up":                   Running,
 		"give-up crash":                   Ready,
+
+		"step cancel-parent":                   Running,
+		"step give-up":                         Running,
+		"step crash cancel-parent":             Ready,
+		"step cancel-parent crash":             Ready,
+		"step kill-parent crash cancel-parent": Ready,
 	} {
 		t.Run(events, func(t *testing.T) {
 			w, parent, child := newSagaWithChild(t, events)
@@ -155,6 +165,14 @@ func TestASagaCancelsAChildThatHasLeftItsWorkerOrLostARace(t *testing.T) {
 		"lose-race crash":            ErrorCutOff,
 		"cancel cancel-parent crash": ErrorCutOff,
 		"crash cancel-parent cancel": ErrorCutOff,
+
+		"step cancel-parent wait": "CANCELLED: caller",
+		"step lose-race crash":    ErrorCutOff,
+		// A repeat ends at the child's first wait, for which the saga might wait forever.
+		"crash cancel-parent start wait":             "CANCELLED: caller",
+		"crash cancel-parent start restart":          "CANCELLED: caller",
+		"kill-parent crash cancel-parent start wait": "CANCELLED: caller",
+		"kill-parent cancel-parent crash start wait": "CANCELLED: caller",
 	} {
 		t.Run(events, func(t *testing.T) {
 			w, parent, child := newSagaWithChild(t, events)

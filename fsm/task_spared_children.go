@@ -9,28 +9,26 @@ import (
 // A handler that is interrupted cannot tell whether its last request has had its effect. So a saga that is
 // about to compensate treats a running child task like a step: the child finishes its attempt, and the saga
 // keeps waiting for it. Options.Spared marks such a child. If its attempt ends without an outcome, the child
-// is cancelled, so that its retries do not delay the compensations. Only a child that was cut off gets more
-// attempts (see task_cut_off.go).
+// is cancelled, so that neither its retries nor its waits delay the compensations. Only a child that was cut
+// off gets more attempts (see task_cut_off.go).
 
-// isPlainChild reports whether t is a child task that cannot clean up after itself.
+// isPlainChild reports whether t is a child task that cannot clean up after itself, because it has neither an
+// open saga nor a cancel signal.
 func isPlainChild(t *Task) bool {
-	return t.IsChild() && !t.IsWorkflow() && t.Extras.CancelSignal == ""
+	return t.IsChild() && t.Saga == NoSaga && t.Extras.CancelSignal == ""
 }
 
 // spareChild is called for an unfinished child task that its saga gives up in order to compensate. It
 // reports whether the child continues for now.
 func (m *Machine) spareChild(child *Task) bool {
-	if !child.IsHeldBySession() {
-		return mustRepeatForSaga(child)
+	continues := mustRepeatForSaga(child) || (child.IsHeldBySession() && (child.Spared || isPlainChild(child)))
+	if continues && !child.Spared {
+		old, _ := m.tasks.Get(child.ID)
+		q, t := m.queueStates[old.Queue], *old
+		q.editOptions(&t, func(o *Options) { o.Spared = true })
+		m.put(q, old, &t)
 	}
-	if child.Spared || !isPlainChild(child) {
-		return child.Spared
-	}
-	old, _ := m.tasks.Get(child.ID)
-	q, t := m.queueStates[old.Queue], *old
-	q.editOptions(&t, func(o *Options) { o.Spared = true })
-	m.put(q, old, &t)
-	return true
+	return continues
 }
 
 // mayChildContinue reports whether an unfinished child task continues, for which its workflow caller has the

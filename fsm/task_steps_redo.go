@@ -269,6 +269,7 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	if t.Saga != NoSaga {
 		q.setSagaState(&t, NoSaga)
 	}
+	q.clearCutOff(&t)
 	q.updateRequiredWorkerFeatures(&t)
 	m.requeueAfter(q, old, &t, 0, CauseParked) // requeue at the back, so that a restart loop cannot starve other tasks
 }

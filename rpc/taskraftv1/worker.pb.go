@@ -1419,8 +1419,8 @@ type Park struct {
 	// another call under this name.
 	InputDigest uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
 	// For a call in Suspend.cancel: its saga is about to compensate, and needs to know whether the child task has had its
-	// effect. A running child then finishes its attempt, unless it is a workflow or has a cancel signal. Its wait stays
-	// open until it has an outcome. Leave this unset for the loser of a race. Ignored below feature level 8.
+	// effect. A running child then finishes its attempt, unless it has an open saga or a cancel signal. Its wait
+	// stays open until it has an outcome. Leave this unset for the loser of a race. Ignored below feature level 8.
 	LetFinish     bool `protobuf:"varint,11,opt,name=let_finish,json=letFinish,proto3" json:"let_finish,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -273,7 +273,7 @@ func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	m.endAttempt(t, "parked", "fail", i.GetDigest())
 	t.steps = renumberSignals(steps)
 	t.waits = nil
-	t.Saga = ""
+	t.Saga, t.CutOff = "", false
 	t.Result = nil
 	t.ResultBlob = ""
 	t.Error = ""

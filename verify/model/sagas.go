@@ -131,9 +131,9 @@ func (m *Machine) noteCutOff(t *Task) {
 	}
 }
 
-// isCutOffChild reports whether t is a plain child whose work its parent's saga has to learn of.
+// isCutOffChild reports whether t is a child without a saga, whose work its parent's saga has to learn of.
 func (t *Task) isCutOffChild() bool {
-	return t.CutOff && t.isChild && t.cancelSignal == "" && !t.isWorkflow()
+	return t.CutOff && t.isChild && t.cancelSignal == "" && t.Saga == ""
 }
 
 // runAgainForSaga ends the attempt of a STOPPING child, and lets the child run once more.
@@ -142,7 +142,7 @@ func (m *Machine) runAgainForSaga(t *Task, cause string) {
 	m.endAttempt(t, cause, "", 0)
 	t.clearAttempt()
 	t.State, t.Reason = Ready, ""
-	t.AfterKill = ""
+	t.AfterKill, t.Spared = "", true
 	if t.Failures == t.MaxAttempts {
 		t.Failures--
 	}
@@ -167,7 +167,11 @@ func (m *Machine) reviveCutOffChild(t *Task) bool {
 		return false
 	}
 	outcome, _ := m.retryByID(t.ID, &fsmpb.Retry{AtOnce: true})
-	return outcome == "ACCEPTED"
+	if outcome != "ACCEPTED" {
+		return false
+	}
+	t.Spared = true
+	return true
 }
 
 // awaitCompensation queues a task without an attempt for its compensating run. That run waits for the

@@ -6,7 +6,7 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // letFinish reports whether the active child t goes on although its saga has given it up.
 func (m *Machine) letFinish(t *Task) bool {
-	if t.isHeld() && t.isChild && t.cancelSignal == "" && !t.isWorkflow() {
+	if t.isCutOffChild() || (t.isHeld() && t.isChild && t.cancelSignal == "" && t.Saga == "") {
 		m.touch(t)
 		t.Spared = true
 	}

@@ -67,6 +67,7 @@ func (run *cascadeRun) disturbSaga() {
 	for t := range m.TasksBefore(0) {
 		if parent := run.parentOf(t); parent != nil {
 			env.coverIf("child repeated for a cancelled saga", t.State == fsm.Running && t.CutOff && parent.IsCompensating())
+			env.coverIf("child workflow spared", t.State == fsm.Running && t.Spared && t.IsWorkflow())
 			env.coverIf("child cancelled after its spared attempt", t.State == fsm.Cancelled && t.Spared)
 		}
 	}
@@ -91,6 +92,11 @@ func (run *cascadeRun) reportInSaga(t *fsm.Task) {
 		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Release{Release: release}})
 		return
 	case n < 3:
+	case n == 3 && t.IsChild():
+		nap := &fsmpb.Park{Kind: uint32(fsm.StepSleep), Name: strconv.FormatUint(t.Fence, 10), Patience: env.rng.Int64N(2) * second}
+		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{nap}}}
+	case n == 4 && t.IsChild():
+		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Restart: new(fsmpb.Restart)}
 	case t.IsChild() || t.MustCompensate():
 		parent := run.parentOf(t)
 		isGivenUp := parent != nil && parent.Steps().FindCall(t.ID) == nil
