@@ -14,7 +14,7 @@ import (
 // become records too.
 var recordRoots = []protoreflect.Name{
 	"Task", "Batch", "Sweep", "DeadGroup", "Queue", "Schedule", "Event", "Worker", "Member", "GetStatusResponse",
-	"ListKindsResponse",
+	"ListKindsResponse", "PreviewTasksResponse",
 }
 
 // unlistedEnumValues are enum values that were added after their record type was released. The

@@ -14,7 +14,7 @@ import (
 // records too.
 var pythonRecordRoots = []protoreflect.Name{
 	"Task", "Sweep", "Batch", "DeadGroup", "Queue", "Schedule", "Event", "Worker", "GetStatusResponse", "Member",
-	"GetStateDigestResponse", "GetStateHashResponse", "Input", "ListKindsResponse",
+	"GetStateDigestResponse", "GetStateHashResponse", "Input", "ListKindsResponse", "PreviewTasksResponse",
 }
 
 // pythonRecordNames renames the messages whose names the SDK uses for something else.
@@ -22,7 +22,7 @@ var pythonRecordNames = map[protoreflect.Name]string{
 	"Task": "TaskRecord", "Attempt": "AttemptRecord", "Step": "StepRecord", "Input": "InputRecord", "Batch": "BatchRecord",
 	"Queue": "QueueRecord", "Schedule": "ScheduleRecord", "Worker": "WorkerRecord", "Sweep": "SweepRecord",
 	"GetStatusResponse": "MasterStatus", "GetStateDigestResponse": "StateDigest", "GetStateHashResponse": "StateHash",
-	"ListKindsResponse": "KindReport",
+	"ListKindsResponse": "KindReport", "PreviewTasksResponse": "Preview",
 }
 
 // pythonAlwaysSet are the message fields that read as an empty record instead of None.

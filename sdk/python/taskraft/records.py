@@ -50,6 +50,10 @@ WorkerState = Literal[
     "WORKER_STATE_UNSPECIFIED", "WORKER_ONLINE", "WORKER_AWAY", "WORKER_DRAINING", "WORKER_DRAINED",
     "WORKER_GONE",
 ]
+TaskRelation = Literal[
+    "TASK_RELATION_UNSPECIFIED", "RELATION_SELECTED", "RELATION_DEPENDENT", "RELATION_CHILD",
+    "RELATION_CALLER", "RELATION_RELEASED", "RELATION_CALLBACK",
+]
 
 
 class Backoff(Record):
@@ -1221,6 +1225,54 @@ class KindReport(Record):
     incomplete: Field[bool] = Field(bool, False)
     """Attempts may be missing. So many queues and kinds are active that some share one row,
     which only a request for all queues by a caller who may watch all of them returns."""
+    position: Field[Position | None] = optional(Position)
+
+
+class AffectedTasks(Record):
+    """The API's message AffectedTasks."""
+
+    queue: Field[str] = Field(str, "")
+    """Empty, like state, for tasks that the caller may not see."""
+    state: Field[TaskState] = Field(unchanged, "TASK_STATE_UNSPECIFIED")
+    """Unset for callbacks."""
+    relation: Field[TaskRelation] = Field(unchanged, "TASK_RELATION_UNSPECIFIED")
+    count: Field[int] = Field(int, 0)
+
+
+class SkippedTasks(Record):
+    """The API's message SkippedTasks."""
+
+    reason: Field[str] = Field(str, "")
+    """Text for people, such as `its queue is full`."""
+    count: Field[int] = Field(int, 0)
+    can_force: Field[bool] = Field(bool, False)
+    """A retry by id with at_once overrides the reason."""
+
+
+class Preview(Record):
+    """The API's message PreviewTasksResponse."""
+
+    count: Field[int] = Field(int, 0)
+    """The selected tasks that the action would change."""
+    affected: Field[list[AffectedTasks]] = repeated(AffectedTasks)
+    """Those tasks and the related ones, largest group first; at most 1,000 groups."""
+    skipped: Field[list[SkippedTasks]] = repeated(SkippedTasks)
+    """The selected tasks that the action would leave out, by reason."""
+    tasks: Field[list[TaskRecord]] = repeated(TaskRecord)
+    """The newest 20 of the counted tasks, or all of them for ids. Without payloads and results."""
+    scheduled_for: Field[ScheduledCounts | None] = optional(ScheduledCounts)
+    """The SCHEDULED tasks among the counted ones, by reason."""
+    filter: Field[str] = Field(str, "")
+    """For a filter with a count above 0: the filter that makes the bulk call apply only to the
+    counted tasks, however late it is made. Above 2,000,000 tasks or 100,000 ranges of ids, it
+    fixes only the first and the last id. It is empty below feature level 8."""
+    reversible: Field[bool] = Field(bool, False)
+    """Retrying the counted tasks would restore everything that this cancellation changes."""
+    undo_filter: Field[str] = Field(str, "")
+    """With reversible and filter: the filter of that retry."""
+    last_finish_time: Field[datetime | None] = optional(read_time)
+    """For a retry: when the last of the counted tasks finished."""
+    warnings: Field[list[str]] = repeated(str)
     position: Field[Position | None] = optional(Position)
 
 

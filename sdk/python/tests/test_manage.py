@@ -199,7 +199,10 @@ def test_updates_and_retries_with_changes(client):
 
     tasks = client.submit_many_sync([taskraft.call("idle", n, queue="from") for n in range(3)])
     assert client.update_all_sync(queue="from", to_queue="to", dry_run=True).matched == 3
-    assert client.wait_sweep_sync(client.update_all_sync(queue="from", to_queue="to").id).changed == 3
+    preview = client.preview_sync("update", queue="from", to_queue="to")
+    assert (preview.count, [(group.queue, group.count) for group in preview.affected]) == (3, [("from", 3)])
+    client.submit_sync(taskraft.call("idle", 3, queue="from"))
+    assert client.wait_sweep_sync(client.update_all_sync(preview.filter, to_queue="to").id).changed == 3
     tasks[0].kill_sync()
     assert client.wait_sweep_sync(client.retry_all_sync(queue="to", priority=9).id).changed == 1
     assert (tasks[0].record_sync().spec.priority, client.queue_sync("to").ready) == (9, 3)

@@ -86,7 +86,10 @@ test("waiting tasks are updated, and dead ones retried with changes", async () =
   const one = await client.submit(call("idle", 1, { queue: "from", delay: "1h" }));
   assert.equal((await one.update({ delay: 0, timeout: "1m" })).state, "READY");
   await assert.rejects(one.update({ prio: 1 } as never), /prio/);
-  assert.equal((await client.tasks.update("queue=from", { queue: "to" })).count, 1);
+  const preview = await client.tasks.preview("update", "queue=from", { changes: { queue: "to" } });
+  assert.deepEqual(preview.affected, [{ queue: "from", state: "READY", relation: "RELATION_SELECTED", count: 1 }]);
+  await client.submit(call("idle", 1, { queue: "from" }));
+  assert.equal((await client.tasks.update(preview.filter, { queue: "to" })).count, 1);
   await one.kill();
   await assert.rejects(one.retry({ payload: call("other", 2) }), /has the kind "idle"/);
   const again = await one.retry({ payload: call("idle", 2), changes: { priority: 3 } });

@@ -6,7 +6,7 @@ import datetime
 import functools
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack, overload
 
 from .. import blobs, timeouts
 from ..batch import Batch
@@ -22,7 +22,7 @@ from ..output import OutputLine, read_line
 from ..options import check_definition
 from ..pages import listed, query
 from ..recipient import Recipient, signal_body
-from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
+from ..records import BatchRecord, DeadGroup, Preview, SweepRecord, TaskRecord
 from ..submitted import Submitted
 from ..twins import blocking, blocking_iterator
 from ..waiting import pause
@@ -304,6 +304,25 @@ class TaskCalls(Calls):
         expression, body = _bulk_request(filter, fields, dry_run)
         return await self._start_sweep("/v1/tasks:retry", expression, {**body, "dependents": dependents}, timeout)
 
+    async def preview(
+        self,
+        action: Literal["cancel", "kill", "retry", "update"],
+        filter: str = _OMITTED,
+        *,
+        dependents: bool = True,
+        timeout: Duration | None = None,
+        **fields: Unpack[FilterAndChanges],
+    ) -> Preview:
+        """Returns what cancel_all, kill_all, retry_all or update_all would do now, also to related tasks, and changes nothing.
+
+        To act only on the counted tasks, pass the record's `filter` to that method.
+        """
+        if action not in ("cancel", "kill", "retry", "update"):
+            raise ValueError(f"action: got {action!r}, want cancel, kill, retry or update")
+        expression, bulk = _bulk_request(filter, fields, False)
+        body = {"action": f"ACTION_{action.upper()}", "filter": expression, "changes": bulk["changes"], "dependents": dependents}
+        return Preview(await self.masters.write("POST", "/v1/tasks:preview", body, timeout=timeout))
+
     async def _start_sweep(self, path: str, expression: str, body: dict[str, Any], timeout: Duration | None) -> SweepRecord:
         return sweep_of(await self.masters.write("POST", path, {**body, "filter": expression}, timeout=timeout))
 
@@ -391,6 +410,7 @@ class TaskCalls(Calls):
     kill_all_sync = blocking(kill_all)
     update_all_sync = blocking(update_all)
     retry_all_sync = blocking(retry_all)
+    preview_sync = blocking(preview)
     sweep_sync = blocking(sweep)
     wait_sweep_sync = blocking(wait_sweep)
     dead_sync = blocking_iterator(dead)

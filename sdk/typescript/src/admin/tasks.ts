@@ -1,8 +1,8 @@
 /** Searching, updating, retrying and cancelling tasks in bulk. */
 
-import { boolean, text } from "../core/checks.js";
+import { boolean, oneOf, requireOptions, text } from "../core/checks.js";
 import { toRecord } from "../core/convert.js";
-import type { SweepRecord } from "../core/records.js";
+import type { PreviewTasksRecord, SweepRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { type Changes, changesRule, toChanges } from "../tasks/changes.js";
 import { type TaskInfo, toInfo } from "../tasks/info.js";
@@ -91,6 +91,22 @@ export class Tasks {
     const changes = options.changes && toChanges("tasks.retry()", options.changes);
     const body = { filter: filterOf(filter), changes, dependents: options.dependents ?? true, validateOnly: options.dryRun };
     return begun(await this.#masters.change("POST", "/v1/tasks:retry", body, request));
+  }
+
+  /**
+   * Returns what `cancel`, `kill`, `retry` or `update` would do now, also to related tasks, and changes nothing. To act only on the
+   * counted tasks, pass the record's `filter` to that method.
+   */
+  async preview(
+    action: "cancel" | "kill" | "retry" | "update",
+    filter: string,
+    options: RequestOptions & { changes?: Changes; dependents?: boolean } = {},
+  ): Promise<PreviewTasksRecord> {
+    requireOptions("tasks.preview()", { action }, { action: oneOf("cancel", "kill", "retry", "update") });
+    const request = checked("tasks.preview()", options, { changes: changesRule, dependents: boolean });
+    const changes = options.changes && toChanges("tasks.preview()", options.changes);
+    const body = { action: `ACTION_${action.toUpperCase()}`, filter: filterOf(filter), changes, dependents: options.dependents ?? true };
+    return toRecord("PreviewTasks", await this.#masters.change("POST", "/v1/tasks:preview", body, request));
   }
 
   /** Returns the progress of a bulk cancellation, update or retry. */

@@ -1323,6 +1323,51 @@ export interface PercentilesRecord {
   max: number | undefined;
 }
 
+export interface PreviewTasksRecord {
+  /** The selected tasks that the action would change. */
+  count: number;
+  /** Those tasks and the related ones, largest group first; at most 1,000 groups. */
+  affected: Array<AffectedTasksRecord>;
+  /** The selected tasks that the action would leave out, by reason. */
+  skipped: Array<SkippedTasksRecord>;
+  /** The newest 20 of the counted tasks, or all of them for ids. Without payloads and results. */
+  tasks: Array<TaskRecord>;
+  /** The SCHEDULED tasks among the counted ones, by reason. */
+  scheduledFor: ScheduledCountsRecord | undefined;
+  /**
+   * For a filter with a count above 0: the filter that makes the bulk call apply only to the counted tasks,
+   * however late it is made. Above 2,000,000 tasks or 100,000 ranges of ids, it fixes only the first and the last
+   * id. It is empty below feature level 8.
+   */
+  filter: string;
+  /** Retrying the counted tasks would restore everything that this cancellation changes. */
+  reversible: boolean;
+  /** With reversible and filter: the filter of that retry. */
+  undoFilter: string;
+  /** For a retry: when the last of the counted tasks finished. */
+  lastFinishTime: Date | undefined;
+  warnings: Array<string>;
+  position: PositionRecord | undefined;
+}
+
+/** AffectedTasks counts the tasks of one queue and state that an action reaches in the same way. */
+export interface AffectedTasksRecord {
+  /** Empty, like state, for tasks that the caller may not see. */
+  queue: string;
+  /** Unset for callbacks. */
+  state: "SCHEDULED" | "READY" | "RUNNING" | "STOPPING" | "SUCCEEDED" | "DEAD" | "CANCELLED" | undefined;
+  relation: "RELATION_SELECTED" | "RELATION_DEPENDENT" | "RELATION_CHILD" | "RELATION_CALLER" | "RELATION_RELEASED" | "RELATION_CALLBACK" | undefined;
+  count: number;
+}
+
+export interface SkippedTasksRecord {
+  /** Text for people, such as "its queue is full". */
+  reason: string;
+  count: number;
+  /** A retry by id with at_once overrides the reason. */
+  canForce: boolean;
+}
+
 /** @internal The fields of each record in the API's JSON, with their types. convert.ts explains the notation. */
 export const FIELDS: Record<string, Record<string, string>> = {
   Task: {
@@ -1927,5 +1972,29 @@ export const FIELDS: Record<string, Record<string, string>> = {
     p95: "duration?",
     p99: "duration?",
     max: "duration?",
+  },
+  PreviewTasks: {
+    count: "number",
+    affected: "AffectedTasks[]",
+    skipped: "SkippedTasks[]",
+    tasks: "Task[]",
+    scheduled_for: "ScheduledCounts?",
+    filter: "string",
+    reversible: "boolean",
+    undo_filter: "string",
+    last_finish_time: "timestamp?",
+    warnings: "string[]",
+    position: "Position?",
+  },
+  AffectedTasks: {
+    queue: "string",
+    state: "string?",
+    relation: "string?",
+    count: "number",
+  },
+  SkippedTasks: {
+    reason: "string",
+    count: "number",
+    can_force: "boolean",
   },
 };
