@@ -184,7 +184,7 @@ func checkActions(t *testing.T, b *browser, url string) {
 	b.open(url + "/ui/dead")
 	b.waitForText("main", "3 tasks")
 	b.clickButton("Retry all 3 of this group")
-	b.waitForText("main", "Retry 3 tasks in this group?")
+	b.waitForText("main", "Retry 3 tasks?")
 	b.checkAccessibility("the question")
 	b.clickButton("Retry all")
 	b.waitForText("#says", "retried")

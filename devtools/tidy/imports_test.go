@@ -89,7 +89,7 @@ var layers = []layer{
 	{dir: "server/web/debug", local: []string{"rpc/reason", "server/web/problem"}, external: []string{}, reason: "it describes the process, and never a task"},
 	{dir: "server/web/metrics", local: []string{"cluster", "cluster/leader", "fsm"}, reason: "it reads counters of the node and of the table"},
 	{
-		dir: "server/web/dashboard", local: []string{"internal/codec/blobref", "internal/command/cmdpayload", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/errortally", "internal/explain/healthcheck", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/kindtext", "internal/explain/scheduled", "internal/explain/stuck", "internal/explain/timeline", "internal/explain/timeouts", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "server/sso", "server/web/timeseries", "server/web/problem"},
+		dir: "server/web/dashboard", local: []string{"internal/codec/blobref", "internal/command/cmdpayload", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/errortally", "internal/explain/effects", "internal/explain/healthcheck", "internal/calls/callpool", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/kindtext", "internal/explain/scheduled", "internal/explain/stuck", "internal/explain/timeline", "internal/explain/timeouts", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "server/sso", "server/web/timeseries", "server/web/problem"},
 		reason: "pages read this master's table, and act through the API",
 	},
 	{dir: "server/web/dashboard/chart", local: []string{}, external: []string{}, reason: "a picture knows only its values"},
@@ -161,6 +161,7 @@ var layers = []layer{
 	{dir: "internal/clock/aligned", local: []string{}, external: []string{}, reason: "it tells a time"},
 	{dir: "internal/explain/errortally", local: []string{}, external: []string{}, reason: "it counts the errors that it is given, for pages and terminals"},
 	{dir: "internal/explain/kindtext", local: []string{"internal/input/quantity", "rpc/taskraftv1"}, external: []string{}, reason: "it only describes values of the API, for pages and terminals"},
+	{dir: "internal/explain/effects", local: []string{"internal/explain/scheduled", "rpc/taskraftv1"}, external: []string{}, reason: "it only describes a preview of the API, for pages and terminals"},
 	{dir: "internal/explain/scheduled", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "it only names values of the API, for pages and terminals"},
 	{dir: "internal/explain/stuck", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "it only describes a worker's record, for pages and terminals"},
 	{dir: "internal/explain/timeouts", local: []string{"internal/input/quantity", "internal/input/tasklimit", "rpc/taskraftv1"}, external: []string{}, reason: "it advises on a task's record, for pages and terminals"},
