@@ -18,8 +18,10 @@ import (
 
 const (
 	outcomeTTL = 10 * time.Minute
-	// maxUndoBytes keeps the URL within the limits of reverse proxies. A larger undo is not offered.
-	maxUndoBytes = 2048
+	// maxUndoBytes keeps the URL within the limits of reverse proxies. A larger undo is not offered. The limit
+	// suffices for a page of selected tasks, or for a filter of maxUndoFilterBytes.
+	maxUndoBytes       = 3072
+	maxUndoFilterBytes = 1024
 )
 
 // outcome is the message after a form has taken effect.

@@ -42,7 +42,7 @@ func (p *taskPreview) summary() shownPreview {
 	if p.LastFinishTime != nil {
 		s.LastFinish = p.LastFinishTime.AsTime().UnixNano()
 	}
-	if len(p.UndoFilter) <= maxUndoBytes {
+	if len(p.UndoFilter) <= maxUndoFilterBytes {
 		s.UndoFilter = p.UndoFilter
 	}
 	return s

@@ -21,6 +21,14 @@
 // written for the developers of applications. Raft terms, log indexes, fencing tokens and the like
 // appear only on the Cluster page, or in a collapsed element <details class="internals">.
 //
+// # Actions
+//
+// Every form changes the cluster through Handler.perform. The form's request id makes it take effect once
+// (action_intent.go). Its revision of the target (action_revision.go) or its preview (action_preview.go)
+// binds it to what its page has shown. The result and its undo travel in the URL of the next page
+// (action_outcome.go). To add a button, add a row to action_table.go, and a case to the test that walks that
+// table.
+//
 // # Access control
 //
 // If the cluster requires tokens, users log in with a code (auth_login.go) or by single sign-on
@@ -33,8 +41,7 @@
 //
 // dashboard.go has the Handler and its routes, scope.go reads the state for a viewer, and api.go
 // calls the HTTP API. The name of every other file starts with its subject:
-//   - action: buttons that change something. A confirmation page previews the change, and many
-//     actions can be undone.
+//   - action: buttons that change something, with their confirmations, results and undos.
 //   - auth: logins, single sign-on, the viewer's permissions, and the pages of tokens.
 //   - batch, broadcast: their lists and pages.
 //   - chart: chart_sampler.go samples the state every five seconds, and package timeseries stores
