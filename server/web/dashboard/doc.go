@@ -4,10 +4,12 @@
 // The server renders the pages (pages/*.html, html/template). They are readable without JavaScript,
 // and actions are plain forms. A few ES modules (static/*.js) keep an open page up to date. live.js
 // listens to server-sent events, whose ids are log positions (INDEX.SUB), and fetches the page
-// again when the state has changed. If the master fails, live.js continues on another master at the
-// same index. morph.js patches the differences into the page, charts.js shows the values under the
-// pointer, times.js converts times to the viewer's zone, and texts.js searches and copies long
-// texts.
+// again when the state has changed. stream.js watches the master's heartbeats, and status.js shows the
+// state of that contact. If the master fails, failover.js continues on another master at the same
+// index. morph.js patches the differences into the page, forms.js keeps input with its form's hidden
+// fields, and submit.js follows a form from the press of its button to the next page. charts.js shows
+// the values under the pointer, times.js converts times to the viewer's zone, and texts.js searches and
+// copies long texts.
 //
 // A page loads no script, font or image from another origin. A Content-Security-Policy with Trusted
 // Types enforces that.

@@ -8,6 +8,7 @@ const others = document.body.dataset.others.split(" ").filter(Boolean);
 const probeTimeout = 1000;
 const moveTimeout = 10000; // how long another master may take to load the page
 const maxURLLength = 1 << 20; // the lowest limit of current browsers
+const maxTargetsLength = 2048; // servers reject a long query; longer targets travel only as hidden fields
 
 let tickets = {}; // each logs this browser in at one other master, once
 let proof; // shows another master that the input comes from a page of this user
@@ -33,8 +34,11 @@ function addressAt(other, { name, lastId, isPaused }, request) {
   const page = new URL(location.pathname + location.search, `${location.protocol}//${other}`);
   // A confirmation's form has narrowed the targets in the address to the tasks of its preview.
   const previewed = page.searchParams.has("target") ? document.querySelectorAll("form.confirm [name=target]") : [];
-  if (previewed.length) page.searchParams.delete("target");
-  for (const field of previewed) page.searchParams.append("target", field.value);
+  const targets = [...previewed].map((field) => field.value);
+  if (targets.length && targets.join("").length <= maxTargetsLength) {
+    page.searchParams.delete("target");
+    for (const target of targets) page.searchParams.append("target", target);
+  }
   page.searchParams.set("lost", name);
   page.searchParams.set("after", lastId);
   const to = tickets[other] ? new URL("/ui/login?" + new URLSearchParams({ to: page.pathname + page.search }), page) : page;

@@ -66,8 +66,6 @@ function prepareForms(root) {
     if (form && isSameRevision(form, fields)) writeHiddenFields(form, fields);
     else form?.querySelector("[name=intent]")?.setAttribute("value", new Map(fields).get("intent"));
   }
-  // After Back, a browser would restore a selection by its position, which is another task's by then.
-  for (const box of root.querySelectorAll("[type=checkbox][name=target]")) box.setAttribute("autocomplete", "off");
 }
 
 // captureForms returns the state of the forms that a new rendering of the page would not reproduce.

@@ -20,6 +20,7 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/stuck"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/worker/command"
 )
 
 // newWorkerList returns a table of workers. The extra columns come last, so that the other columns
@@ -224,7 +225,7 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"has", show.Clean(strings.Join(describeResources(w), ", ")),
 		"queues", workerQueues(w),
 		"kinds", ifInSession(w, joinOrAll(w.GetKinds())),
-		"programs", ifInSession(w, joinOrAll(w.GetPrograms())),
+		"programs", ifInSession(w, describePrograms(w)),
 		"app", w.GetApp(),
 		"schedules", strings.Join(app.SortedKeys(w.GetSchedules()), ", "),
 		"refused", show.Clean(strings.Join(w.GetRefused(), ", ")),
@@ -262,4 +263,12 @@ func withAgoSuffix(text string) string {
 		return ""
 	}
 	return text + " ago"
+}
+
+// describePrograms lists the programs that a worker runs. A worker without a handler for commands runs none.
+func describePrograms(w *taskraftv1.Worker) string {
+	if len(w.GetKinds()) > 0 && !slices.Contains(w.GetKinds(), command.Kind) {
+		return "none"
+	}
+	return joinOrAll(w.GetPrograms())
 }
