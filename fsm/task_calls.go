@@ -161,7 +161,7 @@ func (m *Machine) recordChildOutcomeAsStep(s *Steps, w *Wait, child *Task) {
 	case child == nil:
 		step.Error = Cancelled.String() + ": its record was removed"
 	case child.State != Succeeded:
-		step.Error = childError(child)
+		step.Error = m.childError(child)
 		if len(step.Error) > minChildErrorBytes && s.Size()+len(step.Error) > maxCopiedResultBytes {
 			step.Error, step.Omitted = Clip(step.Error, minChildErrorBytes), true
 		}
@@ -180,9 +180,12 @@ func (m *Machine) recordChildOutcomeAsStep(s *Steps, w *Wait, child *Task) {
 }
 
 // childError is the error that a caller gets for a child task that is Dead or Cancelled.
-func childError(child *Task) string {
+func (m *Machine) childError(child *Task) string {
 	if child.State == Cancelled && mustRepeatForSaga(child) {
 		return ErrorCutOff
+	}
+	if m.isHalfDone(child) {
+		return ErrorHalfDone
 	}
 	return Clip(child.State.String()+": "+cmp.Or(child.Error, child.Reason), MaxError)
 }
@@ -190,6 +193,10 @@ func childError(child *Task) string {
 // ErrorCutOff is the error that a saga gets for a child task that was cancelled, and may have had its
 // effect all the same.
 const ErrorCutOff = "CANCELLED: its work was cut off"
+
+// ErrorHalfDone is the error that a saga gets for a child workflow without a saga of its own that was
+// cancelled after it had recorded work.
+const ErrorHalfDone = "CANCELLED: its steps were not undone"
 
 // ErrorTooLarge is the error that a workflow gets for a child task whose result was too large to be
 // stored in the workflow's history.

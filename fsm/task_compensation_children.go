@@ -65,7 +65,11 @@ func (m *Machine) hasCancelledCaller(t *Task) bool {
 // stopping. It lets t run again if an earlier kill or death has left work to undo, and reports whether it does.
 func (m *Machine) reviveStoppedChild(t *Task) bool {
 	if t.State == Cancelled && t.Reason == ReasonCaller && mustRepeatForSaga(t) {
-		return m.retryOne(t, retryOptions{ignoreDependencies: true}) == Accepted && m.spareChild(m.tasks.Head(t.ID))
+		isRetried := m.retryOne(t, retryOptions{ignoreDependencies: true}) == Accepted
+		if isRetried {
+			m.markSpared(t.ID)
+		}
+		return isRetried
 	}
 	return m.cancelStoppedSaga(t, ReasonCaller)
 }

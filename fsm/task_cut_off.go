@@ -57,12 +57,12 @@ func (m *Machine) hasOutlastedTimeout(t *Task) bool {
 
 // mayReportUnfinishedWork reports whether a worker's report on the Stopping task t may lack the outcome of
 // its work. A worker that shuts down interrupts even the steps of a saga. A child task can be interrupted
-// after its effect, if it loses a race or its workflow dies.
+// after its effect, if it loses a race, its workflow dies or it is cancelled by itself.
 func (m *Machine) mayReportUnfinishedWork(t *Task) bool {
 	if s := m.sessions.statesByID[t.Session]; s != nil && s.rec.Draining {
 		return true
 	}
-	return t.Saga == NoSaga && t.StopCause == CauseCancelled && t.Reason == ReasonCaller
+	return t.Saga == NoSaga && t.StopCause == CauseCancelled
 }
 
 // mustRepeatForSaga reports whether t is a child task that runs again before its saga compensates.

@@ -38,6 +38,10 @@ func (w workflowTest) play(id uint64, events string) {
 			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Restart: new(fsmpb.Restart)}))
 		case "cancel":
 			w.do(cancelCmd("", id))
+		case "saga":
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{sagaWait(), signalWait("review", 0)}}}))
+		case "cancel-all":
+			w.do(sweepCmd(&fsmpb.Sweep{What: new(fsmpb.TaskFilter)}))
 		case "cancel-parent":
 			w.do(cancelCmd("", t.Extras.Follows))
 		case "kill-parent":
@@ -132,6 +136,9 @@ func TestASagaWaitsForAChildThatRunsOrWasCutOff(t *testing.T) {
 		"crash give-up":                   Running,
 		"give-up crash":                   Ready,
 
+		"cancel-all":                           Running,
+		"crash cancel-all":                     Ready,
+		"give-up cancel-all":                   Running,
 		"step cancel-parent":                   Running,
 		"step give-up":                         Running,
 		"step crash cancel-parent":             Ready,
@@ -160,13 +167,18 @@ func TestASagaCancelsAChildThatHasLeftItsWorkerOrLostARace(t *testing.T) {
 		"cancel-parent fail":         "CANCELLED: declined",
 		"give-up fail":               "CANCELLED: declined",
 		"give-up wait":               "CANCELLED: caller",
-		"give-up cancel fail":        "CANCELLED: cancelled",
+		"give-up cancel fail":        ErrorCutOff,
 		"lose-race fail":             ErrorCutOff,
 		"lose-race crash":            ErrorCutOff,
 		"cancel cancel-parent crash": ErrorCutOff,
 		"crash cancel-parent cancel": ErrorCutOff,
 
-		"step cancel-parent wait": "CANCELLED: caller",
+		"step cancel-parent wait": ErrorHalfDone,
+		"step wait cancel-parent": ErrorHalfDone,
+		"step wait give-up":       ErrorHalfDone,
+		"step fail give-up":       ErrorHalfDone,
+		"step wait cancel-all":    ErrorHalfDone,
+		"wait cancel-all":         "CANCELLED: cancelled",
 		"step lose-race crash":    ErrorCutOff,
 		// A repeat ends at the child's first wait, for which the saga might wait forever.
 		"crash cancel-parent start wait":             "CANCELLED: caller",
@@ -224,4 +236,16 @@ func TestASagaThatIsStoppedWhileItWaitsForACancelledChildGetsItsSuccess(t *testi
 			}
 		})
 	}
+}
+
+func TestAFailedSagaWaitsForTheSagaOfItsChild(t *testing.T) {
+	w, parent, child := newSagaWithChild(t, "step saga give-up")
+	if got := w.task(child); !got.IsCompensating() || !w.task(parent).Steps().Parked {
+		t.Fatalf("the child compensates: %t; the parent is %v", got.IsCompensating(), w.task(parent).State)
+	}
+	w.play(child, "start")
+	w.wantState(parent, Scheduled)
+	w.do(completeCmd("w01", &fsmpb.Completion{Task: child, Fence: w.task(child).Fence}))
+	w.wantState(child, Cancelled)
+	w.wantState(parent, Ready)
 }

@@ -17,6 +17,7 @@ const (
 	Caller                    // the task is a workflow that sees its child task fail
 	Released                  // the task stops waiting for a parent that need not succeed
 	Callback                  // the task is submitted, because a task dies or a batch finishes
+	Awaited                   // the task is a child that goes on, and its saga compensates afterwards
 )
 
 // Effect is what an operation would do to one task.
@@ -72,6 +73,7 @@ type candidate struct {
 func (m *Machine) ContinueForecast(f *Forecast, limit int, report func(Effect)) (done bool) {
 	action := SweepAction(f.Operation.GetAction())
 	f.IsIrreversible = f.IsIrreversible || action != SweepCancel || f.Operation.GetKill() || !m.atLevel(feature.KeptTimes)
+	readHead := m.tasks.HeadsReader()
 	for ; limit > 0; limit-- {
 		var next candidate
 		switch {
@@ -89,7 +91,14 @@ func (m *Machine) ContinueForecast(f *Forecast, limit int, report func(Effect)) 
 		default:
 			return true
 		}
-		if t := m.taskMetadata(next.id); t != nil && !f.reached.Has(t.ID) {
+		if f.reached.Has(next.id) {
+			continue
+		}
+		t := readHead(next.id)
+		if t == nil {
+			t = m.previewDeferredTask(next.id)
+		}
+		if t != nil {
 			m.forecastTask(f, t, next.relation, report)
 		}
 	}
@@ -105,6 +114,9 @@ func (m *Machine) forecastTask(f *Forecast, t *Task, relation Relation, report f
 	case SweepRetry:
 		o = m.forecastRetry(f, t, relation)
 	default:
+		if m.isAwaitedAfterCancellation(f, t, relation) {
+			relation = Awaited
+		}
 		o = m.forecastCancellation(f, t, relation, report)
 	}
 	if o == Accepted || relation == Matched {
@@ -126,7 +138,7 @@ func (m *Machine) findRelatedTasks(f *Forecast, id uint64) {
 		for _, w := range m.callsAfterRetry(t, f.Redo) {
 			add(w.Task, Child)
 		}
-		f.Redo = Redo{} // it applies only to the selected task
+		f.Redo = Redo{} // it applies only to the selected task, which comes first
 		if f.Operation.GetDependents() && f.retried.Has(id) {
 			for dependent := range m.dependencies.cancelledDependentsByParent[id].From(0) {
 				add(dependent, Dependent)
@@ -148,7 +160,10 @@ func (m *Machine) findRelatedTasks(f *Forecast, id uint64) {
 }
 
 // spread records that the operation has an effect on t, which may spread to related tasks.
-func (f *Forecast) spread(t *Task) {
+func (f *Forecast) spread(m *Machine, t *Task) {
 	f.reached.Add(t.ID)
-	f.spreading.Add(t.ID)
+	hasDependents := len(m.dependencies.dependentsByUnfinishedParent[t.ID]) > 0 || m.dependencies.cancelledDependentsByParent[t.ID].Len() > 0
+	if hasDependents || t.IsWorkflow() || t.IsChild() || t.Broadcast() != nil {
+		f.spreading.Add(t.ID)
+	}
 }

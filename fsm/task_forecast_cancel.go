@@ -24,11 +24,11 @@ func (m *Machine) forecastCancellation(f *Forecast, t *Task, relation Relation, 
 	}
 	f.IsIrreversible = f.IsIrreversible || (relation != Matched && relation != Dependent) || !m.isRestoredByRetry(t)
 	getsCancelSignal := relation == Child && t.Extras.CancelSignal != "" && (t.Attempts > 0 || t.IsWorkflow())
-	if relation == Caller || relation == Released || getsCancelSignal {
+	if relation == Caller || relation == Released || relation == Awaited || getsCancelSignal {
 		f.reached.Add(t.ID)
 		return Accepted
 	}
-	f.spread(t)
+	f.spread(m, t)
 	callbacks := f.finishBatchTask(m, t)
 	if kills && t.Extras != nil {
 		callbacks = append(callbacks[:len(callbacks):len(callbacks)], t.Extras.OnDead...)
@@ -38,6 +38,16 @@ func (m *Machine) forecastCancellation(f *Forecast, t *Task, relation Relation, 
 		report(Effect{Queue: queueName(spec.GetQueue()), Relation: Callback, Outcome: Accepted})
 	}
 	return Accepted
+}
+
+// isAwaitedAfterCancellation reports whether t is a child task that goes on, because the operation cancels
+// its saga, or that saga has already given it up.
+func (m *Machine) isAwaitedAfterCancellation(f *Forecast, t *Task, relation Relation) bool {
+	isViaSaga := relation == Child || (relation == Matched && !f.ByID)
+	if !isViaSaga || f.Operation.GetKill() || !t.Unfinished() || t.Cancelling() || !continuesForSaga(t) {
+		return false
+	}
+	return m.isLeftToSaga(t) || (f.reached.Has(t.Extras.Follows) && m.findSagaCaller(t) != nil)
 }
 
 // isRestoredByRetry reports whether cancelling and then retrying t leaves it as it is now. A retry resets

@@ -15,7 +15,7 @@ func (m *Machine) forecastRetry(f *Forecast, t *Task, relation Relation) Outcome
 	case t.State != Dead && t.State != Cancelled:
 		return NotTerminal
 	case relation == Child, relation == Matched && !f.ByID && f.resumesWithCaller(m, t):
-		f.spread(t) // its workflow retries it, and waits for capacity if necessary
+		f.spread(m, t) // its workflow retries it, and waits for capacity if necessary
 		return Accepted
 	case relation == Dependent:
 		o = f.entries.planRetry(m, t, retryOptions{}, &f.retried)
@@ -26,7 +26,7 @@ func (m *Machine) forecastRetry(f *Forecast, t *Task, relation Relation) Outcome
 	}
 	if o == Accepted {
 		f.retried.Add(t.ID)
-		f.spread(t)
+		f.spread(m, t)
 	}
 	return o
 }

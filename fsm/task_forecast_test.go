@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -116,7 +117,7 @@ func TestAForecastAgreesWithItsOperation(t *testing.T) {
 			checkUndo(t, w, before, relationOf, seed)
 		}
 	}
-	if len(relations) != int(Callback)+1 || len(skips) < 5 {
+	if len(relations) != int(Awaited) || len(skips) < 5 {
 		t.Errorf("the seeds have reached only the relations %v and the outcomes %v", relations, skips)
 	}
 }
@@ -138,6 +139,17 @@ func checkUndo(t *testing.T, w workflowTest, before []*Task, relationOf map[uint
 	for _, old := range before {
 		if now := w.task(old.ID); now.State != old.State || now.IsBlocked() != old.IsBlocked() || max(now.EligibleAt, w.now) != max(old.EligibleAt, w.now) {
 			t.Errorf("seed %d: after the undo, task %d is %v with the start %d, want %v with %d", seed, old.ID, now.State, now.EligibleAt, old.State, old.EligibleAt)
+		}
+	}
+}
+
+func TestAForecastKnowsTheChildThatItsSagaAwaits(t *testing.T) {
+	for _, ids := range [][]uint64{{1}, {1, 2}} {
+		w, parent, child := newSagaWithChild(t, "step")
+		got := make(map[uint64]Relation)
+		w.m.ContinueForecast(&Forecast{Operation: new(fsmpb.Sweep), IDs: ids}, 10, func(e Effect) { got[e.Task.ID] = e.Relation })
+		if want := map[uint64]Relation{parent: Matched, child: Awaited}; !maps.Equal(got, want) {
+			t.Errorf("the forecast for %v is %v, want %v", ids, got, want)
 		}
 	}
 }

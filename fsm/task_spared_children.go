@@ -6,11 +6,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A handler that is interrupted cannot tell whether its last request has had its effect. So a saga that is
-// about to compensate treats a running child task like a step: the child finishes its attempt, and the saga
-// keeps waiting for it. Options.Spared marks such a child. If its attempt ends without an outcome, the child
-// is cancelled, so that neither its retries nor its waits delay the compensations. Only a child that was cut
-// off gets more attempts (see task_cut_off.go).
+// A saga that is about to compensate gives up its child tasks, but keeps waiting for the outcomes of those
+// that have started. Options.Spared marks such a child.
+//
+// A handler that is interrupted cannot tell whether its last request has had its effect. So a running child
+// is treated like a step, and finishes its attempt. If that attempt ends without an outcome, the child is
+// cancelled, so that neither its retries nor its waits delay the compensations. Only a child that was cut off
+// gets more attempts (see task_cut_off.go). A child with a saga of its own is cancelled, and compensates first.
 
 // isPlainChild reports whether t is a child task that cannot clean up after itself, because it has neither an
 // open saga nor a cancel signal.
@@ -18,24 +20,37 @@ func isPlainChild(t *Task) bool {
 	return t.IsChild() && t.Saga == NoSaga && t.Extras.CancelSignal == ""
 }
 
-// spareChild is called for an unfinished child task that its saga gives up in order to compensate. It
-// reports whether the child continues for now.
-func (m *Machine) spareChild(child *Task) bool {
-	continues := mustRepeatForSaga(child) || (child.IsHeldBySession() && (child.Spared || isPlainChild(child)))
-	if continues && !child.Spared {
-		old, _ := m.tasks.Get(child.ID)
+// continuesForSaga reports whether an unfinished child task goes on when its saga gives it up.
+func continuesForSaga(child *Task) bool {
+	return isPlainChild(child) && (child.CutOff || child.IsHeldBySession())
+}
+
+// markSpared marks the child task with this ID.
+func (m *Machine) markSpared(id uint64) {
+	if old, _ := m.tasks.Get(id); !old.Spared {
 		q, t := m.queueStates[old.Queue], *old
 		q.editOptions(&t, func(o *Options) { o.Spared = true })
 		m.put(q, old, &t)
 	}
-	return continues
 }
 
 // mayChildContinue reports whether an unfinished child task continues, for which its workflow caller has the
 // wait w.
 func (m *Machine) mayChildContinue(caller *Task, w *Wait, child *Task) bool {
-	isGivenUp := child.Spared || hasCancelledCall(caller, w)
-	return !isGivenUp || m.spareChild(child)
+	if !child.Spared && !hasCancelledCall(caller, w) {
+		return true
+	}
+	if !continuesForSaga(child) {
+		return false
+	}
+	m.markSpared(child.ID)
+	return true
+}
+
+// isLeftToSaga reports whether a bulk cancellation leaves an unfinished child task to the saga that has given
+// it up. A filter easily matches a workflow together with its children, which inherit its labels.
+func (m *Machine) isLeftToSaga(t *Task) bool {
+	return continuesForSaga(t) && (t.Spared || m.hasCancelledCaller(t))
 }
 
 // spareChildren returns the waits that the workflow t may cancel, of those that its attempt has asked to.
@@ -50,9 +65,28 @@ func (m *Machine) spareChildren(t *Task, cancel []*fsmpb.Park) (others []*fsmpb.
 			return false
 		}
 		child := m.tasks.Head(w.Task)
-		return child != nil && !child.Cancelling() && m.spareChild(child)
+		if child == nil || child.Spared {
+			return child != nil
+		}
+		hasStarted := child.Attempts > 0 || child.CutOff || child.IsWorkflow()
+		if !hasStarted || !child.IsChild() || child.Cancelling() || child.Extras.CancelSignal != "" {
+			return false
+		}
+		m.markSpared(child.ID)
+		m.childTasks.enqueueChildReconciliation(child.ID, 0)
+		return true
 	})
 	return others, len(others) < len(cancel)
+}
+
+// isHalfDone reports whether the child task t has been cancelled with work that no compensation covers: its
+// saga compensates only a child that has succeeded.
+func (m *Machine) isHalfDone(t *Task) bool {
+	if t.State != Cancelled || !isPlainChild(t) || m.findSagaCaller(t) == nil {
+		return false
+	}
+	isWork := func(d Step) bool { return d.Kind == StepRun || d.Kind == StepCall }
+	return len(t.Steps().Calls) > 0 || slices.ContainsFunc(t.Steps().Done, isWork)
 }
 
 // reconcileAfterSparedAttempt plans the cancellation of the spared child task t, if it has just left its

@@ -104,7 +104,7 @@ func (m *Machine) recordChildOutcomeBelowLevel4(s *Steps, w *Wait, child *Task) 
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {
 	case child.State != Succeeded:
-		step.Error = childError(child)
+		step.Error = m.childError(child)
 	case s.Size()+len(child.Result) <= maxCopiedResultBytes:
 		step.Result = child.Result
 		step.ContentType = child.ResultContentType

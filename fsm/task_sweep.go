@@ -131,12 +131,16 @@ func (m *Machine) continueSweeps() {
 			continue
 		}
 		t, _ := m.tasks.Get(id)
-		if rec.action == SweepCancel {
+		isLeft := rec.action == SweepCancel && !rec.kills && t != nil && t.Unfinished() && !t.Cancelling() && m.isLeftToSaga(t)
+		if rec.action == SweepCancel && !isLeft {
 			m.cancelSweptTask(rec, id, t)
 			continue
 		}
 		rec.remainingTaskIDs.Remove(id)
-		if t != nil && m.changeSweptTask(rec, t) {
+		if isLeft {
+			m.workBudget--
+			rec.appliedCount++
+		} else if t != nil && m.changeSweptTask(rec, t) {
 			rec.appliedCount++
 		} else {
 			m.workBudget--

@@ -18,6 +18,9 @@ import (
 const (
 	maxPreviewIDs    = 1000
 	previewTaskCount = 20 // how many tasks the preview of a filter lists
+	// previewPageSize is how many tasks a preview examines in one read of the state, which takes about a
+	// millisecond.
+	previewPageSize = 1024
 )
 
 // PreviewTasks reports what an action on tasks would do.
@@ -41,7 +44,7 @@ func (s *Server) PreviewTasks(ctx context.Context, req *taskraftv1.PreviewTasksR
 	}
 	for done := false; !done; {
 		_, err := s.node.Read(ctx, staleRead, func(m *fsm.Machine) {
-			done = m.ContinueForecast(f, forecastPageSize, p.addEffect)
+			done = m.ContinueForecast(f, previewPageSize, p.addEffect)
 		})
 		if err != nil {
 			return nil, s.toStatus(err)

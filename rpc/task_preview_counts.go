@@ -19,6 +19,7 @@ const maxAffectedGroups = 1000
 // preview adds up the effects of an action on tasks.
 type preview struct {
 	action       fsm.SweepAction
+	compensates  bool            // the action makes open sagas compensate
 	scope        stateview.Scope // the tasks that the caller may select
 	visible      stateview.Scope // the related tasks whose queues the caller may learn
 	featureLevel uint16
@@ -43,8 +44,8 @@ type affectedGroup struct {
 // newPreview returns the empty preview of an operation. role is the role that its filter requires.
 func newPreview(ctx context.Context, operation *fsmpb.Sweep, role rights.Role) *preview {
 	return &preview{
-		action: fsm.SweepAction(operation.GetAction()),
-		scope:  newRowFilter(ctx, role).scope(), visible: newRowFilter(ctx, rights.Watch).scope(),
+		action: fsm.SweepAction(operation.GetAction()), compensates: fsm.SweepAction(operation.GetAction()) == fsm.SweepCancel && !operation.GetKill(),
+		scope: newRowFilter(ctx, role).scope(), visible: newRowFilter(ctx, rights.Watch).scope(),
 		countByGroup: make(map[affectedGroup]uint64), skippedByReason: make(map[string]uint64),
 		response: new(taskraftv1.PreviewTasksResponse),
 	}
@@ -61,6 +62,9 @@ func (p *preview) addEffect(e fsm.Effect) {
 	default:
 		p.addTask(e.Task.ID, e.Task.FinishedAt, e.Relation)
 		p.countGroup(affectedGroup{e.Queue, e.Task.State, e.Relation}, p.visible.Task(e.Task))
+		if p.compensates && e.Relation <= fsm.Child && isInSaga(e.Task) {
+			p.response.Sagas++
+		}
 		if e.Relation == fsm.Matched && e.Task.State == fsm.Scheduled {
 			p.scheduled[e.Task.ScheduledFor()]++
 		}

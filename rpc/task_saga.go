@@ -8,30 +8,42 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// describeCutOff returns what follows the error of a Dead task, if work that was cut off may have had an
-// effect that no compensation has undone. Otherwise it returns "".
+// describeCutOff returns the advice that follows the error of a Dead or Cancelled task, if unfinished work may have had
+// an effect that no compensation has undone. Otherwise it returns "".
 func describeCutOff(t *fsm.Task) string {
-	if t.State != fsm.Dead {
+	if t.State != fsm.Dead && t.State != fsm.Cancelled {
 		return ""
 	}
 	steps := t.Steps().Done
+	halfDoneCall := slices.IndexFunc(steps, func(s fsm.Step) bool { return s.Error == fsm.ErrorHalfDone })
 	cutOffCall := slices.IndexFunc(steps, func(s fsm.Step) bool { return s.Error == fsm.ErrorCutOff })
 	switch {
 	case cutOffCall >= 0:
-		return fmt.Sprintf("\n\nThe child task %d was cut off, and may have had its effect. The saga does not "+
+		return fmt.Sprintf("The child task %d was cut off, and may have had its effect. The saga does not "+
 			"compensate a child without a result. Check whether there is anything to undo.", steps[cutOffCall].Task)
-	case !t.CutOff:
+	case halfDoneCall >= 0:
+		return fmt.Sprintf("The child task %d was cancelled after some of its steps, and has no saga that undoes them. "+
+			"Check whether there is anything to undo.", steps[halfDoneCall].Task)
+	case !t.CutOff || t.State != fsm.Dead:
 	case hasDiedBeforeCompensating(t):
-		return "\n\nThe task was cancelled, and has not compensated. A step that was cut off may have had its effect, " +
+		return "The task was cancelled, and has not compensated. A step that was cut off may have had its effect, " +
 			"and has to succeed before it can be undone. Retry the task, or cancel it again to compensate without that step."
 	case t.Saga == fsm.NoSaga && t.IsChild():
-		return "\n\nAn earlier attempt was cut off, and may have had its effect. The saga that has called this task does not " +
+		return "An earlier attempt was cut off, and may have had its effect. The saga that has called this task does not " +
 			"compensate a child that has failed. Check whether there is anything to undo."
 	case t.Saga == fsm.SagaOpen && countFailedSagas(steps) > 0:
-		return "\n\nAn earlier attempt was cut off, so a step that has failed since may have had its effect. The saga does not " +
+		return "An earlier attempt was cut off, so a step that has failed since may have had its effect. The saga does not " +
 			"compensate such a step. Check whether there is anything to undo."
 	}
 	return ""
+}
+
+// withAdvice appends advice to an error as a new paragraph. Either may be empty.
+func withAdvice(errorText, advice string) string {
+	if errorText == "" || advice == "" {
+		return errorText + advice
+	}
+	return errorText + "\n\n" + advice
 }
 
 // isInSaga reports whether cancelling t would run compensations. A saga that has failed is still open

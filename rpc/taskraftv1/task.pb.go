@@ -598,6 +598,7 @@ const (
 	TaskRelation_RELATION_CALLER           TaskRelation = 4 // The task is a workflow that sees its child task fail.
 	TaskRelation_RELATION_RELEASED         TaskRelation = 5 // The task stops waiting for a parent, because its after_policy is AFTER_RUN.
 	TaskRelation_RELATION_CALLBACK         TaskRelation = 6 // The task is submitted, because a task dies or a batch finishes.
+	TaskRelation_RELATION_AWAITED          TaskRelation = 7 // The task is a saga's child that finishes its attempt before the saga compensates.
 )
 
 // Enum value maps for TaskRelation.
@@ -610,6 +611,7 @@ var (
 		4: "RELATION_CALLER",
 		5: "RELATION_RELEASED",
 		6: "RELATION_CALLBACK",
+		7: "RELATION_AWAITED",
 	}
 	TaskRelation_value = map[string]int32{
 		"TASK_RELATION_UNSPECIFIED": 0,
@@ -619,6 +621,7 @@ var (
 		"RELATION_CALLER":           4,
 		"RELATION_RELEASED":         5,
 		"RELATION_CALLBACK":         6,
+		"RELATION_AWAITED":          7,
 	}
 )
 
@@ -6180,6 +6183,7 @@ type PreviewTasksResponse struct {
 	LastFinishTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_finish_time,json=lastFinishTime,proto3" json:"last_finish_time,omitempty"` // For a retry: when the last of the counted tasks finished.
 	Warnings       []string               `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Position       *Position              `protobuf:"bytes,11,opt,name=position,proto3" json:"position,omitempty"`
+	Sagas          uint64                 `protobuf:"varint,12,opt,name=sagas,proto3" json:"sagas,omitempty"` // For a cancellation: the affected workflows that will compensate.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -6289,6 +6293,13 @@ func (x *PreviewTasksResponse) GetPosition() *Position {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *PreviewTasksResponse) GetSagas() uint64 {
+	if x != nil {
+		return x.Sagas
+	}
+	return 0
 }
 
 // AffectedTasks counts the tasks of one queue and state that an action reaches in the same way.
@@ -8088,7 +8099,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\tfrom_step\x18\x06 \x01(\tR\bfromStep\x12:\n" +
 	"\vconsistency\x18\a \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
 	"\tmin_index\x18\b \x01(\x04R\bminIndexB\r\n" +
-	"\v_dependents\"\xf3\x03\n" +
+	"\v_dependents\"\x89\x04\n" +
 	"\x14PreviewTasksResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x126\n" +
 	"\baffected\x18\x02 \x03(\v2\x1a.taskraft.v1.AffectedTasksR\baffected\x123\n" +
@@ -8104,7 +8115,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x10last_finish_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0elastFinishTime\x12\x1a\n" +
 	"\bwarnings\x18\n" +
 	" \x03(\tR\bwarnings\x121\n" +
-	"\bposition\x18\v \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xa0\x01\n" +
+	"\bposition\x18\v \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x14\n" +
+	"\x05sagas\x18\f \x01(\x04R\x05sagas\"\xa0\x01\n" +
 	"\rAffectedTasks\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x125\n" +
@@ -8266,7 +8278,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\rACTION_CANCEL\x10\x01\x12\x0f\n" +
 	"\vACTION_KILL\x10\x02\x12\x10\n" +
 	"\fACTION_RETRY\x10\x03\x12\x11\n" +
-	"\rACTION_UPDATE\x10\x04*\xb3\x01\n" +
+	"\rACTION_UPDATE\x10\x04*\xc9\x01\n" +
 	"\fTaskRelation\x12\x1d\n" +
 	"\x19TASK_RELATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11RELATION_SELECTED\x10\x01\x12\x16\n" +
@@ -8274,7 +8286,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x0eRELATION_CHILD\x10\x03\x12\x13\n" +
 	"\x0fRELATION_CALLER\x10\x04\x12\x15\n" +
 	"\x11RELATION_RELEASED\x10\x05\x12\x15\n" +
-	"\x11RELATION_CALLBACK\x10\x06*\xd7\x01\n" +
+	"\x11RELATION_CALLBACK\x10\x06\x12\x14\n" +
+	"\x10RELATION_AWAITED\x10\a*\xd7\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bACCEPTED\x10\x01\x12\r\n" +

@@ -68,8 +68,8 @@ func (m *Machine) confirmStop(t *Task) string {
 	if cause == "timed_out" || (t.Saga != "" && (t.Saga == SagaExpired || m.now-t.Started >= t.Timeout)) {
 		m.noteCutOff(t)
 	}
-	// A worker that shuts down interrupts its handlers, and so does a parent that stops its child.
-	isInterrupted := cause == "cancelled" && t.Saga == "" && t.Reason == "caller"
+	// A worker that shuts down interrupts its handlers, and so does a cancellation outside a saga.
+	isInterrupted := cause == "cancelled" && t.Saga == ""
 	if s := m.sessions[t.Session]; isInterrupted || (s != nil && s.draining) {
 		m.finishStopping(t)
 	} else {

@@ -56,7 +56,7 @@ func (m *Machine) supersede(s *Schedule, at int64) (reused *Task) {
 func (m *Machine) cancelEarly(id uint64) {
 	op := m.bulkOps[slices.IndexFunc(m.bulkOps, func(op *bulkOperation) bool { return op.action == sweepCancel && op.has(id) })]
 	op.drop(id)
-	m.applyBulkOp(op, id)
+	m.applyBulkOp(op, id, true)
 }
 
 // reuseRun gives a waiting run a new fire time and the schedule's current task. It keeps its start time,

@@ -114,9 +114,9 @@ func (m *Machine) advanceBulkOps(match func(*bulkOperation) bool) {
 			continue
 		}
 		for len(op.remaining) > 0 && !m.budgetExhausted {
-			if id := op.remaining[0]; !m.stillApplies(op, id) || m.mayContinueIf(id, op.changeMatcher(m.tasks[id])) {
+			if id := op.remaining[0]; !m.stillApplies(op, id) || m.isSparedInBulk(op, m.tasks[id]) || m.mayContinueIf(id, op.changeMatcher(m.tasks[id])) {
 				op.remaining = op.remaining[1:]
-				m.applyBulkOp(op, id)
+				m.applyBulkOp(op, id, false)
 			}
 		}
 		if m.budgetExhausted {
@@ -161,8 +161,9 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 	return !t.Terminal() && !t.isCancelling()
 }
 
-// applyBulkOp applies a bulk operation to one of its tasks.
-func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
+// applyBulkOp applies a bulk operation to one of its tasks. isEarly is set if the operation has not reached
+// the task yet.
+func (m *Machine) applyBulkOp(op *bulkOperation, id uint64, isEarly bool) {
 	applies := m.stillApplies(op, id)
 	leftToParent := m.isRetriedViaParent(op, m.tasks[id])
 	done := applies || (leftToParent && (op.change == nil || m.changeChild(m.tasks[id], op)))
@@ -182,6 +183,7 @@ func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 		}
 	case op.kills:
 		m.stopWithoutCompensating(m.tasks[id], Dead, op.reason)
+	case !isEarly && m.isSparedInBulk(op, m.tasks[id]):
 	default:
 		m.cancelOne(id, op.reason)
 	}
@@ -266,7 +268,7 @@ func (m *Machine) applyPendingCancelsEarly() {
 			continue
 		}
 		f.k.drop(t.ID)
-		m.applyBulkOp(f.k, t.ID)
+		m.applyBulkOp(f.k, t.ID, true)
 	}
 }
 

@@ -338,11 +338,10 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	t.Reason = ""
 	m.noteSaga(t, c.GetStart(), c.GetCancel())
 	calls := len(t.calls())
-	keepsChild := false
+	kept := m.keepChildren(t, c.GetCancel())
 	for _, p := range c.GetCancel() {
 		w := t.findWait(stepKey{p.GetKind(), p.GetIndex(), p.GetName()})
-		if w != nil && m.keepsChild(t, w, p) {
-			keepsChild = true
+		if p.GetLetFinish() && slices.Contains(kept, w) {
 			continue
 		}
 		if w != nil && w.kind == stepKindCall {
@@ -371,7 +370,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 		wakeNow = m.needsWakeup(t, slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool { return s.fenceAtArrival < fence })) || wakeNow
 	}
 	t.State, t.suspended = Scheduled, true
-	if keepsChild {
+	if len(kept) > 0 {
 		t.handler, t.wakeAt = suspendedHandler{}, 0
 		wakeNow = false
 	}
@@ -416,6 +415,8 @@ func (m *Machine) deliverChildResult(caller *Task, w *wait) {
 		s.error = "CANCELLED: its record was removed"
 	case t.State == Cancelled && t.isCutOffChild():
 		s.error = "CANCELLED: its work was cut off"
+	case m.leavesWorkBehind(t):
+		s.error = "CANCELLED: its steps were not undone"
 	case t.State != Succeeded:
 		s.error = t.State + ": " + cmp.Or(t.Error, t.Reason)
 	case m.level >= 4 && m.hasStepCapacity(caller, len(t.Result)), caller.stepBytes()+len(t.Result) <= 1<<20:

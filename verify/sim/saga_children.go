@@ -55,6 +55,9 @@ func (run *cascadeRun) disturbSaga() {
 	case n == 1:
 		run.now += []int64{2 * second, 11 * second, hour}[env.rng.IntN(3)]
 		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
+	case n == 19:
+		sweep := &fsmpb.Sweep{What: &fsmpb.TaskFilter{First: t.ID}, Reason: "swept"}
+		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}})
 	case n < 4 && t.Attempts > 0:
 		run.apply(env.stopSaga(t))
 	case t.State.Terminal():
@@ -95,6 +98,12 @@ func (run *cascadeRun) reportInSaga(t *fsm.Task) {
 	case n == 3 && t.IsChild():
 		nap := &fsmpb.Park{Kind: uint32(fsm.StepSleep), Name: strconv.FormatUint(t.Fence, 10), Patience: env.rng.Int64N(2) * second}
 		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: []*fsmpb.Park{nap}}}
+	case n == 5 && t.IsChild():
+		step := &fsmpb.StepDone{Task: t.ID, Fence: t.Fence, Name: "pack"}
+		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: "w", Boot: "b", Items: []*fsmpb.StepDone{step}}}})
+		return
+	case n == 6 && t.IsChild():
+		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: append(sagaWait(), &fsmpb.Park{Kind: uint32(fsm.StepSignal), Name: "go"})}}
 	case n == 4 && t.IsChild():
 		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Restart: new(fsmpb.Restart)}
 	case t.IsChild() || t.MustCompensate():

@@ -45,6 +45,19 @@ func (s *itemStore[T]) Get(id uint64) (item *T, ok bool) {
 // not store the returned item.
 func (s *itemStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 
+// HeadsReader returns a function like Head, whose calls share what they have read from disk. It suits many
+// items with neighbouring IDs, and is valid only until the store changes.
+func (s *itemStore[T]) HeadsReader() func(id uint64) *T {
+	r := s.reader()
+	return func(id uint64) *T {
+		item, loc, packed := s.find(id)
+		if packed {
+			return s.mustUnpack(r, id, loc, WithoutPayload)
+		}
+		return item
+	}
+}
+
 // ReadWith is like Get or Head, but uses the caller's decoder, which can decode a packed item into
 // memory of its choice. No other goroutine may use the store meanwhile (see SetExclusive).
 func (s *itemStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {

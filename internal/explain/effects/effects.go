@@ -27,8 +27,22 @@ func DescribeRelation(relation taskraftv1.TaskRelation, action taskraftv1.TaskAc
 		return "no longer held back by a task that they depend on"
 	case taskraftv1.TaskRelation_RELATION_CALLBACK:
 		return "submitted as callbacks"
+	case taskraftv1.TaskRelation_RELATION_AWAITED:
+		return "left to finish their attempt before their saga compensates"
 	}
 	return "selected"
+}
+
+// DescribeSagas returns a sentence about the sagas that will compensate, in lower case and without a full
+// stop. It returns "" if there are none.
+func DescribeSagas(p *taskraftv1.PreviewTasksResponse) string {
+	switch p.GetSagas() {
+	case 0:
+		return ""
+	case 1:
+		return "1 saga will run its compensations"
+	}
+	return fmt.Sprintf("%d sagas will run their compensations", p.GetSagas())
 }
 
 // DescribeSkipped returns a sentence about skipped tasks, in lower case and without a full stop.
@@ -65,6 +79,7 @@ func Add(total, p *taskraftv1.PreviewTasksResponse) {
 	total.Reversible = p.GetReversible() && total.Count == 0
 	total.UndoFilter = p.GetUndoFilter()
 	total.Count += p.GetCount()
+	total.Sagas += p.GetSagas()
 	total.Warnings = append(total.Warnings, p.GetWarnings()...)
 	total.Tasks = append(total.Tasks, p.GetTasks()...)
 	slices.SortFunc(total.Tasks, func(a, b *taskraftv1.Task) int { return cmp.Compare(b.GetId(), a.GetId()) })

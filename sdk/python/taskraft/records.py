@@ -52,7 +52,7 @@ WorkerState = Literal[
 ]
 TaskRelation = Literal[
     "TASK_RELATION_UNSPECIFIED", "RELATION_SELECTED", "RELATION_DEPENDENT", "RELATION_CHILD",
-    "RELATION_CALLER", "RELATION_RELEASED", "RELATION_CALLBACK",
+    "RELATION_CALLER", "RELATION_RELEASED", "RELATION_CALLBACK", "RELATION_AWAITED",
 ]
 
 
@@ -1274,6 +1274,8 @@ class Preview(Record):
     """For a retry: when the last of the counted tasks finished."""
     warnings: Field[list[str]] = repeated(str)
     position: Field[Position | None] = optional(Position)
+    sagas: Field[int] = Field(int, 0)
+    """For a cancellation: the affected workflows that will compensate."""
 
 
 # END GENERATED

@@ -31,7 +31,7 @@ type confirmation struct {
 	Preview *taskraftv1.PreviewTasksResponse // may be nil
 	Groups  []affectedGroup
 	Reasons []string // counts of the SCHEDULED tasks by the reason why they wait, such as "40 delayed"
-	Skipped []string
+	Notes   []string // about sagas and skipped tasks
 	// UndoNote says whether a cancellation can be undone.
 	UndoNote string
 }
@@ -115,8 +115,11 @@ func (c *confirmation) setPreview(a *actionForm, p *taskPreview) {
 		c.Groups = append(c.Groups, affectedGroup{g, effects.DescribeRelation(g.GetRelation(), a.preview)})
 	}
 	c.Reasons = effects.DescribeScheduled(p.ScheduledFor)
+	if text := effects.DescribeSagas(c.Preview); text != "" {
+		c.Notes = append(c.Notes, text+".")
+	}
 	for _, s := range p.Skipped {
-		c.Skipped = append(c.Skipped, capitalize(effects.DescribeSkipped(s))+".")
+		c.Notes = append(c.Notes, capitalize(effects.DescribeSkipped(s))+".")
 	}
 	switch s := p.summary(); {
 	case a.preview != actionCancel:

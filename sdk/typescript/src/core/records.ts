@@ -1348,6 +1348,8 @@ export interface PreviewTasksRecord {
   lastFinishTime: Date | undefined;
   warnings: Array<string>;
   position: PositionRecord | undefined;
+  /** For a cancellation: the affected workflows that will compensate. */
+  sagas: number;
 }
 
 /** AffectedTasks counts the tasks of one queue and state that an action reaches in the same way. */
@@ -1356,7 +1358,7 @@ export interface AffectedTasksRecord {
   queue: string;
   /** Unset for callbacks. */
   state: "SCHEDULED" | "READY" | "RUNNING" | "STOPPING" | "SUCCEEDED" | "DEAD" | "CANCELLED" | undefined;
-  relation: "RELATION_SELECTED" | "RELATION_DEPENDENT" | "RELATION_CHILD" | "RELATION_CALLER" | "RELATION_RELEASED" | "RELATION_CALLBACK" | undefined;
+  relation: "RELATION_SELECTED" | "RELATION_DEPENDENT" | "RELATION_CHILD" | "RELATION_CALLER" | "RELATION_RELEASED" | "RELATION_CALLBACK" | "RELATION_AWAITED" | undefined;
   count: number;
 }
 
@@ -1985,6 +1987,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     last_finish_time: "timestamp?",
     warnings: "string[]",
     position: "Position?",
+    sagas: "number",
   },
   AffectedTasks: {
     queue: "string",

@@ -127,6 +127,9 @@ func (s *bulkOperation) printSideEffects(a *app.App, p *taskraftv1.PreviewTasksR
 		}
 		a.Info("also %s in %s: %s", phrase.Plural(int(g.GetCount()), noun), cmp.Or(g.GetQueue(), "other queues"), effects.DescribeRelation(g.GetRelation(), s.action.Kind))
 	}
+	if text := effects.DescribeSagas(p); text != "" {
+		a.Info("%s", text)
+	}
 	for _, skipped := range p.GetSkipped() {
 		a.Info("%s", effects.DescribeSkipped(skipped))
 	}
