@@ -35,6 +35,8 @@ type sagaState struct {
 	reportsSagas bool             // the masters know the signal cancellationID
 	// lastSagas holds the outermost sagas that have succeeded in the replay of a cancelled task.
 	lastSagas []completedSaga
+	// unreportedSaga is the last of lastSagas in a child task, if no other saga was open then or since.
+	unreportedSaga *completedSaga
 	// compensating is the number of sagas that are compensating. A history limit may have caused
 	// their failure, so their steps may use the slack that the masters allow beyond the limits.
 	compensating int
@@ -54,8 +56,21 @@ func (s *Saga) keepIfLastWork(b *branch) {
 	h := s.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if b != nil && s.outer == nil && h.isCancelled() {
-		h.lastSagas = append(h.lastSagas, completedSaga{s, slices.Clone(s.compensations), b.scheduler.cursor})
+	if b == nil || s.outer != nil || !h.isCancelled() {
+		return
+	}
+	completed := completedSaga{s, slices.Clone(s.compensations), b.scheduler.cursor}
+	h.lastSagas = append(h.lastSagas, completed)
+	if attemptFrom(s.ctx).isChild && len(h.openSagas) == 1 {
+		h.unreportedSaga = &completed
+	}
+}
+
+// reopenSaga makes a saga compensate that has succeeded. The caller must hold h.mu.
+func (h *history) reopenSaga(completed completedSaga) {
+	if !slices.Contains(h.openSagas, completed.saga) {
+		completed.saga.compensations = completed.compensations
+		h.openSagas = append(h.openSagas, completed.saga)
 	}
 }
 
@@ -66,8 +81,7 @@ func (s *scheduler) reopenLastSagas() {
 	h := s.history
 	for _, last := range h.lastSagas {
 		if last.cursor == s.cursor {
-			last.saga.compensations = last.compensations
-			h.openSagas = append(h.openSagas, last.saga)
+			h.reopenSaga(last)
 		}
 	}
 }
@@ -87,6 +101,7 @@ func (h *history) addOpenSaga(ctx context.Context, s *Saga) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.openSagas = append(h.openSagas, s)
+	h.unreportedSaga = nil
 	h.reportsSagas = reportsSagas
 }
 
@@ -126,9 +141,16 @@ func (h *history) queueSagaWait() {
 // cancelSagaWaitIfClosed lets a suspension tell the masters that no saga is open any more. The caller
 // must hold h.mu.
 func (h *history) cancelSagaWaitIfClosed() {
-	if _, isOpen := h.openWaits[cancellationID]; isOpen && len(h.openSagas) == 0 && h.scheduler != nil {
+	if h.hasSpareSagaWait() {
 		h.pendingCancels = append(h.pendingCancels, cancellationID.toPark())
 	}
+}
+
+// hasSpareSagaWait reports whether the masters believe a saga to be open, although none is. The caller must
+// hold h.mu.
+func (h *history) hasSpareSagaWait() bool {
+	_, isOpen := h.openWaits[cancellationID]
+	return isOpen && len(h.openSagas) == 0 && h.scheduler != nil
 }
 
 // repeatedStepKey is the context key for the name of a step that runs again because it may have been cut off.
@@ -263,6 +285,7 @@ func (s *scheduler) startClosingBranch() {
 	}
 	if h.isCancelled() {
 		s.stopIfCancelledBeyondReach()
+		s.reopenUnreportedSaga()
 	}
 	if s.phase == phaseRunning {
 		s.isClosing = true

@@ -345,3 +345,207 @@ def test_a_cancelled_block_gets_the_results_for_its_compensations(taskraft_maste
     finally:
         worker.stop()
     assert effects == ["book", "book", "undo", "undo"]
+
+
+@taskraft.task(queue="saga-children")
+async def book_or_wait(waits: bool) -> str:
+    if waits:
+        await never()
+    effects.append("book")
+    return "booked"
+
+
+async def settle_by_gather(calls):
+    return await asyncio.gather(*calls, return_exceptions=True)
+
+
+async def settle_by_wait(calls):
+    tasks = [asyncio.ensure_future(call) for call in calls]
+    await asyncio.wait(tasks)
+    return [task.exception() or task.result() for task in tasks]
+
+
+async def settle_in_turn(calls):
+    outcomes = []
+    for task in [asyncio.ensure_future(call) for call in calls]:
+        try:
+            outcomes.append(await task)
+        except taskraft.TaskCancelled as e:
+            outcomes.append(e)
+    return outcomes
+
+
+settlements = {"gather": settle_by_gather, "wait": settle_by_wait, "in turn": settle_in_turn}
+
+
+def settle_children(settlement):
+    return settlements[settlement]([book_or_wait.step("ship", True), book_or_wait.step("stock", False)])
+
+
+def refuse():
+    raise taskraft.Permanent("cannot release")
+
+
+def undo_and_raise(saga, outcomes, can_undo):
+    if "booked" in outcomes:
+        saga.on_failure("undo", (lambda: effects.append("undo")) if can_undo else refuse)
+    raise outcomes[0]
+
+
+@taskraft.task(queue="saga-children")
+async def settle(settlement: str, can_undo: bool) -> None:
+    async with taskraft.Saga() as saga:
+        undo_and_raise(saga, await settle_children(settlement), can_undo)
+
+
+@taskraft.task(queue="saga-children")
+def settle_in_a_def(settlement: str, can_undo: bool) -> None:
+    with taskraft.Saga() as saga:
+        undo_and_raise(saga, taskraft.wait_all_sync(settle_children(settlement))[0], can_undo)
+
+
+def cancel_after_stock(workflow, *args):
+    effects.clear()
+    worker = taskraft.Worker(workflow, book_or_wait, slots=3)
+    worker.start()
+    try:
+        task = workflow.submit_sync(*args)
+        until(lambda: "stock" in [step.name for step in task.record_sync().steps], "the first child")
+        task.cancel_sync()
+        return task.wait_sync(30)
+    finally:
+        worker.stop()
+
+
+@pytest.mark.parametrize("workflow", [settle, settle_in_a_def], ids=["async def", "def"])
+@pytest.mark.parametrize("settlement", settlements)
+def test_a_cancelled_saga_undoes_a_child_that_has_succeeded_beside_a_waiting_one(taskraft_master, settlement, workflow):
+    assert cancel_after_stock(workflow, settlement, True).state == "CANCELLED"
+    assert effects == ["book", "undo"]
+
+
+@pytest.mark.parametrize("workflow", [settle, settle_in_a_def], ids=["async def", "def"])
+def test_the_error_of_a_cancelled_child_does_not_hide_a_failed_compensation(taskraft_master, workflow):
+    record = cancel_after_stock(workflow, "gather", False)
+    assert record.state == "DEAD"
+    assert "cannot release" in record.error
+
+
+def be_unavailable():
+    raise ConnectionError
+
+
+other_waits = {
+    "signal": never,
+    "sleep": lambda: taskraft.sleep("later", 3600),
+    "backoff": lambda: taskraft.StepPolicy(backoff=(3600, 3600)).step("ship", be_unavailable),
+}
+
+
+@taskraft.task(queue="saga-children")
+async def book_beside_a_wait(wait: str) -> None:
+    async def branch():
+        await book_or_wait.step("stock", False)
+        saga.on_failure("undo", effects.append, "undo")
+
+    async with taskraft.Saga() as saga:
+        await asyncio.gather(branch(), other_waits[wait](), return_exceptions=True)
+        effects.append("went on")
+
+
+@pytest.mark.parametrize("wait", other_waits)
+def test_a_cancellation_gives_no_outcome_to_other_waits(taskraft_master, wait):
+    assert cancel_after_stock(book_beside_a_wait, wait).state == "CANCELLED"
+    assert effects == ["book", "undo"]
+
+
+def cancel_parent():
+    client = taskraft.client()
+    client.task(client.task(taskraft.attempt().task).record_sync().caller).cancel_sync()
+
+
+def outlast_cancellation():
+    attempt = taskraft.attempt()
+    if attempt.number == 1:
+        cancel_parent()
+        until(lambda: attempt.stopping, "the cancellation")
+
+
+async def charge(name):
+    async with taskraft.Saga() as saga:
+        await taskraft.step(f"charge {name}", effects.append, f"charge {name}")
+        saga.on_failure(f"refund {name}", effects.append, f"refund {name}")
+
+
+@taskraft.task(queue="saga-children")
+async def mail_after_a_saga() -> None:
+    await charge("a")
+    async with asyncio.timeout(60):
+        await taskraft.step("mail", cancel_parent)
+
+
+@taskraft.task(queue="saga-children")
+def mail_after_a_saga_in_a_def() -> None:
+    taskraft.wait_all_sync(charge("a"))
+    taskraft.step_sync("mail", cancel_parent)
+
+
+@taskraft.task(queue="saga-children")
+async def pause_after_sagas() -> None:
+    await charge("a")
+    await charge("b")
+    await asyncio.to_thread(outlast_cancellation)
+    await taskraft.step("mail", effects.append, "mail")
+
+
+@taskraft.task(queue="saga-children")
+def pause_after_a_saga_in_a_def() -> None:
+    with taskraft.Saga() as saga:
+        taskraft.step_sync("charge", effects.append, "charge")
+        saga.on_failure("refund", effects.append, "refund")
+    outlast_cancellation()
+    taskraft.step_sync("mail", effects.append, "mail")
+
+
+@taskraft.task(queue="saga-children")
+async def ship_beside_a_saga() -> None:
+    closed = asyncio.Event()
+
+    async def branch():
+        await charge("a")
+        closed.set()
+
+    await asyncio.gather(branch(), taskraft.step("ship", closed.wait))
+    await asyncio.to_thread(outlast_cancellation)
+
+
+closed_sagas = {
+    "during the next step": (mail_after_a_saga, "SUCCEEDED", ["charge a", "undo"]),
+    "during the next step of a def": (mail_after_a_saga_in_a_def, "SUCCEEDED", ["charge a", "undo"]),
+    "before the next step": (pause_after_sagas, "CANCELLED", ["charge a", "charge b", "refund b"]),
+    "before the next step of a def": (pause_after_a_saga_in_a_def, "CANCELLED", ["charge", "refund"]),
+    "after a step of another branch": (ship_beside_a_saga, "DEAD", ["charge a"]),
+}
+
+
+@taskraft.task(queue="saga-children")
+async def call_and_undo(moment: str) -> None:
+    async with taskraft.Saga() as saga:
+        await closed_sagas[moment][0].step("child")
+        saga.on_failure("undo", effects.append, "undo")
+
+
+@pytest.mark.parametrize("moment", closed_sagas)
+def test_a_child_whose_saga_has_closed_is_undone_once(taskraft_master, moment):
+    child, state, wanted = closed_sagas[moment]
+    effects.clear()
+    worker = taskraft.Worker(call_and_undo, child, slots=2)
+    worker.start()
+    try:
+        record = call_and_undo.submit_sync(moment).wait_sync(30)
+    finally:
+        worker.stop()
+    (call,) = (step for step in record.steps if step.name == "child")
+    ended = taskraft.client().task(call.task).record_sync()
+    assert (record.state, ended.state, effects) == ("CANCELLED", state, wanted)
+    assert state != "DEAD" or '"ship" had ended, so nothing has undone its work' in ended.error

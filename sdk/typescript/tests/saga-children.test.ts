@@ -101,3 +101,89 @@ for (const how of ["loses a race", "is cancelled by the handler"]) {
     assert.deepEqual(effects, ["began", "refund"]);
   });
 }
+
+test("a cancelled saga undoes a child that has succeeded beside a waiting one", async (t) => {
+  const effects: string[] = [];
+  const stock = flow(() => void effects.push("book"));
+  const ship = flow((a) => a.waitSignal("never"));
+  const order = flow((a) =>
+    a.saga(async (onFailure) => {
+      const [, booked] = await Promise.allSettled([a.callTask("ship", ship.call()), a.callTask("stock", stock.call())]);
+      if (booked.status === "fulfilled") {
+        onFailure("undo", () => effects.push("undo"));
+      }
+    }),
+  );
+  serve(t, [order, stock, ship], { slots: 3 });
+  const sent = await order.submit();
+  await until(async () => (await sent.get()).steps.some(({ name }) => name === "stock"), "the first child");
+  await sent.cancel();
+  await sent.result(PATIENCE).catch(() => undefined);
+  assert.deepEqual([(await sent.get()).state, effects], ["CANCELLED", ["book", "undo"]]);
+});
+
+async function cancelParent({ task }: Attempt): Promise<void> {
+  await client().task((await client().task(task).get()).caller).cancel();
+}
+
+async function outlastCancellation(a: Attempt): Promise<void> {
+  if (a.number === 1) {
+    await Promise.all([once(a.signal, "abort"), cancelParent(a)]);
+  }
+}
+
+type Charge = (name: string) => Promise<unknown>;
+
+const closedSagas: Record<string, [string, string[], (a: Attempt, charge: Charge) => Promise<unknown>]> = {
+  "during the next step": [
+    "SUCCEEDED",
+    ["charge a", "undo"],
+    async (a, charge) => {
+      await charge("a");
+      await Promise.race([a.step("mail", () => cancelParent(a)), setTimeout(60_000, undefined, { ref: false })]);
+    },
+  ],
+  "before the next step": [
+    "CANCELLED",
+    ["charge a", "charge b", "refund b"],
+    async (a, charge) => {
+      await charge("a");
+      await charge("b");
+      await outlastCancellation(a);
+      await a.step("mail", () => undefined);
+    },
+  ],
+  "after a step of another branch": [
+    "DEAD",
+    ["charge a"],
+    async (a, charge) => {
+      const charged = charge("a");
+      await Promise.all([charged, a.step("ship", () => charged)]);
+      await outlastCancellation(a);
+    },
+  ],
+};
+
+for (const [moment, [state, wanted, handler]] of Object.entries(closedSagas)) {
+  test(`a child whose saga has closed is undone once, or says why not: cancelled ${moment}`, async (t) => {
+    const effects: string[] = [];
+    const child = flow((a) =>
+      handler(a, (name) =>
+        a.saga(async (onFailure) => {
+          await a.step(`charge ${name}`, () => effects.push(`charge ${name}`));
+          onFailure(`refund ${name}`, () => effects.push(`refund ${name}`));
+        }),
+      ),
+    );
+    const order = flow((a) => a.saga((onFailure) => a.callTask("child", child.call()).then(() => onFailure("undo", () => effects.push("undo")))));
+    serve(t, [order, child], { slots: 2 });
+    const sent = await order.submit();
+    await sent.result(PATIENCE).catch(() => undefined);
+    const record = await sent.get();
+    const ended = await client().task(record.steps.find(({ name }) => name === "child")!.task).get();
+    assert.deepEqual([record.state, ended.state, effects], ["CANCELLED", state, wanted]);
+    if (state === "DEAD") {
+      assert.match(ended.error, /"ship" had ended, so nothing has undone its work/);
+    }
+  });
+}

@@ -359,8 +359,17 @@ class _Step:
                 if self._marker is not None:
                     return
                 await steps.await_rejections(self._blocking)
-            elif not await waits.apply_cancels(steps, self._name, self._blocking) and not await self._check_waits():
+            elif not await self._catch_up():
                 return
+
+    async def _catch_up(self) -> bool:
+        """Suspends the task for a moment if the step has to wait for that, and reports whether it has."""
+        steps, name, blocking = self._steps, self._name, self._blocking
+        return (
+            await waits.apply_cancels(steps, name, blocking)
+            or await waits.report_closed_sagas(steps, name, blocking)
+            or await self._check_waits()
+        )
 
     async def _check_waits(self) -> bool:
         """Lets a signal or a timer end a race between the steps of another branch. True: it has caught up."""

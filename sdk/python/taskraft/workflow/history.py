@@ -320,6 +320,11 @@ class History:
         """Reports whether a step was recorded after the task was cancelled."""
         return self.cancellation is not None and self.positions.get(key, -1) > self.cancellation
 
+    def find_work_before_cancellation(self, progress: float) -> str | None:
+        """Returns the name of a step or a child task that has ended after a position, and before the cancellation."""
+        later = () if progress == math.inf else self.steps[int(progress) + 1 : self.cancellation]
+        return next((step["name"] for step in later if step["kind"] in (RUN, CALL) and not is_marker(step["name"])), None)
+
     @property
     def has_passed_cancellation(self) -> bool:
         """Whether the handler has got a step that had not ended when the task was cancelled."""

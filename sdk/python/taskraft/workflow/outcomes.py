@@ -78,3 +78,9 @@ def _remedy_for_rejection(succeeded: list[str]) -> str:
 
 def _describe(request: Json, problem: str, remedy: str, noun: str = "request") -> Disagreement:
     return Disagreement(f'{noun} "{request["name"]}" number {request.get("index", 0) + 1} {problem}: {remedy}')
+
+
+def of_work_after_saga(name: str) -> Permanent:
+    """Describes a cancelled child task whose completed saga neither it nor its parent can undo."""
+    problem = f'the child task was cancelled after its saga had completed and "{name}" had ended, so nothing has undone its work'
+    return Permanent(f"{problem}: check its steps, and undo them by hand")

@@ -528,11 +528,11 @@ class Replay:
         can_keep = self._prepared is not False and suspension.can_keep
         if can_keep and suspension.advice and self.root is not None:
             # A probe at every wait of a wide workflow would take quadratic time.
-            if self.root in self._waiting and idle.times_a_wait(self.root, self._waiting):
+            if not steps.catching_up and self.root in self._waiting and idle.times_a_wait(self.root, self._waiting):
                 raise Permanent(_NATIVE_TIMEOUT)
             self._keep(signals, None)
             return
-        if self._has_timed_wait(view):
+        if not steps.catching_up and self._has_timed_wait(view):  # a timeout around a step also surrounds its catching up
             raise Permanent(_NATIVE_TIMEOUT)
         activity = idle.probe(view, steps, self.root, self._waiting)
         if can_keep and (activity is not Activity.IDLE or suspension.advice or steps.catching_up):

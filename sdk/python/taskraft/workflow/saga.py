@@ -167,6 +167,8 @@ class Saga:
             was_open = steps.history.has_passed_cancellation or self._block.has_skipped_work or self._block.recorded is not None
         elif steps.sagas.find_failed_repeat() is not None:
             was_open = False  # the attempt fails, and the next one calls that step again
+        elif steps.sagas.has_got_cancelled_child:
+            was_open = isinstance(error, Exception)  # it may be the handler's reaction, and must not hide a failed compensation
         else:  # every attempt may end with this error, and none would compensate
             was_open = isinstance(error, Exception) and final_in(error) is None and steps.went_on() is None
         if was_open:

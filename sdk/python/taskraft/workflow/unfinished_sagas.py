@@ -36,6 +36,7 @@ class UnfinishedSagas:
         self._cancelled: dict[Block, None] = {}  # they compensate before the handler goes on
         self._interrupted: dict[Block, None] = {}  # by a retryable error. They compensate if the handler ends without one.
         self._completed: list[tuple[Block, Undos, float]] = []  # in a cancelled task, with History.progress at their ends
+        self._unreported: Block | None = None  # the last of those, if no other saga was open then or since, in a child task
         self.reports_to_masters = False  # the cluster lets a cancelled task compensate
         self._has_handler_ended = False
         self._handler_error: Exception | None = None
@@ -43,6 +44,7 @@ class UnfinishedSagas:
         self._threads_due: float | None = None  # when all threads are taken to have reached their cut-off steps
         self._watcher: asyncio.Task[None] | None = None
         self.has_met_cancellation = False  # the replay of a cancelled task has got as far as the task had come
+        self.has_got_cancelled_child = False  # the handler has got the outcome of a child that was cancelled with the task
         self.repeats: set[str] = set()  # the steps of a cancelled task that are being called again, or are in their backoffs
         self.failed_repeats: dict[str, tuple[Block, Exception]] = {}  # the sagas and retryable errors of such steps
 
@@ -54,6 +56,7 @@ class UnfinishedSagas:
         steps = self._steps
         with steps.lock:
             self._entered[block] = None
+            self._unreported = None
             self.reports_to_masters |= reports_to_masters
             self._update_wait()
         if block.owner is not None and self.awaits_cancellation and (self._watcher is None or self._watcher.done()):
@@ -91,11 +94,19 @@ class UnfinishedSagas:
         """Is called before a block completes."""
         if self.awaits_cancellation and block.outer is None and not block.stopped:
             self._completed.append((block, dict(block.undos), self._steps.history.progress))
+            if self._steps.attempt.assignment.get("is_child") and [*self._entered, *self._cancelled, *self._interrupted] == [block]:
+                self._unreported = block
 
-    def _reopen_last_sagas(self) -> None:
-        """Makes the sagas compensate after which a cancelled task's handler has only returned. Its caller never gets that result."""
+    def _reopen_last_sagas(self, has_returned: bool) -> None:
+        """Makes the sagas compensate that were the last work of a cancelled task. Its caller never gets its result.
+
+        After such a saga the handler has only returned, or a child task has not yet told the masters of its end.
+        """
+        steps = self._steps
         for block, undos, progress in reversed(self._completed):
-            if progress == self._steps.history.progress:
+            if block is self._unreported and (later := steps.history.find_work_before_cancellation(progress)):
+                steps.undo_error = steps.undo_error or outcomes.of_work_after_saga(later)
+            elif block is self._unreported or (has_returned and progress == steps.history.progress):
                 block.undos = undos
                 self.note_cancelled(block)
 
@@ -363,7 +374,6 @@ class UnfinishedSagas:
             await self.meet_cancellation(blocking)
         if steps.attempt.stopping:
             raise Stopped(steps.attempt.stopping)
-        if error is None:
-            self._reopen_last_sagas()
+        self._reopen_last_sagas(has_returned=error is None)
         await self.compensate_all(blocking)
         return True

@@ -11,7 +11,24 @@ from ..errors import Parked
 from . import going_on
 from .block import Compensating, awaiting_result, block_of
 from .context import inside
-from .history import BACKOFF, CALL, RUN, SIGNAL, SLEEP, Json, Key, Match, SignalWait, is_marker, is_replayed, key_of, moved, park_of
+from .history import (
+    BACKOFF,
+    CALL,
+    CANCELLATION,
+    RUN,
+    SIGNAL,
+    SLEEP,
+    Json,
+    Key,
+    Match,
+    SignalWait,
+    is_marker,
+    is_replayed,
+    key_of,
+    marker_name,
+    moved,
+    park_of,
+)
 from .idle import Activity
 from .replay import MOVED
 from .state import Steps
@@ -21,8 +38,6 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
     """Starts sleeps, backoffs or calls, and returns their steps once all of them have ended."""
     history, keys = steps.history, [key_of(p) for p in parks]
     missing = {k: p for k, p in zip(keys, parks, strict=True) if k not in history.positions}
-    if len(keys) == 1 and not missing and _was_cancelled_with_task(steps, keys[0]):
-        await steps.sagas.meet_cancellation(blocking)  # like a wait that the cancellation has closed
     try:
         if missing:
             await _start(steps, name, missing, blocking)
@@ -39,6 +54,8 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
     done = [history.steps[history.positions[k]] for k in keys]
     for step in done:
         history.see(step)
+        if history.cancellation is not None and _was_cancelled_with_task(steps, key_of(step)):
+            steps.sagas.has_got_cancelled_child = True
         if is_replayed(step):
             steps.consume(step["name"])
     return done
@@ -176,6 +193,21 @@ async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
     if cancelled:
         await catch_up(steps, name, "after cancelling", blocking)
     return cancelled
+
+
+async def report_closed_sagas(steps: Steps, name: str, blocking: bool) -> bool:
+    """Catches up before a step of a child task whose last saga has closed, and reports whether it has.
+
+    The masters would otherwise interrupt the step for a compensating run that has nothing to undo. Another
+    branch may open a saga before each such suspension, so a step gets only one.
+    """
+    history = steps.history
+    if CANCELLATION not in history.cancels or not steps.attempt.assignment.get("is_child") or inside.get() or steps.is_interrupted:
+        return False
+    if history.find((SLEEP, marker_name(name, "checking waits"), 0)) is not None:
+        return False
+    await catch_up(steps, name, "checking waits", blocking)
+    return True
 
 
 async def _suspend_thread(steps: Steps, key: Key | None, signals: list[Match]) -> None:

@@ -6,10 +6,10 @@
  * cut off. That step is repeated like any other, so that its branch can add a compensation.
  */
 
-import { Stopped } from "../core/errors.js";
+import { Permanent, Stopped } from "../core/errors.js";
 import { permanentIn } from "../core/intentions.js";
 import { isFinal } from "./failure.js";
-import { isSignal } from "./history.js";
+import { isMarker, isSignal } from "./history.js";
 import { unreachedDisagreement } from "./outcomes.js";
 import type { Replay } from "./replay.js";
 import type { Sagas } from "./sagas.js";
@@ -127,6 +127,7 @@ export class Cancellation {
     if (skipped) {
       throw unreachedDisagreement(skipped.name);
     }
+    this.#checkUnreportedSaga();
     if (!this.#hasReturned) {
       sagas.confirmAll();
     }
@@ -138,6 +139,17 @@ export class Cancellation {
       throw new Stopped(attempt.stopReason);
     }
     attempt.running?.endCompensated();
+  }
+
+  /** Throws if a child task has completed its last saga, and must not undo it because other work has followed. */
+  #checkUnreportedSaga(): void {
+    const { steps, cancelledAt } = this.session.history;
+    const end = this.sagas.unreported?.unreportedAt ?? Infinity;
+    const later = steps.slice(end + 1, cancelledAt).find(({ kind, name }) => (kind === "STEP_RUN" || kind === "STEP_CALL") && !isMarker(name));
+    if (later) {
+      const problem = `the child task was cancelled after its saga had completed and "${later.name}" had ended, so nothing has undone its work`;
+      throw new Permanent(`${problem}: check its steps, and undo them by hand`);
+    }
   }
 
   /** Ordinary I/O may delay a branch on its way to a recorded step, or to a compensation. */

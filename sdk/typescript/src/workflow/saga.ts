@@ -38,6 +38,8 @@ export class Saga implements OpenSaga {
   #hasSettled = false;
   /** Whether its function has returned in a compensating run, and the handler has not asked for anything since. */
   #isProvisional = false;
+  /** Where it has completed, if it is provisional and the last saga of a child task. The masters have not learned of that end. */
+  unreportedAt: number | undefined;
   /** The rest of the history when it lost its race. */
   #frontier: Frontier | undefined;
   /** Names its marker if it has no compensations. It comes from its first step or wait. */
@@ -65,6 +67,10 @@ export class Saga implements OpenSaga {
     return !this.isNested && (this.#isCancelled || this.#interruption !== undefined || (this.#hasLost && !this.wasLeftBehind));
   }
 
+  get isProvisional(): boolean {
+    return this.#isProvisional;
+  }
+
   get wasLeftBehind(): boolean {
     return !this.block.stopped && this.#frontier?.isCrossed === true;
   }
@@ -90,7 +96,7 @@ export class Saga implements OpenSaga {
   }
 
   confirm(): void {
-    if (this.#isProvisional) {
+    if (this.#isProvisional && this.unreportedAt === undefined) {
       this.#isProvisional = false;
       this.flow.sagas.remove(this);
       this.#wake();
@@ -204,6 +210,9 @@ export class Saga implements OpenSaga {
       this.#isProvisional = session.history.cancelledAt !== undefined && block.outwards.length === 1;
       if (!this.#isProvisional) {
         return;
+      }
+      if (attempt.assignment.is_child === true && sagas.isOnlyUnfinished(this)) {
+        this.unreportedAt = session.history.given;
       }
     }
     this.#hasSettled = true;

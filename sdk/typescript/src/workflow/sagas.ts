@@ -17,9 +17,13 @@ export interface OpenSaga {
   readonly isAbandoned: boolean;
   /** Whether an earlier SDK has continued without it after a lost race. The handler may have undone its work by hand. */
   readonly wasLeftBehind: boolean;
+  /** Whether it has completed, and is kept open only in case it is the last work of a cancelled task. */
+  readonly isProvisional: boolean;
+  /** The position at which it has completed, if it is provisional and the last saga of a child task. It then stays open. */
+  unreportedAt: number | undefined;
   /** Is called before any step or wait of the handler. `name` is set if the operation belongs to this saga. */
   noteOperation(name: string | undefined): void;
-  /** Completes it, if it was kept open only in case it is the last work of a cancelled task. */
+  /** Completes it, if it is provisional and has no `unreportedAt`. */
   confirm(): void;
   /** Makes it compensate. */
   interrupt(reason: string): void;
@@ -55,8 +59,23 @@ export class Sagas {
     return this.#some(isClosable);
   }
 
+  /** See OpenSaga.unreportedAt. */
+  get unreported(): OpenSaga | undefined {
+    return this.#open.values().find((saga) => saga.unreportedAt !== undefined);
+  }
+
+  /** Reports whether all other sagas have completed or compensated. */
+  isOnlyUnfinished(saga: OpenSaga): boolean {
+    return !this.#some((other) => other !== saga && !other.isNested && !other.isProvisional);
+  }
+
   add(saga: OpenSaga): void {
+    const { unreported } = this;
     this.#open.add(saga);
+    if (unreported && !saga.isNested) {
+      unreported.unreportedAt = undefined;
+      unreported.confirm();
+    }
     this.noteWhetherOpen();
   }
 

@@ -12,6 +12,7 @@ import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.j
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
+import { markerName } from "./markers.js";
 import { insideStep, runningStep } from "./place.js";
 import { RERUN } from "./reruns.js";
 import { type Durable, never } from "./wait.js";
@@ -141,7 +142,21 @@ export class Step {
   /** Reports whether a try can start without `#wanted`, admission and `#reasonToCatchUp`, as most can. */
   #isClear(): boolean {
     const { flow, promise } = this;
-    return flow.admission.isOpen && !(flow.replay.behind || flow.replay.owes || promise.lost || promise.block?.closed || flow.cancelling || flow.stale);
+    const mayCatchUp = flow.cancelling || flow.stale || this.#followsUnreportedSaga();
+    return flow.admission.isOpen && !(flow.replay.behind || flow.replay.owes || promise.lost || promise.block?.closed || mayCatchUp);
+  }
+
+  /**
+   * Reports whether a child task has yet to tell the masters that its last saga has closed. They would interrupt the step for a
+   * compensating run that has nothing to undo. Another branch may open a saga before each suspension, so a step gets only one.
+   */
+  #followsUnreportedSaga(): boolean {
+    const { attempt, session } = this.flow;
+    const { history } = session;
+    if (history.inSaga !== false || !history.hasSagaWait || attempt.assignment.is_child !== true || this.#afterStop) {
+      return false;
+    }
+    return !history.positions.has(keyOf({ kind: "STEP_SLEEP", name: markerName(this.name, "checking waits") }));
   }
 
   /** Resolves unless the history shows that the step's race is over, its saga has failed, or its handler has ended. */
@@ -200,7 +215,7 @@ export class Step {
       return "after cancelling"; // the child must not run on beside a step that undoes its work
     }
     const mayHaveLost = !this.compensation && flow.stale && replay.onlyWaiting;
-    return mayHaveLost ? "checking waits" : undefined;
+    return mayHaveLost || (this.#followsUnreportedSaga() && flow.session.history.hasSpareSagaWait) ? "checking waits" : undefined;
   }
 
   /** Makes a try, and further ones if the handler lives until their backoff ends. */
