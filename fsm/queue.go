@@ -42,6 +42,7 @@ type Queue struct {
 	ScheduledFor ScheduledCounts
 
 	RetentionPaused bool        // set by a restore, until the queue is resumed
+	PausedAt        int64       // when the queue was last paused, or 0
 	ResumeAt        int64       // when the pause ends, or 0 if it has no end
 	Hold            HandlerHold // of the queue, or else of one of its keys; zero unless it is in force
 }
@@ -98,6 +99,7 @@ type queueRecord struct {
 
 	isPausedByRestore bool        // the pause outlasts resumeAt, until the cluster is resumed
 	retentionPaused   bool        // retention removes no records until the queue is resumed
+	pausedAt          int64       // when the queue was last paused, or 0
 	resumeAt          int64       // when the pause ends, or 0 if it has no end
 	hold, keyHold     HandlerHold // these may have ended
 }
@@ -233,7 +235,7 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.isReportedByName,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
 		BlockedKeys: int64(q.blockingTasks.Len()), DeadKeys: q.deadBlockingCount, RetentionPaused: q.rec.retentionPaused,
-		RequestIDs: m.requests.countInQueue(q.rec.name), ResumeAt: q.rec.resumeAt, Hold: m.currentHold(q),
+		RequestIDs: m.requests.countInQueue(q.rec.name), PausedAt: q.rec.pausedAt, ResumeAt: q.rec.resumeAt, Hold: m.currentHold(q),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.uncreatedBatchTaskCount

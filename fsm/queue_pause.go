@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/feature"
+
 // An operator's pause is separate from the holds of handlers (queue_hold.go), so that the end of
 // one never ends the other.
 
@@ -9,6 +11,9 @@ func (m *Machine) pauseQueue(q *queueState, resumeAt int64) {
 	m.reviewSkippedTimers(q)
 	rec := m.editQueue(q)
 	rec.isPaused = true
+	if m.atLevel(feature.PauseTimes) {
+		rec.pausedAt = m.now
+	}
 	rec.isPausedByRestore = false
 	m.setResumeAt(q, max(resumeAt, 0))
 }

@@ -303,6 +303,7 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 	q.rec.tokenBucketFullAt, q.rec.nextTokenAt = r.RateAt, r.RateDry
 	q.rec.deleting, q.rec.retentionPaused = r.Deleting, r.RetentionPaused
 	q.rec.isPausedByRestore = r.PausedByRestore
+	q.rec.pausedAt = r.PausedAt
 	q.rec.deadEvicted, q.rec.deadEvictedAt = r.DeadEvicted, r.DeadEvictedAt
 	q.rec.trimmedBy = [...]uint64{TrimCount: r.TrimmedCount, TrimBytes: r.TrimmedBytes, TrimDeleted: r.TrimmedDeleted}
 	if r.IdleSince != 0 {

@@ -25,7 +25,7 @@ func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
 		Rounds: encodeRoundRobins(q.roundRobinByPriority), Spent: encodeKeyTimes(q.tokenBucketFullAtByKey), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
 		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused, ResumeAt: q.resumeAt, PausedByRestore: q.isPausedByRestore,
-		Hold: holdToProto(q.hold), KeyHold: holdToProto(q.keyHold),
+		PausedAt: q.pausedAt, Hold: holdToProto(q.hold), KeyHold: holdToProto(q.keyHold),
 	}
 }
 

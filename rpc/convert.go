@@ -324,6 +324,10 @@ func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 		return nil
 	}
 	n := func(s fsm.State) uint64 { return uint64(q.Counts[s]) }
+	var pausedAt int64
+	if q.Paused {
+		pausedAt = q.PausedAt
+	}
 	return &taskraftv1.Queue{
 		Name: q.Name, Paused: q.Paused, RetentionPaused: q.RetentionPaused, Settings: toAPIQueueSettings(q.Settings),
 		Scheduled: n(fsm.Scheduled), Ready: n(fsm.Ready), Running: n(fsm.Running), Stopping: n(fsm.Stopping),
@@ -335,7 +339,8 @@ func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: toTimestamp(q.DeadEvictedAt),
 		BlockedKeys: toAPIBlockedKeys(presence.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
 		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs), ScheduledFor: toAPIScheduledCounts(q.ScheduledFor),
-		ResumeTime: toTimestamp(q.ResumeAt), HeldSince: toTimestamp(q.Hold.Since), HeldUntil: toTimestamp(q.Hold.Until), HeldByTask: q.Hold.Task, HeldKey: q.Hold.Key,
+		PauseTime: toTimestamp(pausedAt), ResumeTime: toTimestamp(q.ResumeAt),
+		HeldSince: toTimestamp(q.Hold.Since), HeldUntil: toTimestamp(q.Hold.Until), HeldByTask: q.Hold.Task, HeldKey: q.Hold.Key,
 	}
 }
 

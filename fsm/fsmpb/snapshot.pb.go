@@ -3814,6 +3814,7 @@ type QueueRecord struct {
 	Hold            *HandlerHoldRecord `protobuf:"bytes,105,opt,name=hold,proto3" json:"hold,omitempty"`                                                 // level 7
 	KeyHold         *HandlerHoldRecord `protobuf:"bytes,106,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`                            // level 7
 	PausedByRestore bool               `protobuf:"varint,107,opt,name=paused_by_restore,json=pausedByRestore,proto3" json:"paused_by_restore,omitempty"` // level 8: the pause lasts at least until ResumeRestored
+	PausedAt        int64              `protobuf:"varint,108,opt,name=paused_at,json=pausedAt,proto3" json:"paused_at,omitempty"`                        // level 8: when the queue was last paused
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4007,6 +4008,13 @@ func (x *QueueRecord) GetPausedByRestore() bool {
 		return x.PausedByRestore
 	}
 	return false
+}
+
+func (x *QueueRecord) GetPausedAt() int64 {
+	if x != nil {
+		return x.PausedAt
+	}
+	return 0
 }
 
 // HandlerHoldRecord is a series of holds, which may have ended. See fsm.HandlerHold.
@@ -7225,7 +7233,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fTargetRecord\x12\x1c\n" +
 	"\tbroadcast\x18\x01 \x01(\x04R\tbroadcast\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x14\n" +
-	"\x05until\x18\x03 \x01(\x03R\x05until\"\xe5\x06\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\"\x82\a\n" +
 	"\vQueueRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x127\n" +
@@ -7250,7 +7258,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\tresume_at\x18h \x01(\x03R\bresumeAt\x123\n" +
 	"\x04hold\x18i \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\x04hold\x12:\n" +
 	"\bkey_hold\x18j \x01(\v2\x1f.taskraft.fsm.HandlerHoldRecordR\akeyHold\x12*\n" +
-	"\x11paused_by_restore\x18k \x01(\bR\x0fpausedByRestore\"e\n" +
+	"\x11paused_by_restore\x18k \x01(\bR\x0fpausedByRestore\x12\x1b\n" +
+	"\tpaused_at\x18l \x01(\x03R\bpausedAt\"e\n" +
 	"\x11HandlerHoldRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x14\n" +

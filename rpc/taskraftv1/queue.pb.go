@@ -553,6 +553,7 @@ type Queue struct {
 	HeldSince     *timestamppb.Timestamp `protobuf:"bytes,182,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`
 	HeldByTask    uint64                 `protobuf:"varint,183,opt,name=held_by_task,json=heldByTask,proto3" json:"held_by_task,omitempty"` // With held_until: the task whose handler has asked for the hold.
 	HeldKey       string                 `protobuf:"bytes,184,opt,name=held_key,json=heldKey,proto3" json:"held_key,omitempty"`             // With held_until: the concurrency key that is held, if not the whole queue. Others may be held too.
+	PauseTime     *timestamppb.Timestamp `protobuf:"bytes,185,opt,name=pause_time,json=pauseTime,proto3" json:"pause_time,omitempty"`       // While the queue is paused: when it was last paused. Unset if that was below feature level 8.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -851,6 +852,13 @@ func (x *Queue) GetHeldKey() string {
 		return x.HeldKey
 	}
 	return ""
+}
+
+func (x *Queue) GetPauseTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PauseTime
+	}
+	return nil
 }
 
 // BlobHolding is the large values of a queue's tasks in one state.
@@ -2371,7 +2379,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xbf\f\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xfb\f\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -2416,7 +2424,9 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"held_since\x18\xb6\x01 \x01(\v2\x1a.google.protobuf.TimestampR\theldSince\x12!\n" +
 	"\fheld_by_task\x18\xb7\x01 \x01(\x04R\n" +
 	"heldByTask\x12\x1a\n" +
-	"\bheld_key\x18\xb8\x01 \x01(\tR\aheldKeyB\t\n" +
+	"\bheld_key\x18\xb8\x01 \x01(\tR\aheldKey\x12:\n" +
+	"\n" +
+	"pause_time\x18\xb9\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tpauseTimeB\t\n" +
 	"\a_wanted\"O\n" +
 	"\vBlobHolding\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +
@@ -2641,69 +2651,70 @@ var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	32, // 21: taskraft.v1.Queue.resume_time:type_name -> google.protobuf.Timestamp
 	32, // 22: taskraft.v1.Queue.held_until:type_name -> google.protobuf.Timestamp
 	32, // 23: taskraft.v1.Queue.held_since:type_name -> google.protobuf.Timestamp
-	34, // 24: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
-	34, // 25: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	32, // 26: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	28, // 27: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	29, // 28: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
-	35, // 29: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
-	36, // 30: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
-	37, // 31: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 32: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
-	36, // 33: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
-	37, // 34: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 35: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 36: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 37: taskraft.v1.ListKindsRequest.window:type_name -> google.protobuf.Duration
-	37, // 38: taskraft.v1.ListKindsRequest.consistency:type_name -> taskraft.v1.Consistency
-	16, // 39: taskraft.v1.ListKindsResponse.kinds:type_name -> taskraft.v1.KindStats
-	30, // 40: taskraft.v1.ListKindsResponse.window:type_name -> google.protobuf.Duration
-	30, // 41: taskraft.v1.ListKindsResponse.covered:type_name -> google.protobuf.Duration
-	36, // 42: taskraft.v1.ListKindsResponse.position:type_name -> taskraft.v1.Position
-	30, // 43: taskraft.v1.KindStats.run_time:type_name -> google.protobuf.Duration
-	30, // 44: taskraft.v1.KindStats.longest_running:type_name -> google.protobuf.Duration
-	17, // 45: taskraft.v1.KindStats.run:type_name -> taskraft.v1.Percentiles
-	17, // 46: taskraft.v1.KindStats.wait:type_name -> taskraft.v1.Percentiles
-	30, // 47: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
-	30, // 48: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
-	30, // 49: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
-	30, // 50: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
-	35, // 51: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	32, // 52: taskraft.v1.PauseQueueRequest.until:type_name -> google.protobuf.Timestamp
-	4,  // 53: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 54: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	35, // 55: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 56: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 57: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 58: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	38, // 59: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	35, // 60: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 61: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 62: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	35, // 63: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	36, // 64: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	33, // 65: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	10, // 66: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	12, // 67: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	14, // 68: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
-	18, // 69: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	20, // 70: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	22, // 71: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	24, // 72: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	8,  // 73: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	11, // 74: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	13, // 75: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	15, // 76: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
-	19, // 77: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	21, // 78: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	23, // 79: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	25, // 80: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	9,  // 81: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	74, // [74:82] is the sub-list for method output_type
-	66, // [66:74] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	32, // 24: taskraft.v1.Queue.pause_time:type_name -> google.protobuf.Timestamp
+	34, // 25: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
+	34, // 26: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
+	32, // 27: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	28, // 28: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	29, // 29: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	35, // 30: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 31: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
+	37, // 32: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 33: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
+	36, // 34: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
+	37, // 35: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 36: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 37: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 38: taskraft.v1.ListKindsRequest.window:type_name -> google.protobuf.Duration
+	37, // 39: taskraft.v1.ListKindsRequest.consistency:type_name -> taskraft.v1.Consistency
+	16, // 40: taskraft.v1.ListKindsResponse.kinds:type_name -> taskraft.v1.KindStats
+	30, // 41: taskraft.v1.ListKindsResponse.window:type_name -> google.protobuf.Duration
+	30, // 42: taskraft.v1.ListKindsResponse.covered:type_name -> google.protobuf.Duration
+	36, // 43: taskraft.v1.ListKindsResponse.position:type_name -> taskraft.v1.Position
+	30, // 44: taskraft.v1.KindStats.run_time:type_name -> google.protobuf.Duration
+	30, // 45: taskraft.v1.KindStats.longest_running:type_name -> google.protobuf.Duration
+	17, // 46: taskraft.v1.KindStats.run:type_name -> taskraft.v1.Percentiles
+	17, // 47: taskraft.v1.KindStats.wait:type_name -> taskraft.v1.Percentiles
+	30, // 48: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
+	30, // 49: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
+	30, // 50: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
+	30, // 51: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
+	35, // 52: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	32, // 53: taskraft.v1.PauseQueueRequest.until:type_name -> google.protobuf.Timestamp
+	4,  // 54: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 55: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 56: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 57: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 58: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 59: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	38, // 60: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	35, // 61: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 62: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 63: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 64: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 65: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	33, // 66: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	10, // 67: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 68: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 69: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
+	18, // 70: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	20, // 71: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	22, // 72: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	24, // 73: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 74: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 75: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 76: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 77: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
+	19, // 78: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	21, // 79: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	23, // 80: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	25, // 81: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 82: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	75, // [75:83] is the sub-list for method output_type
+	67, // [67:75] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }

@@ -25,6 +25,7 @@ type Hold struct {
 // QueueStops describes the pause and the holds that are in force in a queue.
 type QueueStops struct {
 	Paused    bool
+	PausedAt  int64 // the time of the last pause; 0: none
 	ResumeAt  int64 // the end of the pause; 0: none
 	Hold      Hold
 	ShownHold Hold // Hold, or else the hold of the key that the queue reports
@@ -35,7 +36,7 @@ type QueueStops struct {
 // QueueStops returns the pause and the holds of a queue, which must exist.
 func (m *Machine) QueueStops(name string) QueueStops {
 	q := m.queues[name]
-	stops := QueueStops{Paused: q.paused, ResumeAt: q.resumeAt, KeyHolds: maps.Clone(q.keyHolds)}
+	stops := QueueStops{Paused: q.paused, PausedAt: q.pausedAt, ResumeAt: q.resumeAt, KeyHolds: maps.Clone(q.keyHolds)}
 	maps.DeleteFunc(stops.KeyHolds, func(key string, _ int64) bool { return !m.isKeyHeld(q, key) })
 	if m.isQueueHeld(q) {
 		stops.Hold, stops.ShownHold = q.hold, q.hold
@@ -126,6 +127,9 @@ func refillTime(rate *fsmpb.RateLimit) int64 {
 func (m *Machine) setPaused(q *queue, paused bool, resumeAt int64) {
 	if paused {
 		q.paused, q.resumeAt = true, resumeAt
+		if m.level >= 8 {
+			q.pausedAt = m.now
+		}
 		return
 	}
 	q.paused, q.resumeAt = false, 0

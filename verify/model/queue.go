@@ -14,6 +14,7 @@ import (
 type queue struct {
 	name     string
 	paused   bool
+	pausedAt int64 // the time of the last pause; 0: none
 	resumeAt int64 // the end of the pause; 0: none
 	settings *fsmpb.QueueSettings
 	// rateTime is the state of the queue's token bucket. It is the time at which the most recently

@@ -103,8 +103,8 @@ func (env *simEnv) compareHolds(commands []*fsmpb.Command) {
 		if q == nil {
 			failf("entry %d: queue %s is missing", env.index, name)
 		}
-		if q.Paused != want.Paused || q.ResumeAt != want.ResumeAt || model.Hold(q.Hold) != want.ShownHold {
-			failf("entry %d: queue %s: paused %t until %d, hold %+v; the model says %+v (S9)", env.index, name, q.Paused, q.ResumeAt, q.Hold, want)
+		if q.Paused != want.Paused || q.PausedAt != want.PausedAt || q.ResumeAt != want.ResumeAt || model.Hold(q.Hold) != want.ShownHold {
+			failf("entry %d: queue %s: paused %t from %d until %d, hold %+v; the model says %+v (S9)", env.index, name, q.Paused, q.PausedAt, q.ResumeAt, q.Hold, want)
 		}
 		if held := want.Hold.Until != 0; !want.Paused && held != (q.HeldBy == fsm.HeldByHandler) {
 			failf("entry %d: queue %s is held by %q, the model says %+v (S9)", env.index, name, q.HeldBy, want)

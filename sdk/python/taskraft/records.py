@@ -677,6 +677,9 @@ class QueueRecord(Record):
     held_key: Field[str] = Field(str, "")
     """With held_until: the concurrency key that is held, if not the whole queue. Others may be
     held too."""
+    pause_time: Field[datetime | None] = optional(read_time)
+    """While the queue is paused: when it was last paused. Unset if that was below feature level
+    8."""
 
 
 class ScheduleSpec(Record):

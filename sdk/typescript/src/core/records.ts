@@ -644,6 +644,8 @@ export interface QueueRecord {
   heldByTask: number;
   /** With held_until: the concurrency key that is held, if not the whole queue. Others may be held too. */
   heldKey: string;
+  /** While the queue is paused: when it was last paused. Unset if that was below feature level 8. */
+  pauseTime: Date | undefined;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -1639,6 +1641,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     held_since: "timestamp?",
     held_by_task: "number",
     held_key: "string",
+    pause_time: "timestamp?",
   },
   QueueSettings: {
     priority: "number?",

@@ -110,10 +110,10 @@ func changeQueues(ctx context.Context, a *app.App, c *client.Client, names []str
 	return queues, list.Close()
 }
 
-// holdFields describes the end of a queue's pause and a handler's hold, as label-value pairs for
+// holdFields describes the times of a queue's pause and a handler's hold, as label-value pairs for
 // show.Fields.
 func holdFields(q *taskraftv1.Queue) []string {
-	out := []string{"paused until", phrase.Timestamp(q.GetResumeTime())}
+	out := []string{"paused at", phrase.Timestamp(q.GetPauseTime()), "paused until", phrase.Timestamp(q.GetResumeTime())}
 	if q.GetHeldUntil() != nil {
 		out = append(out,
 			"held key", show.Clean(q.GetHeldKey()),
