@@ -45,7 +45,7 @@ var actionCases = map[string]actionCase{
 	"task.now":      {page: "/ui/tasks/3", change: []string{`PATCH /v1/tasks/3 {"queue": "other"}`}, done: "task 3 set to start now"},
 	"task.priority": {page: "/ui/tasks/3", typed: url.Values{"priority": {"7"}}, change: []string{`PATCH /v1/tasks/3 {"priority": 2}`}, done: "task 3 given the new priority"},
 	"task.signal": {
-		page: "/ui/tasks/2", typed: url.Values{"payload": {"true"}}, done: "task 2 signalled",
+		page: "/ui/tasks/2", typed: url.Values{"payload": {"true"}}, done: "task 2 signalled with approve",
 		change: []string{`POST /v1/tasks/2:signal {"name": "approve"}`, "PARK 1"},
 	},
 

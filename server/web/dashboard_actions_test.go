@@ -138,7 +138,7 @@ func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 		}
 	}
 	_, page = m.pressButton(page, "filter.retry") // the Undo button in the confirmation
-	mustContain(t, "the undo", page, "Done: 4 tasks retried.")
+	mustContain(t, "the undo", page, "Done: 4 tasks restored.")
 	if got := m.wantStatus(200, "GET", "/v1/tasks/1", "").stringAt("state"); got != "READY" {
 		t.Errorf("task 1 is %s after the undo", got)
 	}

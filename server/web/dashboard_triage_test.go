@@ -113,7 +113,10 @@ func TestBackfillForm(t *testing.T) {
 	start := fmt.Sprint(year-3, "-01-01T00:00:00+09:00")
 	end := fmt.Sprint(year-1, "-01-01T00:00:00+09:00")
 	mustContain(t, "the preview", page, `name="previewed" value="`+start+" "+end)
-	m.visit("/ui/backfill/nightly", url.Values{"start_time": {start}, "end_time": {end}, "previewed": {start + " " + end}})
+	confirmed := findForm(page, `action="ui/backfill/nightly"`)
+	confirmed.Set("start_time", start)
+	confirmed.Set("end_time", end)
+	m.visit("/ui/backfill/nightly", confirmed)
 	for range 2 {
 		m.failNextTask("reports", "backup: exit status 2", true)
 	}

@@ -67,6 +67,9 @@ func (h *Handler) perform(r *http.Request, f *form, check precondition, calls ..
 	var rejection *httprecord.Response
 	if check != nil {
 		index, rejection = check()
+		if rejection != nil && rejection.Status == http.StatusConflict {
+			f.staleAt = index
+		}
 	}
 	fields := sha256.Sum256([]byte(r.URL.Path + "?" + f.posted))
 	clientID := func(call int) []byte { return callpool.DeriveClientID(fmt.Appendf(nil, "%x %d", fields, call)) }

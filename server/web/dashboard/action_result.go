@@ -107,8 +107,15 @@ func (h *Handler) awaitSweep(ctx context.Context, id, minIndex uint64) (sweep *t
 
 // describeResult returns the message after an action that has had an effect.
 func (a *actionForm) describeResult(result actionResult) outcome {
+	doneText := a.doneText
+	switch {
+	case a.Has("restores"): // the retry undoes a cancellation
+		doneText = "restored"
+	case a.Has("signal"):
+		doneText += " with " + shortenText(a.Get("signal"))
+	}
 	if a.preview == 0 {
-		text := "Done: " + a.describeTargets(1) + " " + a.doneText + "."
+		text := "Done: " + a.describeTargets(1) + " " + doneText + "."
 		if result.createdTask != 0 {
 			text += fmt.Sprintf(" Its run is task %d.", result.createdTask)
 		}
@@ -119,11 +126,11 @@ func (a *actionForm) describeResult(result actionResult) outcome {
 	if a.subject == taskSubject && len(a.targets) == 1 {
 		subject = a.describeTargets(1)
 	}
-	o := outcome{Text: "Done: " + subject + " " + a.doneText}
+	o := outcome{Text: "Done: " + subject + " " + doneText}
 	skipped := shown.Count - min(result.changed+result.pending, shown.Count)
 	switch {
 	case result.pending > 0:
-		o = outcome{Text: fmt.Sprintf("In progress: %s %s, and %s to go. The masters continue in the background", subject, a.doneText, formatNumber(result.pending)), IsPartial: true}
+		o = outcome{Text: fmt.Sprintf("In progress: %s %s, and %s to go. The masters continue in the background", subject, doneText, formatNumber(result.pending)), IsPartial: true}
 	case shown.Related > 0 && skipped == 0:
 		o.Text += ", which affects " + plural(int(shown.Related), "related task")
 	}

@@ -27,8 +27,9 @@ const (
 	aspectOutcome    = "outcome" // the state of a finished task
 	aspectQueue      = "queue"
 	aspectPriority   = "priority"
-	aspectWait       = "wait " // followed by the name of an awaited signal
-	aspectPause      = "pause" // pausedIndefinitely, or the end of the pause
+	aspectWait       = "wait "  // followed by the name of an awaited signal
+	aspectPause      = "pause"  // pausedIndefinitely, or the end of the pause
+	aspectPauseTime  = "paused" // tells one pause from a later one
 	aspectHold       = "hold"
 	aspectSettings   = "settings"
 	aspectVersion    = "version"
@@ -47,6 +48,7 @@ var changeTexts = map[string]string{
 	aspectPriority:   "has got another priority",
 	aspectWait:       "has got that signal, or has begun another wait for it,",
 	aspectPause:      "has been paused or resumed",
+	aspectPauseTime:  "has been paused again",
 	aspectHold:       "has been held or released by a handler",
 	aspectSettings:   "has got other settings",
 	aspectVersion:    "has been changed, paused or resumed",
@@ -82,6 +84,7 @@ func newRevision(record proto.Message) revision {
 	case *taskraftv1.Queue:
 		set(aspectPause, pausedIndefinitely, x.GetPaused())
 		set(aspectPause, x.GetResumeTime().AsTime().Format(time.RFC3339Nano), x.GetResumeTime() != nil)
+		set(aspectPauseTime, x.GetPauseTime().AsTime().UnixNano(), x.GetPauseTime() != nil)
 		set(aspectHold, true, x.GetHeldUntil() != nil || x.GetRetentionPaused())
 		settings, _ := proto.MarshalOptions{Deterministic: true}.Marshal(x.GetSettings()) // cannot fail for a message from the API
 		digest := sha256.Sum256(settings)

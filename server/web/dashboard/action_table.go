@@ -109,7 +109,7 @@ var actions = map[string]*action{
 		prompt: "Pause %s?", button: "Pause", isImmediate: true, doneText: "paused", undo: undoQueuePause,
 	},
 	"queue.resume": {
-		path: "/v1/queues/%s:resume", subject: queueSubject, aspects: []string{aspectPause, aspectHold},
+		path: "/v1/queues/%s:resume", subject: queueSubject, aspects: []string{aspectPause, aspectPauseTime, aspectHold},
 		prompt: "Resume %s?", button: "Resume", isImmediate: true, warning: (*Handler).warnOfExpiries, doneText: "resumed", undo: undoQueueResume,
 	},
 
@@ -141,7 +141,8 @@ var actions = map[string]*action{
 	},
 	"worker.remove": {
 		method: http.MethodDelete, path: "/v1/workers/%s", subject: workerSubject, aspects: []string{aspectProcess},
-		prompt: "Remove %s? If its process is still running, it is rejected permanently.", button: "Remove", doneText: "removed",
+		prompt: "Remove %s? If its process is still running, it is rejected permanently.", button: "Remove",
+		warning: (*Handler).warnOfRunningTasks, doneText: "removed",
 	},
 
 	"cluster.transfer": {

@@ -96,7 +96,7 @@ func (h *Handler) undoCancellation(r *http.Request, cancellation *actionForm, in
 	if slices.ContainsFunc(p.Affected, isForbidden) {
 		return nil
 	}
-	fields := url.Values{"verb": {verb}, "target": p.targets, "shown": {p.summary().String()}}
+	fields := url.Values{"verb": {verb}, "target": p.targets, "shown": {p.summary().String()}, "restores": {"1"}}
 	if undo.subject == taskSubject {
 		for _, t := range slices.Backward(p.Tasks) {
 			fields.Add("seen", aspectGeneration+"="+strconv.FormatUint(uint64(t.GetGeneration()), 10))

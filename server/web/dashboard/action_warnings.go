@@ -1,7 +1,9 @@
 package dashboard
 
 import (
+	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // forecastPageSize is how many tasks warnOfExpiries examines in one read of the state.
@@ -52,6 +55,15 @@ func (h *Handler) warnOfDeclaration(r *http.Request, _ *form, name string) strin
 		return ""
 	}
 	return "Workers declare this schedule in their code, so it returns when one of them starts. To stop it, pause it, or remove it from the code."
+}
+
+// warnOfRunningTasks says that a worker cannot be removed yet.
+func (h *Handler) warnOfRunningTasks(r *http.Request, _ *form, id string) string {
+	w := new(taskraftv1.Worker)
+	if !decodeResponse(h.callAPI(r, http.MethodGet, fmt.Sprintf(workerSubject.path, url.PathEscape(id)), nil), w) || w.GetHeld() == 0 {
+		return ""
+	}
+	return "The worker is running " + plural(int(w.GetHeld()), "task") + ", and can be removed only when it runs none. Go back and drain it first."
 }
 
 // maxNamedSteps is how many steps a warning names.

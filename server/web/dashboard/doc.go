@@ -7,9 +7,9 @@
 // again when the state has changed. stream.js watches the master's heartbeats, and status.js shows the
 // state of that contact. If the master fails, failover.js continues on another master at the same
 // index. morph.js patches the differences into the page, forms.js keeps input with its form's hidden
-// fields, and submit.js follows a form from the press of its button to the next page. charts.js shows
-// the values under the pointer, times.js converts times to the viewer's zone, and texts.js searches and
-// copies long texts.
+// fields, and submit.js follows a form from the press of its button to the next page. swaps.js rejects
+// the press of a button that has just replaced another. charts.js shows the values under the pointer,
+// times.js converts times to the viewer's zone, and texts.js searches and copies long texts.
 //
 // A page loads no script, font or image from another origin. A Content-Security-Policy with Trusted
 // Types enforces that.

@@ -18,6 +18,7 @@ type form struct {
 
 	posted           string // the fields as they were posted, encoded
 	isRepeat         bool   // the form had taken effect before this submission
+	staleAt          uint64 // the log index at which the form's target was found to have changed, or 0
 	IsOutcomeUnknown bool   // the form may have taken effect, but no master has confirmed that
 }
 

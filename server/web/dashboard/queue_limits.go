@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,11 +40,17 @@ func (*limitsForm) Fields() []limitField { return limitFields }
 func (f *limitsForm) title() string { return "Limits of queue " + f.Queue }
 
 func (h *Handler) loadLimitsForm(r *http.Request) (string, any, error) {
-	resp, err := h.queues.GetQueue(r.Context(), &taskraftv1.GetQueueRequest{Name: r.PathValue("name"), Consistency: stale})
-	if err != nil {
-		return "", nil, err
-	}
+	f, err := h.newLimitsForm(r, 0)
+	return f.title(), f, err
+}
+
+// newLimitsForm returns the form with the limits of the request's queue, as of the log index or later.
+func (h *Handler) newLimitsForm(r *http.Request, index uint64) (*limitsForm, error) {
 	f := &limitsForm{&form{Values: url.Values{}}, r.PathValue("name")}
+	resp, err := h.queues.GetQueue(r.Context(), &taskraftv1.GetQueueRequest{Name: f.Queue, Consistency: stale, MinIndex: index})
+	if err != nil {
+		return f, err
+	}
 	f.Set("seen", formatRevision(resp.GetQueue()))
 	s := resp.GetQueue().GetSettings()
 	for name, n := range map[string]uint64{"max_running": uint64(s.GetMaxRunning()), "max_running_per_key": uint64(s.GetMaxRunningPerKey()), "max_tasks": s.GetMaxTasks()} {
@@ -56,7 +63,23 @@ func (h *Handler) loadLimitsForm(r *http.Request) (string, any, error) {
 	for _, field := range limitFields {
 		f.Set("was_"+field.Name, f.Get(field.Name))
 	}
-	return f.title(), f, nil
+	return f, nil
+}
+
+// merge applies the user's edits to the current limits, after somebody else has changed those. It marks the
+// limits that both have changed.
+func (f *limitsForm) merge(current *limitsForm) {
+	f.Why += " The form now has the current limits with your changes. Check them, and save again."
+	f.Set("seen", current.Get("seen"))
+	for _, field := range limitFields {
+		before, now := f.Get("was_"+field.Name), current.Get(field.Name)
+		if f.trimmed(field.Name) == before {
+			f.Set(field.Name, now)
+		} else if now != before {
+			f.setError(field.Name, "Somebody else has set this to "+cmp.Or(now, "the default")+".")
+		}
+		f.Set("was_"+field.Name, now)
+	}
 }
 
 func formatRateInput(r *taskraftv1.RateLimit) string {
@@ -163,6 +186,9 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 	resp := h.perform(r, typed, h.unchanged(r, queueSubject, f.Queue, f.Get("seen"), aspectSettings), update)[0]
 	if resp.Status >= 300 {
 		f.setLimitErrors(resp)
+		if current, err := h.newLimitsForm(r, f.staleAt); f.staleAt != 0 && err == nil {
+			f.merge(current)
+		}
 		h.redisplayForm(w, r, resp.Status, "limits", f.title(), f)
 		return
 	}

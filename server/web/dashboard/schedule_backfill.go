@@ -1,9 +1,11 @@
 package dashboard
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/cron"
@@ -18,16 +20,15 @@ type backfillForm struct {
 	Name, Zone string
 	Times      []zonedTime
 	Previewed  bool
+
+	schedule *taskraftv1.Schedule
 }
 
 func (f *backfillForm) title() string { return "Backfill schedule " + f.Name }
 
 func (h *Handler) newBackfillForm(r *http.Request, typed *form) (*backfillForm, error) {
 	s, err := h.getSchedule(r.Context(), r.PathValue("name"))
-	if !typed.Has("previewed") { // only a preview binds the form to the schedule's revision
-		typed.Set("seen", formatRevision(s))
-	}
-	return &backfillForm{form: typed, Name: s.GetName(), Zone: zoneName(s.GetSpec().GetTimeZone())}, err
+	return &backfillForm{form: typed, Name: s.GetName(), Zone: zoneName(s.GetSpec().GetTimeZone()), schedule: s}, err
 }
 
 func (h *Handler) loadBackfillForm(r *http.Request) (string, any, error) {
@@ -54,6 +55,52 @@ func (f *backfillForm) resolveTime(name string) string {
 	return f.Get(name)
 }
 
+// checkBackfill returns the precondition that the schedule is as in the preview, and that nobody has
+// backfilled any of its range since.
+func (h *Handler) checkBackfill(r *http.Request, f *backfillForm) precondition {
+	return func() (uint64, *httprecord.Response) {
+		index, rejection := h.unchanged(r, scheduleSubject, f.Name, f.Get("seen"), aspectVersion)()
+		if rejection != nil {
+			return index, rejection
+		}
+		id, err := h.findRunSincePreview(r.Context(), f, index)
+		switch {
+		case err != nil:
+			return index, errorResponse(errorStatus(err))
+		case id != 0:
+			return index, errorResponse(http.StatusConflict, fmt.Sprintf("Nothing was done, because task %d has been submitted for this range since the preview.", id))
+		}
+		return index, nil
+	}
+}
+
+// findRunSincePreview returns a task that the schedule has submitted for the form's range since the preview,
+// as of the log index, or 0.
+func (h *Handler) findRunSincePreview(ctx context.Context, f *backfillForm, index uint64) (uint64, error) {
+	resp, err := h.schedules.GetSchedule(ctx, &taskraftv1.GetScheduleRequest{Name: f.Name, Consistency: stale, MinIndex: index})
+	s := resp.GetSchedule()
+	lastSeen, _ := strconv.ParseUint(f.Get("last_task"), 10, 64) // with 0, every run counts as new
+	if err != nil || s.GetLastTask() <= lastSeen {
+		return 0, err
+	}
+	start, _ := time.Parse(time.RFC3339, f.Get("start_time")) // resolveTime has written both
+	end, _ := time.Parse(time.RFC3339, f.Get("end_time"))
+	task := s.GetSpec().GetTask()
+	req := &taskraftv1.ListTasksRequest{Consistency: stale, MinIndex: index}
+	req.Filter = fmt.Sprintf("queue=%q kind=%q id>=%d id<=%d", task.GetQueue(), task.GetKind(), lastSeen+1, s.GetLastTask())
+	for {
+		page, err := h.tasks.ListTasks(ctx, req)
+		for _, t := range page.GetTasks() {
+			if at := t.GetFireTime().AsTime(); t.GetSchedule() == f.Name && !at.Before(start) && at.Before(end) {
+				return t.GetId(), nil
+			}
+		}
+		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+			return 0, err
+		}
+	}
+}
+
 func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
 	typed, ok := h.parsePostedForm(w, r, 64<<10)
 	if !ok {
@@ -74,7 +121,7 @@ func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
 	call := apiCall{http.MethodPost, "/v1/schedules/" + url.PathEscape(f.Name) + ":backfill", map[string]any{"start_time": start, "end_time": end, "dry_run": !confirmed}}
 	var apiResp *httprecord.Response
 	if confirmed {
-		apiResp = h.perform(r, typed, h.unchanged(r, scheduleSubject, f.Name, f.Get("seen"), aspectVersion), call)[0]
+		apiResp = h.perform(r, typed, h.checkBackfill(r, f), call)[0]
 	} else {
 		apiResp = h.callAPIOnce(r, call, nil)
 	}
@@ -89,6 +136,8 @@ func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
 	default:
 		f.Times = formatInZone(toTimes(resp.GetFireTimes()), f.Zone)
 		f.Previewed = true
+		f.Set("seen", formatRevision(f.schedule))
+		f.Set("last_task", fmt.Sprint(f.schedule.GetLastTask()))
 	}
 	h.redisplayForm(w, r, apiResp.Status, "backfill", f.title(), f)
 }

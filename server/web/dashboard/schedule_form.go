@@ -31,9 +31,12 @@ type scheduleForm struct {
 	// Unsaved is set if the posted schedule is valid, but is shown as a preview and has not been
 	// saved yet.
 	Unsaved bool
-	Opaque  bool // the payload is not editable text, and stays unchanged
-	Choices map[string][]selectOption
-	App     string // the application that declares the edited schedule, if any
+	// Overwrites is set if saving would replace changes that the form does not show.
+	Overwrites bool
+	Owner      string // the token that has last changed the edited schedule, if any
+	Opaque     bool   // the payload is not editable text, and stays unchanged
+	Choices    map[string][]selectOption
+	App        string // the application that declares the edited schedule, if any
 	// Locked is set if the schedule belongs to an application, and the cluster's feature level
 	// cannot record an edit of such a schedule. Saving would take it from its application.
 	Locked          bool
@@ -46,7 +49,7 @@ type scheduleForm struct {
 // setUneditedFields takes from the edited schedule what the form shows but cannot change.
 func (f *scheduleForm) setUneditedFields(s *taskraftv1.Schedule, featureLevel uint16) {
 	f.Opaque = hasOpaquePayload(s.GetSpec().GetTask())
-	f.App = s.GetApp()
+	f.App, f.Owner = s.GetApp(), s.GetOwner()
 	f.Locked = f.App != "" && featureLevel < feature.CodeOwners
 	f.Paused, f.Dormant = s.GetPaused(), s.GetDormantSince() != nil
 	f.Start, f.End = inScheduleZone(s, s.GetSpec().GetStartTime()), inScheduleZone(s, s.GetSpec().GetEndTime())
@@ -153,7 +156,7 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 	}
 	spec, err := h.buildScheduleSpec(r.Context(), f)
 	if err != nil {
-		f.Why = err.Error()
+		_, f.Why = errorStatus(err)
 	}
 	f.previewTimes()
 	if f.Bad() || f.Get("do") != "save" || f.Get("looked") != f.Looked {
@@ -174,10 +177,21 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 	resp := h.perform(r, typed, check, save)[0]
 	if resp.Status >= 300 {
 		f.setAPIError(resp)
+		if f.staleAt != 0 {
+			h.offerToOverwrite(r, f)
+		}
 		h.redisplayForm(w, r, resp.Status, "schedule", f.title(), f)
 		return
 	}
 	h.showOutcome(w, r, typed, "/"+scheduleURL(name), logIndex(resp), outcome{Text: "Done: schedule " + name + " saved."})
+}
+
+// offerToOverwrite binds a form to the current version of its schedule, which somebody else has changed.
+func (h *Handler) offerToOverwrite(r *http.Request, f *scheduleForm) {
+	if current, resp := scheduleSubject.read(h, r, f.trimmed("name")); resp.Status < http.StatusBadRequest {
+		f.Set("seen", current.Encode())
+		f.Overwrites = true
+	}
 }
 
 // buildScheduleSpec converts the form to a schedule spec for the API. When it edits a schedule, the

@@ -2,6 +2,7 @@
 // again. The form's hidden fields belong to that input: they identify the intention, and the state
 // that the user saw.
 import { createNote } from "./status.js";
+import { markSwapped } from "./swaps.js";
 
 const isLive = "live" in document.body.dataset;
 const controlSelector = "input:not([type=hidden]), textarea, select";
@@ -95,6 +96,13 @@ function locateForm({ key, action }) {
   return findForm(document, key) ?? (isOnlyForm ? posted[0] : undefined);
 }
 
+// restoreConfirmation leaves a form without controls bound to the preview that is now on the page. It gets
+// its earlier intent, so it is a duplicate of the earlier form if that preview is the same.
+function restoreConfirmation(form, { hidden, wasSent }) {
+  form.querySelector("[name=intent]")?.setAttribute("value", new Map(hidden).get("intent"));
+  if (!wasSent && JSON.stringify(readHiddenFields(form)) !== JSON.stringify(hidden)) markSwapped(form);
+}
+
 // restoreForms applies the result of captureForms to another rendering of the page. isSameStep is
 // false if the states come from the response to a POST, and this page is the form before it. A
 // hidden field of the response, such as the mark of a preview, would change what a button does here.
@@ -104,7 +112,8 @@ export function restoreForms(states, isSameStep) {
     if (state.wasSent) sentForms.set(state.key, state.hidden);
     // A live page has moved on if the request has taken effect, so its input is used up.
     if (state.wasSent && isLive && !(form && isSameRevision(form, state.hidden))) continue;
-    if (form && isPostForm(form)) writeHiddenFields(form, state.hidden.filter(([name]) => isSameStep || form.elements.namedItem(name)));
+    if (form && !isLive && state.action && !controlsOf(form).length) restoreConfirmation(form, state);
+    else if (form && isPostForm(form)) writeHiddenFields(form, state.hidden.filter(([name]) => isSameStep || form.elements.namedItem(name)));
     const unplaced = [];
     for (const saved of state.controls) {
       const control = form && findControl(form, saved);

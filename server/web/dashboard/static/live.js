@@ -5,6 +5,7 @@ import { morph } from "./morph.js";
 import { say, showContact, showNoContact, showNote } from "./status.js";
 import { isRejected, listen } from "./stream.js";
 import { isSending, resend } from "./submit.js";
+import { detectSwaps } from "./swaps.js";
 import { localize } from "./times.js";
 import { trouble } from "./trouble.js";
 import "./charts.js";
@@ -70,7 +71,7 @@ async function update(start) {
   const main = document.getElementById("main");
   const newMain = page.getElementById("main");
   const focused = document.activeElement;
-  morph(main, newMain, protectInput(main, newMain));
+  detectSwaps(main, () => morph(main, newMain, protectInput(main, newMain)));
   morph(document.querySelector("footer"), page.querySelector("footer"));
   if (focused !== document.activeElement) focused?.focus({ preventScroll: true }); // moving an element takes its focus
   requestTime = start;
