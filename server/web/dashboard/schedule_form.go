@@ -31,12 +31,10 @@ type scheduleForm struct {
 	// Unsaved is set if the posted schedule is valid, but is shown as a preview and has not been
 	// saved yet.
 	Unsaved bool
-	// Overwrites is set if saving would replace changes that the form does not show.
-	Overwrites bool
-	Owner      string // the token that has last changed the edited schedule, if any
-	Opaque     bool   // the payload is not editable text, and stays unchanged
-	Choices    map[string][]selectOption
-	App        string // the application that declares the edited schedule, if any
+	Owner   string // the token that has last changed the edited schedule, if any
+	Opaque  bool   // the payload is not editable text, and stays unchanged
+	Choices map[string][]selectOption
+	App     string // the application that declares the edited schedule, if any
 	// Locked is set if the schedule belongs to an application, and the cluster's feature level
 	// cannot record an edit of such a schedule. Saving would take it from its application.
 	Locked          bool
@@ -190,7 +188,7 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) offerToOverwrite(r *http.Request, f *scheduleForm) {
 	if current, resp := scheduleSubject.read(h, r, f.trimmed("name")); resp.Status < http.StatusBadRequest {
 		f.Set("seen", current.Encode())
-		f.Overwrites = true
+		f.Set("overwrites", "1")
 	}
 }
 

@@ -29,15 +29,21 @@ function describeButtons(root) {
 
 const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
 
+// removed has the buttons that recent updates have removed. A later update can put another in their place.
+let removed = [];
+
 // detectSwaps calls update, and marks the forms of the buttons in root that have replaced others. If the
 // pointer or the focus was on the old button, the mark does not expire, because the new one may look the same.
 export function detectSwaps(root, update) {
-  const before = describeButtons(root);
+  const now = performance.now();
+  const before = [...removed.filter((x) => now < x.time + reactionTime), ...describeButtons(root).map((x) => ({ ...x, time: now }))];
   update();
-  for (const { button, effect, box } of describeButtons(root)) {
+  const after = describeButtons(root);
+  removed = before.filter((old) => !after.some((x) => x.button === old.button || overlap(old.box, x.box)));
+  for (const { button, effect, box } of after) {
     for (const old of before) {
       if (old.effect === effect || (old.button !== button && !overlap(old.box, box))) continue;
-      markSwapped(button.form, old.isAimedAt ? Infinity : performance.now() + reactionTime);
+      markSwapped(button.form, old.isAimedAt ? Infinity : now + reactionTime);
     }
   }
 }
