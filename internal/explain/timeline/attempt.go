@@ -31,7 +31,10 @@ func (b *timelineBuilder) startAttempt(e *taskraftv1.Event) {
 	}
 	if e.GetType() == "resumed" {
 		p.Why = resumedExplanation
+	} else if b.isCountRestarted && e.GetAttempt() > 0 {
+		p.Why = "counted from the manual retry"
 	}
+	b.isCountRestarted = false
 	b.beginPeriod(p)
 }
 

@@ -22,6 +22,7 @@ type timelineBuilder struct {
 	lastAttempt        uint32               // number of the latest attempt since the submit or the last manual retry
 	connectedAt        map[string]time.Time // when each worker connected, if it did so during the wait in progress
 	queuePaused        bool                 // the queue was paused during the wait in progress
+	isCountRestarted   bool                 // no attempt has started since a manual retry
 }
 
 func (b *timelineBuilder) addEvent(e *taskraftv1.Event) {
@@ -49,6 +50,7 @@ func (b *timelineBuilder) addEvent(e *taskraftv1.Event) {
 				b.parts[b.currentPeriodIndex].What = "to be cancelled"
 			}
 		}
+		b.isCountRestarted = title == manualRetryTitle
 		b.addMoment(Part{From: at, What: title, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
 		b.beginWait(at, b.newWaitAfterEvent(e))
 	case "assigned", "resumed":
@@ -88,6 +90,7 @@ func (b *timelineBuilder) addRelatedEvent(e *taskraftv1.Event) {
 	case e.GetType() == LeaderChanged && len(b.parts) > 0:
 		b.addMoment(Part{From: at, Term: e.GetTerm(), What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
 	case !waiting:
+	case b.parts[b.currentPeriodIndex].What == finishedWaitTitle: // no queue or worker affects a finished task
 	case e.GetType() == "session_opened":
 		if b.connectedAt == nil {
 			b.connectedAt = make(map[string]time.Time)
@@ -136,10 +139,10 @@ func (b *timelineBuilder) endPeriod(at time.Time) {
 	p := &b.parts[b.currentPeriodIndex]
 	p.To, p.Open = at, false
 	if p.Kind == Wait {
-		p.What = "waited " + p.What
-		if b.queuePaused {
+		if b.queuePaused && isWaitToStart(p) {
 			p.Why, p.Bad = "the queue was paused", true
 		}
+		p.What = "waited " + p.What
 		if !p.To.After(p.From) {
 			b.parts = slices.Delete(b.parts, b.currentPeriodIndex, b.currentPeriodIndex+1)
 		}
@@ -246,7 +249,7 @@ func (b *timelineBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 	b.addMoment(p)
 	// The task has been retried manually since this event.
 	if e.GetGeneration() < b.task.GetGeneration() {
-		b.beginWait(at, Part{What: "to be retried manually"})
+		b.beginWait(at, Part{What: finishedWaitTitle})
 	}
 }
 

@@ -19,6 +19,18 @@ var workerWait = Part{What: "for a worker"}
 // or "waited".
 const nextAttemptTitle = "for the next attempt"
 
+// finishedWaitTitle is the title of the period between a task's finish and its manual retry.
+const finishedWaitTitle = "to be retried manually"
+
+// broadcastWaitTitle is the title of a broadcast's wait for the copies that it sends to workers.
+const broadcastWaitTitle = "for its target workers"
+
+// isWaitToStart reports whether the task may have been ready during a wait in progress. A pause of
+// its queue prolongs only such a wait, and not a wait for a time, a signal or another task.
+func isWaitToStart(p *Part) bool {
+	return p.What == workerWait.What || p.What == broadcastWaitTitle || (p.What == nextAttemptTitle && p.Why == "")
+}
+
 // newWaitAfterEvent returns the wait that begins with an event.
 func (b *timelineBuilder) newWaitAfterEvent(e *taskraftv1.Event) Part {
 	parents := len(b.task.GetSpec().GetAfter())
@@ -34,7 +46,7 @@ func (b *timelineBuilder) newWaitAfterEvent(e *taskraftv1.Event) Part {
 	// A task that runs without an attempt is a broadcast, which waits for the copies that it sends
 	// to workers.
 	case e.GetState() == taskraftv1.TaskState_RUNNING:
-		return Part{What: "for its target workers"}
+		return Part{What: broadcastWaitTitle}
 	case e.GetType() == "failed", e.GetType() == "timed_out":
 		return Part{What: nextAttemptTitle, Why: "retry backoff"}
 	case e.GetType() == "snoozed":
