@@ -2,12 +2,14 @@ package dashboard
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -42,6 +44,33 @@ type bannerFinding struct {
 	Key string
 }
 
+// findingPart is a part of a finding's text, and the time that follows that part, if any.
+type findingPart struct {
+	Text string
+	Time *time.Time
+}
+
+// findingTimePattern matches a time as package healthcheck writes it. The leading space excludes a
+// time inside of a name.
+var findingTimePattern = regexp.MustCompile(` \d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+
+// TextParts splits the finding's text at its times, so that the page can show them in the viewer's
+// zone. A time in quotes is part of a user's text, and stays as it is.
+func (f bannerFinding) TextParts() []findingPart {
+	var parts []findingPart
+	start := 0
+	for _, at := range findingTimePattern.FindAllStringIndex(f.Text, -1) {
+		t, err := time.Parse(time.RFC3339, f.Text[at[0]+1:at[1]])
+		before := strings.NewReplacer(`\\`, "", `\"`, "").Replace(f.Text[:at[0]])
+		if err != nil || strings.Count(before, `"`)%2 == 1 {
+			continue
+		}
+		parts = append(parts, findingPart{f.Text[start : at[0]+1], &t})
+		start = at[1]
+	}
+	return append(parts, findingPart{Text: f.Text[start:]})
+}
+
 // Others describes how many findings there are besides the first.
 func (t healthBanner) Others() string {
 	if t.Shown[0].Bad {
@@ -74,7 +103,7 @@ func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 		if (f.Queue != "" || strings.HasPrefix(m.linkURL, workersPath)) && !stateview.For(who.caller, rights.Watch).Queue(f.Queue) {
 			continue
 		}
-		a := bannerFinding{rank: m.rank, Bad: f.Severity == healthcheck.Problem || f.Check == healthcheck.StuckWorker, Text: f.Text, Means: m.explanation, Do: splitCommands(capitalize(f.Do)), To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue}
+		a := bannerFinding{rank: m.rank, Bad: f.Severity == healthcheck.Problem || f.Check == healthcheck.StuckWorker, Text: f.Text, Means: m.explanation, Do: splitCommands(capitalize(cmp.Or(adviceByCheck[f.Check], f.Do))), To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue}
 		if f.Who != "" {
 			a.Text = f.Who + " " + f.Text
 		} else {

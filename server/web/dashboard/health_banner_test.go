@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -147,4 +148,38 @@ func TestProblemLeadsTheBanner(t *testing.T) {
 	if first := banner.Shown[0]; !first.Bad || !strings.HasPrefix(first.Text, "wholly") || banner.Others() != "1 note" {
 		t.Errorf("the banner starts with %q, followed by %s", first.Text, banner.Others())
 	}
+}
+
+func TestHoldBannerSuitsTheDashboard(t *testing.T) {
+	until := time.Date(2100, 1, 2, 3, 4, 5, 0, time.UTC)
+	const key = "until 2001-01-01T00:00:00Z"
+	s := new(healthSnapshot)
+	s.results.CheckQueues([]*taskraftv1.Queue{{Name: "crm", HeldKey: key, HeldByTask: 63, HeldSince: timestamppb.Now(), HeldUntil: timestamppb.New(until)}})
+	got := new(Handler).renderBanner(s, rootViewer)
+	for _, want := range []string{`holds it until <time datetime="2100-01-02T03:04:05`, key, "resume the queue on its page"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the banner lacks %q: %s", want, got)
+		}
+	}
+}
+
+func TestWorkersGetTimeToFindANewLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const away = taskraftv1.WorkerState_WORKER_AWAY
+		m := newHealthMonitor()
+		m.observeLeader(leader.Leader{Name: "a", Term: 1}, true)
+		m.publish(&healthSnapshot{disconnected: map[uint64]bool{1: true}})
+		lead := leader.Leader{Name: "b", Term: 2}
+		m.observeLeader(lead, false)
+		reported := func() map[uint64]bool {
+			return disconnectedSessions(m.withoutReconnecting([]*taskraftv1.Worker{{Session: 1, State: away}, {Session: 2, State: away}}, lead))
+		}
+		if got := reported(); !got[1] || got[2] {
+			t.Errorf("right after the change the sessions %v are disconnected, want only 1", got)
+		}
+		time.Sleep(reconnectGracePeriod)
+		if got := reported(); !got[1] || !got[2] {
+			t.Errorf("after the grace period the sessions %v are disconnected, want 1 and 2", got)
+		}
+	})
 }

@@ -97,6 +97,11 @@ func lookupImpact(f healthcheck.Finding) findingImpact {
 	return m
 }
 
+// adviceByCheck replaces advice that recommends a command for which the dashboard has a button.
+var adviceByCheck = map[string]string{
+	healthcheck.LongHolds: "To end the hold, resume the queue on its page. Cancel the task if it is always the cause.",
+}
+
 // plainWording restates a finding for readers who do not know Raft.
 type plainWording struct {
 	fact  string // replaces the finding's text; "" keeps that text

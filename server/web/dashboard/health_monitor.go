@@ -2,10 +2,12 @@ package dashboard
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
@@ -21,6 +23,9 @@ const (
 	// electionGracePeriod is how long the cluster may have no leader before that is reported as a
 	// problem.
 	electionGracePeriod = 1500 * time.Millisecond
+	// reconnectGracePeriod is how long workers may take to connect to a new leader before they are
+	// reported as disconnected.
+	reconnectGracePeriod = 5 * time.Second
 )
 
 // leaderTenure is the current leader, and the time since which this master has known of it.
@@ -94,6 +99,23 @@ func (m *healthMonitor) leaderTenure() leaderTenure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.currentLeader
+}
+
+// withoutReconnecting removes the workers that have lost their connection only because lead has
+// just become the leader. A worker that the previous snapshot has reported stays in the list.
+func (m *healthMonitor) withoutReconnecting(workers []*taskraftv1.Worker, lead leader.Leader) []*taskraftv1.Worker {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	tenure := m.currentLeader
+	isNew := lead.Term != tenure.Term || (tenure.Seen && time.Since(tenure.Since) < reconnectGracePeriod)
+	if !isNew {
+		return workers
+	}
+	disconnected := disconnectedSessions(workers)
+	return slices.DeleteFunc(workers, func(w *taskraftv1.Worker) bool {
+		wasReported := m.latest != nil && m.latest.disconnected[w.GetSession()]
+		return disconnected[w.GetSession()] && !wasReported
+	})
 }
 
 // sinceChange returns the time since the fingerprint of the snapshots last changed.

@@ -51,7 +51,7 @@ func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	start := time.Now()
 	if lead.Name != "" {
 		s.cluster.Members = h.membersFromLeader(ctx, lead, members, s.cluster.Masters)
-		workers = h.allWorkers(ctx, lead)
+		workers = h.health.withoutReconnecting(h.allWorkers(ctx, lead), lead)
 	}
 	s.results.CheckMasters(&s.cluster)
 	s.results.CheckWorkers(workers)
