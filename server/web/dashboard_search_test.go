@@ -197,3 +197,13 @@ func TestListsCanBeDownloaded(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchOnAFollowerFindsANewTask(t *testing.T) {
+	masters := startMasters(t, 3)
+	for range 20 {
+		id := masters[0].wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail"}`).stringAt("id")
+		if status, to, _ := masters[1].getPageText("/ui/find?q=%23" + id); !strings.HasSuffix(to, "tasks/"+id) {
+			t.Fatalf("the search for task %s has the status %d, and leads to %q", id, status, to)
+		}
+	}
+}

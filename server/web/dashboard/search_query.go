@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strconv"
@@ -47,6 +48,7 @@ func newSearcher(h *Handler, r *http.Request, text string) *searcher {
 // searchAll returns the tasks and batches that the text identifies by id or key, followed by
 // everything whose name or contents contain the text.
 func (s *searcher) searchAll() []searchGroup {
+	s.awaitUnknownTask()
 	var out []searchGroup
 	s.readState(func(m stateview.View) { out = append(out, s.findTasksByID(m), s.findBatchByID(m)) })
 	s.readState(func(m stateview.View) { out = append(out, s.findQueues(m), s.findWorkers(m)) })
@@ -57,6 +59,23 @@ func (s *searcher) searchAll() []searchGroup {
 		out = append(out, s.findInContents()...)
 	}
 	return nonEmptyGroups(out)
+}
+
+// awaitUnknownTask lets this master catch up with the leader if the text is a task id that it does
+// not know. A follower applies a submit a moment after the submitter has received the id.
+func (s *searcher) awaitUnknownTask() {
+	id, err := strconv.ParseUint(s.text, 10, 64)
+	if err != nil || !s.wantsCategory("task") {
+		return
+	}
+	var isKnown bool
+	s.readState(func(m stateview.View) { _, isKnown = m.Task(id) })
+	if isKnown {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.r.Context(), catchUpTimeout)
+	defer cancel()
+	_ = s.h.cfg.Node.CatchUp(ctx) // without a leader, the search uses the state that this master has
 }
 
 func nonEmptyGroups(groups []searchGroup) []searchGroup {
