@@ -129,7 +129,7 @@ func formatDuration(d time.Duration) string {
 	case d < 48*time.Hour:
 		return fmt.Sprintf("%d h %d min", d/time.Hour, d%time.Hour/time.Minute)
 	}
-	return fmt.Sprintf("%d days", d/(24*time.Hour))
+	return fmt.Sprintf("%d days", d.Round(24*time.Hour)/(24*time.Hour))
 }
 
 func formatProtoDuration(d *durationpb.Duration) string { return formatDuration(d.AsDuration()) }
