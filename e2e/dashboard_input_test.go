@@ -160,8 +160,10 @@ func TestDashboardDoubleClickActsOnce(t *testing.T) {
 	link := &slowLink{forward: newMasterProxy(func() *localcluster.Master { return leader })}
 	slow := serveUntilCleanup(t, link) + "/ui/"
 	b := newBrowser(t, 1280, 860)
+	// A page probes its master before it posts, and clicks during that probe cause only one request.
+	const gap = 2 * time.Second
 	// doubleClick clicks a button, and after a gap whichever button has its text by then.
-	doubleClick := func(text string, gap time.Duration) {
+	doubleClick := func(text string) {
 		t.Helper()
 		want := link.posts.Load() + 2
 		link.holdsNextPost.Store(true)
@@ -178,20 +180,19 @@ func TestDashboardDoubleClickActsOnce(t *testing.T) {
 			t.Errorf("a double click on %s ends in an error: %s", what, evalJS[string](b, "document.body.innerText"))
 		}
 	}
-	const gap = 150 * time.Millisecond
 
 	b.openLive(slow + "submit")
 	b.run(chromedp.SendKeys("[name=queue]", "orders"), chromedp.SendKeys("[name=kind]", "gates"))
-	doubleClick("Submit", gap)
+	doubleClick("Submit")
 	checkTasks("Submit", "orders", 1)
 
 	// The gap is long enough for the workflow to reach its next gate, and for the page to hear of that.
 	task := evalJS[string](b, `location.pathname.split("/").at(-1)`)
 	b.waitForGate(1)
 	b.run(chromedp.SendKeys(".card.signal [name=payload]", `{"by": "ada"}`))
-	doubleClick("Send signal", 2*time.Second)
+	doubleClick("Send signal")
 	b.waitForGate(2)
-	doubleClick("Send signal", 2*time.Second) // without input, which would keep the form by itself
+	doubleClick("Send signal") // without input, which would keep the form by itself
 	b.waitForGate(3)
 	// The second click can also arrive after the next page has loaded.
 	if evalJS[bool](b, buttonJS("Send signal")+`.dispatchEvent(new MouseEvent("click", {bubbles: true, cancelable: true, detail: 2}))`) {
@@ -201,18 +202,18 @@ func TestDashboardDoubleClickActsOnce(t *testing.T) {
 	b.waitForText("main", "passed: ada, , ken")
 
 	b.openLive(slow + "rerun/" + task)
-	doubleClick("Rerun", gap)
+	doubleClick("Rerun")
 	checkTasks("Rerun", "orders", 2)
 
 	mustHTTP(t, 201, "POST", url+"/v1/schedules", `{"name": "yearly", "spec": {"cron": "0 0 1 1 *", "overlap": "ALLOW", "task": {"queue": "runs"}}}`)
 	b.openLive(slow + "schedules")
-	doubleClick("Run now: yearly", 2*time.Second)
+	doubleClick("Run now: yearly")
 	checkTasks("Run now", "runs", 1)
 
 	b.openLive(slow + "backfill/yearly")
 	b.run(chromedp.SetValue("[name=start_time]", "2024-06-01T00:00"), chromedp.SetValue("[name=end_time]", "2026-06-01T00:00"))
 	b.clickButton("Preview")
-	doubleClick("Submit 2 tasks", gap)
+	doubleClick("Submit 2 tasks")
 	checkTasks("a backfill", "runs", 3)
 	b.checkNoErrors()
 }

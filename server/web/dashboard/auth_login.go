@@ -30,6 +30,9 @@ type loginPage struct {
 	Form    bool // the page has a field for entering a login code
 	CLI     bool // the sign-in is for taskraft login
 	SignIn  []signInLink
+	// HasTicket means that the browser comes from a lost master, and has a login ticket in the URL's
+	// fragment. The page then logs in automatically, and offers no other login.
+	HasTicket bool
 	// After a sign-in, Onward is set for a dashboard user, and Paste for a command-line user.
 	Onward string // the URL that the browser is redirected to
 	// Paste has the token and the masters' addresses, which the user pastes into `taskraft login`.
@@ -61,7 +64,7 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 	v.Root, v.Static = relativeRoot(r), "ui/static/"+staticAssets.version
 	// Offer no login to a browser behind the local proxy `taskraft ui`, because such a browser
 	// cannot log in by itself.
-	if v.To != "" && r.Header.Get(auth.UIHeader) == "" {
+	if v.To != "" && !v.HasTicket && r.Header.Get(auth.UIHeader) == "" {
 		v.Form = v.To != cliLoginPath
 		v.CLI = v.To == cliLoginPath
 		v.SignIn = h.signInLinks(v.To)
@@ -85,7 +88,7 @@ func (h *Handler) serveLoginForm(w http.ResponseWriter, r *http.Request) {
 		redirect(w, r, "/ui/")
 		return
 	}
-	v := loginPage{To: parseLocalURL(r.URL.Query().Get("to")).String()}
+	v := loginPage{To: parseLocalURL(r.URL.Query().Get("to")).String(), HasTicket: r.URL.Query().Has("ticket")}
 	if r.URL.Query().Has("out") {
 		v.Done = "You are logged out."
 	}

@@ -14,4 +14,6 @@ if (ticket || !/\/ui\/login(\/|$)/.test(location.pathname)) {
     form.code.value = ticket;
     form.submit();
   }
+} else if (form.hidden) {
+  location.replace(new URL("ui/login?" + new URLSearchParams({ to: form.to.value }), document.baseURI)); // a reload has dropped the ticket
 }

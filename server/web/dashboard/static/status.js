@@ -1,7 +1,8 @@
-// Shows notes above the page, and the state of its contact with the cluster beside it.
+// Shows notes that float over the page, and the state of its contact with the cluster beside it.
 import { forms } from "./times.js";
 
-const says = document.getElementById("says");
+const says = Object.assign(document.createElement("div"), { className: "floating" });
+document.getElementById("says").append(says);
 const [dot, summary, detail] = document.getElementById("where").children;
 const maxFreshStateAge = 2000;
 
@@ -18,7 +19,6 @@ export function say(text, kind) {
   says.append(note);
   for (const old of [...says.querySelectorAll(".passing")].slice(0, -3)) old.remove();
   setTimeout(() => note.remove(), 20000);
-  return note;
 }
 
 // showNote shows a warning until the next call with its id. Without content it removes the warning.

@@ -5,6 +5,7 @@
 const silenceTimeout = 1250;
 const reconnectTimeout = 1000;
 const connectTimeout = 3000;
+const probeInterval = 500;
 // A browser opens at most six HTTP/1.1 connections to one host, so only a visible page keeps its stream.
 // A hidden page connects briefly at this interval, to renew its tickets and to notice a lost master.
 const hiddenInterval = 30000;
@@ -23,8 +24,24 @@ export const hasContact = () => failures === 0;
 export const isRejected = (response) => response?.status === 401 || response?.status === 403;
 
 // probe returns the master's response to a cheap request, or undefined if there is none in time.
-export function probe(timeout = reconnectTimeout) {
+function probe(timeout) {
   return fetch("ui/live", { method: "HEAD", signal: AbortSignal.timeout(timeout) }).catch(() => undefined);
+}
+
+// awaitMaster probes the master until it responds, and returns whether isWanted() is still true then.
+// It calls onFailure after each probe that fails. Call it before a navigation, because the browser
+// replaces the page with an error of its own if the master is dead. The stream reports a death
+// some milliseconds too late for that.
+export async function awaitMaster(isWanted, onFailure) {
+  for (let timeout = connectTimeout; isWanted(); timeout += connectTimeout) {
+    const response = await probe(timeout);
+    if (!isWanted()) break;
+    // A proxy reports a dead master with a status of 502 to 504. A master without a leader may send 503 too.
+    if (response?.status < 502 || (response?.status === 503 && hasContact())) return true;
+    onFailure();
+    await new Promise((done) => setTimeout(done, probeInterval));
+  }
+  return false;
 }
 
 function schedule(action, delay) {

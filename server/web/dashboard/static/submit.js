@@ -2,7 +2,7 @@
 import { captureForms, createHiddenField, isPostForm, markSent, restoreForms } from "./forms.js";
 import { say, showNote } from "./status.js";
 import { store, take } from "./storage.js";
-import { hasContact, probe } from "./stream.js";
+import { awaitMaster, hasContact } from "./stream.js";
 
 // pendingTimeout is how long after the press a request is sent again to a master that responds.
 const pendingTimeout = 30000;
@@ -73,20 +73,22 @@ export function resend() {
 document.addEventListener("submit", async (event) => {
   const form = event.target;
   if (!isPostForm(form)) return;
+  event.preventDefault();
   const fields = new FormData(form, event.submitter);
   if (event.submitter?.value.startsWith("task.") && !fields.has("target")) {
-    event.preventDefault();
-    say("Select at least one task first.", "warn").scrollIntoView({ block: "nearest" });
+    say("Select at least one task first.", "warn");
     return;
   }
   markSent(form);
-  beginRequest({ action: form.getAttribute("action"), fields: [...fields] });
-  if (hasContact()) return;
-  // The browser would replace the page with an error of its own.
-  event.preventDefault();
-  showNote("unsent", "Your request will be sent as soon as a master responds.");
-  const response = await probe();
-  if (response && response.status < 500) resend(); // only the event stream has failed
+  const request = { action: form.getAttribute("action"), fields: [...fields] };
+  beginRequest(request);
+  wasResent = false;
+  const showUnsent = () => showNote("unsent", "Your request will be sent as soon as a master responds.");
+  if (!hasContact()) showUnsent();
+  const isAnswering = await awaitMaster(() => pending === request && !wasResent, showUnsent);
+  if (!isAnswering) return;
+  if (hasContact()) send(request);
+  else resend(); // only the event stream has failed, and its return must not send the request again
 });
 
 // The second click of a double click can land on the next page, whose button has a new intent.
