@@ -6,7 +6,8 @@
 // listens to server-sent events, whose ids are log positions (INDEX.SUB), and fetches the page
 // again when the state has changed. stream.js watches the master's heartbeats, and status.js shows the
 // state of that contact. If the master fails, failover.js continues on another master at the same
-// index. morph.js patches the differences into the page, forms.js keeps input with its form's hidden
+// index. There arrival.js hides the page until it has its input back, and focus.js restores the caret.
+// morph.js patches the differences into the page, forms.js keeps input with its form's hidden
 // fields, and submit.js follows a form from the press of its button to the next page. swaps.js rejects
 // the press of a button that has just replaced another. charts.js shows the values under the pointer,
 // times.js converts times to the viewer's zone, and texts.js searches and copies long texts.

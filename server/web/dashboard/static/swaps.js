@@ -54,5 +54,5 @@ addEventListener("submit", (event) => {
   if (performance.now() >= until) return;
   event.preventDefault();
   event.stopPropagation();
-  say("Nothing was done, because the page had changed under this button. Check it, and press it again.", "warn").scrollIntoView({ block: "nearest" });
+  say("Nothing was done, because the page had changed under this button. Check it, and press it again.", "warn");
 }, { capture: true });
