@@ -19,7 +19,7 @@ func TestErrorNamesAChildThatWasNotUndone(t *testing.T) {
 		{fsm.Cancelled, "CANCELLED: cancelled", ""},
 		{fsm.Succeeded, fsm.ErrorHalfDone, ""},
 	} {
-		task := &fsm.Task{State: c.state}
+		task := &fsm.Task{State: c.state, Options: new(fsm.Options)}
 		task.ReplaceSteps([]fsm.Step{{Task: 7, Error: c.callError}}, nil)
 		if got := describeCutOff(task); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("a %s task whose call has the error %q gets the advice %q, want %q", c.state, c.callError, got, c.want)
