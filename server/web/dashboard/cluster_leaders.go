@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/server/web/timeseries"
@@ -48,7 +47,7 @@ func (l *leaderLog) observe(name string, term uint64, at time.Time) {
 		l.changes = append(l.changes, &taskraftv1.Event{Type: timeline.LeaderChanged, Term: term, Member: name, Time: timestamppb.New(at)})
 		l.changes = l.changes[max(len(l.changes)-maxLeaderChanges, 0):]
 	}
-	l.current = leaderTenure{Leader: leader.Leader{Name: name, Term: term}, Since: at, Seen: sawElection}
+	l.current = leaderTenure{Name: name, Term: term, Since: at, Seen: sawElection}
 }
 
 // correct returns a tenure with the start that the log has for its term. Unlike the health monitor,
