@@ -1,25 +1,15 @@
 /** The steps that the SDK adds to a history by itself. */
 
-import { createHash } from "node:crypto";
 import * as zlib from "node:zlib";
 
 import type { Json } from "../core/values.js";
-import { AFTER_ERRORS, keyOf, MAX_NAME } from "./history.js";
+import { AFTER_ERRORS, keyOf } from "./history.js";
+import { markerName } from "./marker-name.js";
 import { runningStep } from "./place.js";
 import { record } from "./step.js";
 import type { Workflow } from "./workflow.js";
 
 const AGAIN = "runs again";
-
-/** @internal Returns "NAME (NOTE)", shortened to fit. `digest` returns the 8 hex digits that keep shortened names apart. */
-export function markerName(name: string, note: string, digest = sha256): string {
-  if (Buffer.byteLength(`${name} (${note})`) <= MAX_NAME) {
-    return `${name} (${note})`;
-  }
-  const suffix = `~${digest(name)} (${note})`;
-  const { read } = new TextEncoder().encodeInto(name, new Uint8Array(MAX_NAME - suffix.length));
-  return name.slice(0, read) + suffix;
-}
 
 /** Returns the name of a marker about a request. All SDKs build it alike, and so shorten it with CRC-32. */
 function requestMarker({ name, request_id, index = 0 }: Json, note: string): string {
@@ -28,10 +18,6 @@ function requestMarker({ name, request_id, index = 0 }: Json, note: string): str
 
 function verdictName(request: Json, accepted: boolean): string {
   return requestMarker(request, accepted ? "validator accepted" : "validator refused");
-}
-
-function sha256(text: string): string {
-  return createHash("sha256").update(text).digest("hex").slice(0, 8);
 }
 
 function crc32(text: string): string {

@@ -9,7 +9,7 @@ import { Block } from "./block.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { keyOf } from "./history.js";
-import { markerName } from "./markers.js";
+import { markerName } from "./marker-name.js";
 import { insideBlock, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
 import { CANCELLED, LOST, type OpenSaga } from "./sagas.js";

@@ -12,7 +12,7 @@ import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.j
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
-import { markerName } from "./markers.js";
+import { markerName } from "./marker-name.js";
 import { insideStep, runningStep } from "./place.js";
 import { RERUN } from "./reruns.js";
 import { type Durable, never } from "./wait.js";
