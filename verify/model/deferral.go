@@ -155,7 +155,8 @@ func (m *Machine) admissibleDeferred() (admitted []*Task) {
 
 func (m *Machine) admitDeferred() {
 	for _, t := range m.all {
-		if _, depth := t.capacityRequest(); depth > 0 && m.isExemptFromDeferral(t) {
+		// A task that is reserved for its last worker resumes there, or when the reservation ends.
+		if _, depth := t.capacityRequest(); depth > 0 && !t.handler.reserved && m.isExemptFromDeferral(t) {
 			m.resumeDeferred(t)
 		}
 	}

@@ -76,6 +76,18 @@ func TestRegressionSeedsAtLevel7(t *testing.T) {
 	}
 }
 
+// TestRegressionSeedsAtLevel8 is TestRegressionSeeds for the seeds that were found at level 8.
+func TestRegressionSeedsAtLevel8(t *testing.T) {
+	for scenario, seed := range map[string]uint64{
+		"an attach that revives a released attempt":        15468457,
+		"a reserved workflow that also waits for capacity": 15468621,
+	} {
+		if r := runAtLevel(8, seed, nil); r.Err != nil {
+			t.Errorf("%s: after %d entries: %v", scenario, r.Entries, r.Err)
+		}
+	}
+}
+
 // A seed produces the same run every time, entry by entry.
 func TestSeedIsDeterministic(t *testing.T) {
 	var first, second strings.Builder

@@ -196,9 +196,18 @@ func (w *worker) handleAttachResult(r fsm.Result) {
 		for _, fence := range r.Aborts {
 			w.retireJob(fence)
 		}
+		w.reported = slices.DeleteFunc(w.reported, w.isRunningAgain)
 		w.receive(w.boot(), r.Tasks)
 		w.declareSchedules()
 	}
+}
+
+// isRunningAgain reports whether the session has the attempt of a retired job. That happens if the job's
+// report was rejected for a lost session just before an attach that still listed it. A real worker forgets
+// an attempt after its report, and so runs it again.
+func (w *worker) isRunningAgain(j *job) bool {
+	t, _ := w.env.table.Task(j.task)
+	return t != nil && t.State == fsm.Running && t.Fence == j.fence && t.Session == w.session
 }
 
 // sendCommand sends a command, and calls onResult if both the command and its response arrive.
