@@ -20,7 +20,7 @@ var finalTests = regexp.MustCompile(`^(fsm|verify/(sim|model|checker|equivalence
 // finalPatterns match the output of a final failure, and the lines after it that help to find the
 // cause.
 var finalPatterns = []*regexp.Regexp{
-	regexp.MustCompile(`WARNING: DATA RACE(\n.*){0,3}|race detected (during|outside).*`),
+	regexp.MustCompile(raceReportTitle + `(\n.*){0,3}|race detected (during|outside).*`),
 	regexp.MustCompile(`(?m)^\s*(panic|fatal error): .*|(handler panicked|http: panic serving).*`),
 	regexp.MustCompile(`.*\bVIOLATION .*`), // printed by internal/testing/invariant
 	// A test that checks something else has encountered a lost task. TestProductMessagesAreFinal

@@ -18,6 +18,9 @@ const modulePrefix = "github.com/taskraft/taskraft/"
 // buildErrorPrefix starts the message of a package with a build error.
 const buildErrorPrefix = "does not compile: "
 
+// raceReportTitle is the first line of a report of the race detector.
+const raceReportTitle = "WARNING: DATA RACE"
+
 // goEvent is one line of go test -json.
 type goEvent struct {
 	Action, Package, Test, Output string
@@ -31,6 +34,9 @@ type goPackage struct {
 	output        map[string][]byte // keyed by test name; "" holds the output outside tests
 	running       map[string]bool   // false while a parallel test waits for its turn
 	hasFailedTest bool
+	// raceReport is the package's output from the start of its latest data race report. go test
+	// attributes a report to the test that printed last, which may not be a test that fails for it.
+	raceReport []byte
 }
 
 // readGoTests reads the events of one go test -json, which may have been killed at any point.
@@ -53,6 +59,7 @@ func readGoTests(_ string, data []byte) (tests []testResult) {
 		switch e.Action {
 		case "output":
 			p.output[e.Test] = append(p.output[e.Test], e.Output...)
+			p.recordRaceReport(e.Output)
 		case "run", "cont", "pause":
 			p.running[e.Test] = e.Action != "pause"
 		case "pass", "fail", "skip":
@@ -75,6 +82,14 @@ func readGoTests(_ string, data []byte) (tests []testResult) {
 	return tests
 }
 
+func (p *goPackage) recordRaceReport(output string) {
+	if strings.Contains(output, raceReportTitle) {
+		p.raceReport = []byte(output)
+	} else if p.raceReport != nil {
+		p.raceReport = append(p.raceReport, output...)
+	}
+}
+
 func (p *goPackage) finishTest(e goEvent) testResult {
 	top, _, _ := strings.Cut(e.Test, "/")
 	t := testResult{id: p.path + " " + top, name: p.path + " " + e.Test, seconds: e.Elapsed}
@@ -84,6 +99,9 @@ func (p *goPackage) finishTest(e goEvent) testResult {
 		t.outcome = failed
 		t.text = goFailureMessage(p.path, output)
 		t.output = output
+		if strings.Contains(output, "race detected during") && !strings.Contains(output, raceReportTitle) {
+			t.output = string(p.raceReport) + output
+		}
 		p.hasFailedTest = true
 		t.rerunScope = t.id
 		if checksLeaks(p.path) {

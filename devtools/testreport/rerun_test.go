@@ -58,6 +58,7 @@ func TestGate(t *testing.T) {
 
 		{"data race", unitFails(goTest{"TestA", "fail", race}), nil, false, "WARNING: DATA RACE Write at 0x1 by goroutine 8: rpc.serve()"},
 		{"data race in another subtest", unitFails(failsWith("TestA/x", "late"), goTest{"TestA/y", "fail", race}), nil, false, "rpc TestA/y (and 1 more)"},
+		{"data race reported under a test that passes", unitFails(goTest{"TestB", "pass", race}, failsWith("TestA", "race detected during execution of test")), nil, false, "rpc TestA\n      WARNING: DATA RACE Write at 0x1 by goroutine 8: rpc.serve()"},
 		{"data race outside the tests", unitFails(timeoutFailure, goTest{"", "", race}), []fileTree{passingRun}, false, "Failed:\n  rpc\n"},
 		{"panic in a master's log", unitFails(failsWith("TestA", "logs:\n        panic: nil map")), nil, false, "panic: nil map"},
 		{"panic that no test notices", mergeFiles(passingRun, fileTree{"run/crashes.log": "panic: nil map\n\ngoroutine 1"}), nil, false, "crashed\n      panic: nil map"},
