@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -26,6 +27,53 @@ func TestDashboardRejectsAReplacedButton(t *testing.T) {
 	b.waitForGate(3)
 	sendSignal(t, url, task, "ship", "ken")
 	b.waitForText("main", "passed: grace, ada, ken")
+	b.checkNoErrors()
+}
+
+// pressAfterGap is a script with two parameters, a number of milliseconds and a target. One update
+// removes a button, and after that time another update puts a button for the target in its place. The
+// script presses the new button, and returns whether the page has let the submission pass.
+const pressAfterGap = `(async (gap, target) => {
+	const { detectSwaps } = await import(new URL("swaps.js", document.querySelector("script[type=module]").src));
+	let now = 0;
+	performance.now = () => now;
+	const root = document.body.appendChild(document.createElement("div"));
+	Object.assign(root.style, { position: "fixed", top: "300px", left: "300px" });
+	const addButton = (target) => {
+		const add = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
+		const form = add(root, "form", { method: "post" });
+		add(form, "input", { type: "hidden", name: "target", value: target });
+		add(form, "button", { textContent: "Retry" });
+	};
+	addButton("1");
+	detectSwaps(root, () => root.replaceChildren());
+	now += gap;
+	detectSwaps(root, () => addButton(target));
+	let passed = false;
+	root.addEventListener("submit", (event) => { passed = true; event.preventDefault(); event.stopPropagation(); });
+	root.querySelector("button").click();
+	return passed;
+})(%d, %q)`
+
+func TestDashboardRejectsAButtonThatFillsAGap(t *testing.T) {
+	t.Parallel()
+	leader, err := newCluster(t).Leader(withTimeout(t, time.Minute))
+	must(t, err)
+	b := newBrowser(t, 1280, 860)
+	for _, c := range []struct {
+		name, target string
+		gap          time.Duration
+		want         bool
+	}{
+		{"another task's button, soon", "2", 300 * time.Millisecond, false},
+		{"another task's button, later", "2", 2 * time.Second, true},
+		{"the same task's button, soon", "1", 300 * time.Millisecond, true},
+	} {
+		b.open("http://" + leader.HTTP + "/ui/tasks")
+		if got := evalJS[bool](b, fmt.Sprintf(pressAfterGap, c.gap.Milliseconds(), c.target), chromedp.EvalAwaitPromise); got != c.want {
+			t.Errorf("%s: the submission passed: %v, want %v", c.name, got, c.want)
+		}
+	}
 	b.checkNoErrors()
 }
 
