@@ -149,6 +149,21 @@ async def losing_open_saga(ledger: Ledger) -> None:
     await taskraft.wait_any(open_saga(ledger), taskraft.step("rival", ledger.await_effect, "charge"))
 
 
+async def losing_to_an_error(ledger: Ledger) -> None:
+    await taskraft.wait_any(open_saga(ledger), taskraft.StepPolicy().step("rival", refuse, ledger))
+
+
+async def losing_to_an_error_by_hand(ledger: Ledger) -> None:
+    saga, rival = asyncio.create_task(open_saga(ledger)), asyncio.create_task(taskraft.StepPolicy().step("rival", refuse, ledger))
+    await asyncio.wait([rival])
+    saga.cancel()
+    rival.result()
+
+
+async def losing_to_an_error_in_a_gather(ledger: Ledger) -> None:
+    await asyncio.gather(open_saga(ledger), taskraft.StepPolicy().step("rival", refuse, ledger))
+
+
 async def _go_on_beside(ledger: Ledger) -> None:
     await ledger.step("aside")
     await taskraft.step("further", asyncio.sleep, 0)
@@ -251,6 +266,12 @@ async def interrupted_form(ledger: Ledger, form: str) -> None:
 @taskraft.task(queue=QUEUE, backoff=(0.01, 0.01))
 def interrupted_form_in_a_def(ledger: Ledger, form: str) -> None:
     taskraft.wait_all_sync(_start(ledger, form))
+
+
+@taskraft.task(queue=QUEUE, backoff=(0.01, 0.01))
+def catch_outside_the_loop(ledger: Ledger, form: str) -> None:
+    with contextlib.suppress(taskraft.StepFailed):
+        taskraft.wait_all_sync(_start(ledger, form))
 
 
 def _pay_sync(ledger: Ledger) -> None:

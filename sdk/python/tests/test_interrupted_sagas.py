@@ -3,7 +3,16 @@
 import time
 
 import pytest
-from interrupted_sagas import QUEUE, Ledger, interrupted_form, interrupted_form_in_a_def, run_in_a_pool, run_on_threads, run_sync
+from interrupted_sagas import (
+    QUEUE,
+    Ledger,
+    catch_outside_the_loop,
+    interrupted_form,
+    interrupted_form_in_a_def,
+    run_in_a_pool,
+    run_on_threads,
+    run_sync,
+)
 from workers import Workers, until
 
 import taskraft
@@ -158,6 +167,21 @@ def test_a_step_for_which_a_saga_was_waiting_runs_again_after_a_crash(worker, le
     ledger.release("charge")
     worker.start()
     assert outcome(task, ledger) == (state, ["charge", "charge", "refund"])
+
+
+@pytest.mark.parametrize("form", ["losing_to_an_error", "losing_to_an_error_by_hand", "losing_to_an_error_in_a_gather"])
+@pytest.mark.parametrize(("state", "errors"), [("SUCCEEDED", ""), ("CANCELLED", ""), ("CANCELLED", "t")])
+def test_a_step_runs_again_although_an_error_ends_the_event_loop_of_its_saga(worker, ledger, form, state, errors):
+    ledger.has_policy = bool(errors)
+    task = start_charging(catch_outside_the_loop, ledger, form)
+    await_step(task, "rival")
+    worker.kill()
+    if state == "CANCELLED":
+        task.cancel_sync()
+    ledger.fail("charge", errors)
+    ledger.release("charge")
+    worker.start()
+    assert outcome(task, ledger) == (state, [*["charge"] * (2 + len(errors)), "refund", "release"])
 
 
 @every_handler

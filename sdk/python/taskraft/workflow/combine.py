@@ -209,6 +209,7 @@ def _on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
         except Exception as e:
             await steps.replay().finish_sagas()
             await _await_compensable_results(steps, e)
+            await _await_repeats(steps)
             await steps.replay().drain()  # asyncio.run would cancel the steps that still run
             raise
         except (asyncio.CancelledError, Stopped):
@@ -231,6 +232,17 @@ async def _await_compensable_results(steps: Steps, error: Exception) -> None:
         await steps.replay().until(lambda: not block.pending_results)
     finally:
         block.is_draining = False
+
+
+async def _await_repeats(steps: Steps) -> None:
+    """Keeps asyncio.run from cancelling a cut-off step that a saga has to run again, but that is not running yet.
+
+    A cancelled branch needs a few turns of the event loop to start that step, and a cancelled task's
+    step may be in a backoff.
+    """
+    if steps.has_sagas and not steps.park and not inside.get():
+        steps.replay().orphan_branches()
+        await steps.replay().until(lambda: not steps.sagas.repeats)
 
 
 async def _end_branches(steps: Steps) -> None:

@@ -86,6 +86,7 @@ async def run_shielded[R](work: Coroutine[Any, Any, R], may_finish: Callable[[],
     """
     outcome: _Outcome[R] = _Outcome()
     task = asyncio.Task(outcome.capture(work))
+    task.add_done_callback(lambda _: work.close())  # the task may be cancelled before the work has begun
     try:
         await asyncio.wait([task])
     except asyncio.CancelledError:
@@ -99,6 +100,5 @@ async def run_shielded[R](work: Coroutine[Any, Any, R], may_finish: Callable[[],
         if not is_passed_on or task.cancelled():
             raise
     if task.cancelled():  # before it began, by code that cancels all tasks
-        work.close()
         raise asyncio.CancelledError
     return outcome.get()
