@@ -164,6 +164,43 @@ async def losing_to_an_error_in_a_gather(ledger: Ledger) -> None:
     await asyncio.gather(open_saga(ledger), taskraft.StepPolicy().step("rival", refuse, ledger))
 
 
+async def beside_a_loser(ledger: Ledger, way: str) -> None:
+    """Has a loser start a saga in another asyncio task, which the loser's cancellation does not reach."""
+    sagas = []
+
+    async def loser() -> None:
+        sagas.append(asyncio.create_task(open_saga(ledger)))
+        await {"shield": asyncio.shield, "wait": lambda saga: asyncio.wait([saga]), "never": lambda _: asyncio.Future()}[way](sagas[0])
+
+    await taskraft.wait_any(loser(), taskraft.step("rival", ledger.await_effect, "charge"))
+    await sagas[0]
+
+
+async def inside_a_loser(ledger: Ledger, way: str) -> None:
+    """Has a loser run a saga in another asyncio task, to which it passes on its cancellation."""
+
+    async def order() -> None:
+        async with taskraft.Saga() as saga:
+            await asyncio.gather(ledger.step("charge"))  # a cancelled gather would discard the result
+            saga.on_failure("refund", ledger.do, "refund")
+            await taskraft.wait_signal("never")
+
+    async def loser() -> None:
+        if way == "task":
+            await asyncio.create_task(order())
+        elif way == "gather":
+            await asyncio.gather(order())
+        elif way == "race":
+            await taskraft.wait_any(order(), taskraft.wait_signal("later"))
+        else:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(order())
+                if way == "group_body":
+                    await taskraft.wait_signal("later")
+
+    await taskraft.wait_any(loser(), taskraft.step("rival", ledger.await_effect, "charge"))
+
+
 async def _go_on_beside(ledger: Ledger) -> None:
     await ledger.step("aside")
     await taskraft.step("further", asyncio.sleep, 0)

@@ -184,6 +184,21 @@ def test_a_step_runs_again_although_an_error_ends_the_event_loop_of_its_saga(wor
     assert outcome(task, ledger) == (state, [*["charge"] * (2 + len(errors)), "refund", "release"])
 
 
+@pytest.mark.parametrize(
+    ("form", "effects"),
+    [
+        *((f"beside_a_loser {way}", ["charge", "ship"]) for way in ("shield", "wait", "never")),
+        *((f"inside_a_loser {way}", ["charge", "refund"]) for way in ("task", "gather", "race", "group", "group_body")),
+    ],
+)
+def test_a_saga_loses_a_race_only_if_the_cancellation_of_the_loser_reaches_it(worker, ledger, form, effects):
+    task = start_charging(interrupted_form, ledger, form)
+    await_step(task, "rival")
+    time.sleep(0.2)  # in which the race ends
+    ledger.release("charge")
+    assert outcome(task, ledger) == ("SUCCEEDED", effects)
+
+
 @every_handler
 def test_a_step_that_has_lost_a_race_inside_a_saga_does_not_run_again(worker, ledger, handler):
     assert outcome(start_charging(handler, ledger, "losing_step"), ledger) == ("SUCCEEDED", ["charge"])

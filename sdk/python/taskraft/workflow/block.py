@@ -38,6 +38,7 @@ class Block:
         self.stopped = False
         self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
         self.is_draining = False  # it is about to be cancelled, or a final error is leaving the event loop of a `def` handler
+        self.has_lost_race = False  # wait_any cancels its owner, because another argument has won
         self.has_skipped_work = False  # it has skipped a value or a reply that no run had got to when the task was cancelled
         self.waits: set[Key] = set()
         self.undos: Undos = {}
@@ -80,11 +81,6 @@ class Block:
     def is_leaving(self) -> bool:
         """Whether the asyncio task that has entered it is being cancelled."""
         return self.is_cancelled or (self.owner is not None and self.owner.cancelling() > self.earlier_cancels)
-
-    @property
-    def lost_racers(self) -> list[Racer]:
-        """The arguments of wait_any around it that others have beaten."""
-        return [racer for racer in self.context.get(racers_of, ()) if racer.has_lost]
 
     def surrounds_lost_race(self) -> bool:
         """Reports whether the running branch has lost a wait_any that began inside this block."""

@@ -15,6 +15,7 @@ from ..options import to_calls
 from ..steps import durable_timer
 from ..tracebacks import final_in
 from ..twins import finish
+from . import idle
 from .block import Racer, block_of, racers_of
 from .children import call_all, call_options, called
 from .context import inside
@@ -25,6 +26,8 @@ from .unstarted import must_be_awaited
 
 if TYPE_CHECKING:
     from ..call import Call
+
+_racing: dict[idle.Task, list[asyncio.Future[Any]]] = {}  # the arguments of wait_any, by the task that awaits them
 
 
 @overload
@@ -127,6 +130,9 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
     _check_awaitable(waits, "waits")
     racers = [Racer() for _ in waits]
     tasks = list(map(_start_racer, racers, waits, strict=False))
+    caller = asyncio.current_task()
+    assert caller is not None
+    _racing[caller] = tasks
     try:
         steps = current()
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -134,8 +140,9 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
         for racer, task in zip(racers, tasks, strict=True):  # not after an error, with which the attempt may be retried
             racer.has_lost = not task.done()
         if steps.has_sagas and not inside.get():
-            await steps.sagas.drain(lambda block: any(racer in racers for racer in block.lost_racers))
+            await steps.sagas.lose_race(idle.cancelled_with(tasks, _racing))
     finally:
+        del _racing[caller]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

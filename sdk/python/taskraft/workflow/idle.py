@@ -13,7 +13,7 @@ import gc
 import itertools
 import math
 import sys
-from collections.abc import Callable, Collection, Container, Iterator
+from collections.abc import Callable, Collection, Container, Iterator, Mapping
 from typing import Any
 
 from .context import inside, of_attempt
@@ -131,6 +131,30 @@ def awaited_by(roots: Collection[Task], waiting: Container[Task]) -> tuple[set[T
                 tasks.add(part)
                 left.append(part)
     return tasks, awaits_unknown
+
+
+def cancelled_with(roots: Collection[object], racers: Mapping[Task, Collection[object]]) -> set[Task]:
+    """Returns the tasks among roots, and all tasks to which they would pass on a cancellation.
+
+    racers has the arguments of wait_any for each task that is inside such a call.
+    """
+    tasks: set[Task] = set()
+    left = list(roots)
+    while left:
+        task = left.pop()
+        if not isinstance(task, asyncio.Task) or task in tasks:
+            continue
+        tasks.add(task)
+        left += racers.get(task, ())
+        left += (member for _, coroutine in _chain(task) for group in _entered(coroutine) for member in _members(group))
+        if _innermost(task)[0] != "tasks._wait":  # asyncio.wait cancels none of its arguments
+            left += _parts(task, through_shields=False) or ()
+    return tasks
+
+
+def _members(manager: object) -> Collection[object]:
+    """Returns the tasks of a context manager if it is a task group of asyncio or anyio."""
+    return getattr(manager, "_tasks", ()) if any(base.__name__ == "TaskGroup" for base in type(manager).__mro__) else ()
 
 
 def _reaches(task: Task, waiting: Container[Task]) -> bool:

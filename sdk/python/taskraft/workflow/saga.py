@@ -188,7 +188,7 @@ class Saga:
             sagas.note_cancelled(block)
         elif not self._leave_unfinished(steps, sagas.note_cancelled):
             return
-        if (is_certain or blocking or block.lost_racers) and not steps.attempt.stopping:
+        if (is_certain or blocking or block.has_lost_race) and not steps.attempt.stopping:
             await sagas.compensate(block, blocking)
 
     def _leave_unfinished(self, steps: Steps, note: Callable[[Block], None]) -> bool:

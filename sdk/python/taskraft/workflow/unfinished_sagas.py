@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import TYPE_CHECKING, NoReturn
 
 from ..errors import Parked, Stopped
@@ -238,7 +238,13 @@ class UnfinishedSagas:
         for block in [block for block in self._cancelled if outer.contains(block)]:
             await self.compensate(block, blocking=False)
 
-    async def drain(self, is_wanted: Callable[[Block], bool]) -> None:
+    async def lose_race(self, tasks: Container[idle.Task]) -> None:
+        """Is called before wait_any cancels these asyncio tasks. It returns when their sagas are ready for that."""
+        for block in list(self._entered):
+            block.has_lost_race |= block.owner in tasks
+        await self._drain(lambda block: block.owner in tasks)
+
+    async def _drain(self, is_wanted: Callable[[Block], bool]) -> None:
         """Is called before these sagas are cancelled. It returns when they have got the results that are sure to come.
 
         A cancelled gather or TaskGroup would discard those results, from which the block makes its compensations.
@@ -253,7 +259,7 @@ class UnfinishedSagas:
 
     async def _cancel_branches(self, is_wanted: Callable[[Block], bool]) -> None:
         """Cancels the asyncio tasks that are inside these sagas, and returns when they have left them."""
-        await self.drain(is_wanted)
+        await self._drain(is_wanted)
         replay, loop = self._steps.replay(), asyncio.get_running_loop()
         wanted = filter(is_wanted, list(self._entered))
         owners = {block: block.owner for block in wanted if block.owner is not None and block.owner.get_loop() is loop}
