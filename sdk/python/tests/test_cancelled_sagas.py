@@ -371,6 +371,68 @@ def test_a_loser_compensates_before_the_handler_goes_on(anywhere, book, handler,
     assert effects(book) == ["charge a", "refund a", "go on"]
 
 
+async def after_an_inner_saga(book):
+    async def complete_and_fail():
+        await charged(book, "inner", lambda: asyncio.sleep(0))
+        raise taskraft.Permanent("sold out")
+
+    with contextlib.suppress(taskraft.Permanent):
+        await charged(book, "outer", complete_and_fail)
+    await limit()
+
+
+@every_handler
+def test_a_replay_does_not_undo_an_inner_saga_that_has_completed(anywhere, book, handler):
+    task = await_wait(handler.submit_sync(book, "after_an_inner_saga"), "limit")
+    task.signal_sync("limit")
+    task.result_sync(30)
+    assert effects(book) == ["charge outer", "charge inner", "refund outer"]
+
+
+async def cancelled_while_it_compensates(book):
+    async def refund():
+        do(book, "begin refund")
+        await asyncio.sleep(0.2)
+        do(book, "refund")
+
+    async def order():
+        async with taskraft.Saga() as saga:
+            saga.on_failure("refund", refund)
+            raise taskraft.Permanent("sold out")
+
+    async def refuse():
+        await asyncio.to_thread(until, lambda: effects(book), "the refund")
+        raise taskraft.Permanent("no")
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(order())
+        group.create_task(refuse())
+
+
+@define
+async def catch_errors(book: str, form: str) -> None:
+    with contextlib.suppress(ExceptionGroup):
+        await globals()[form](book)
+
+
+@define
+def catch_errors_in_a_def(book: str, form: str) -> None:
+    with contextlib.suppress(ExceptionGroup):
+        taskraft.wait_all_sync(globals()[form](book))
+
+
+@pytest.mark.parametrize("handler", [catch_errors, catch_errors_in_a_def], ids=["async", "def"])
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_a_branch_is_cancelled_while_its_failed_saga_compensates(real, book, handler, is_refused):
+    if is_refused:
+        Path(f"{book} refuses refund").touch()
+    record = handler.submit_sync(book, "cancelled_while_it_compensates").wait_sync(30)
+    if is_refused:
+        assert (record.state, record.error.count("compensation 'refund' failed: the bank refuses")) == ("DEAD", 1)
+    else:
+        assert (record.state, effects(book)) == ("SUCCEEDED", ["begin refund", "refund"])
+
+
 async def left_open(book):
     loser = asyncio.ensure_future(charged(book, "a", approval))
     await limit()

@@ -18,6 +18,7 @@ from taskraft.testing.history import History
 
 IS_FULL = os.environ.get("TIER") == "all"
 FINISHED = ("SUCCEEDED", "CANCELLED", "DEAD")
+REVEALING_SEEDS = (179, 267, 291, 338, 445, 594, 819)  # their handlers have combinations that the first seeds lack
 _numbers = itertools.count()
 
 
@@ -50,6 +51,9 @@ def run_inline(definition, trial: Trial) -> int:
             record = task.record_sync()
             if record.state in FINISHED:
                 break
+            if not record.waits:  # its attempt is lost, and the thread of a step is about to cancel it
+                time.sleep(0.05)
+                continue
             has_timer = any(wait.kind == "STEP_SLEEP" for wait in record.waits)
             if (has_timer and (trial.seed + turn) % 2) or not send_awaited_signal(trial, task, record):
                 client.expire_timer_sync(task)
@@ -76,7 +80,7 @@ def test_a_crash_and_a_cancellation_at_any_position(tmp_path, definition, monkey
         return {**fields, "cut_off": True} if is_cut_off else fields
 
     monkeypatch.setattr(History, "assignment", mark_cut_off)
-    for seed in range(100 if IS_FULL else 6):
+    for seed in [*range(100 if IS_FULL else 6), *REVEALING_SEEDS]:
         trial = new_trial(tmp_path, seed)
         for position in range(run_inline(definition, trial)):
             trial = new_trial(tmp_path, seed, cut_off_at=position, has_kills=True)

@@ -43,18 +43,23 @@ def has_begun_to_compensate(block: Block | None) -> bool:
 async def await_replay(steps: Steps, is_before_cancellation: bool) -> Repeat | None:
     """Is called before a new step on an event loop. None: its saga has not ended in the replay."""
     block = block_of.get()
-    if block is None or inside.get() or block.is_ending or not (is_before_cancellation or _may_lack_steps(steps)):
+    if block is None or inside.get() or _has_ended(block) or not (is_before_cancellation or _may_lack_steps(steps)):
         return None
     if idle.is_cancellation_due():  # the branch was cancelled before it got here, also in earlier runs
         return None
     with awaiting_result():
         try:
-            await steps.replay().caught_up_unless(lambda: block.is_ending)
+            await steps.replay().caught_up_unless(lambda: _has_ended(block))
         except asyncio.CancelledError:
             if not await steps.sagas.is_cancelled_with_branch(is_replayed=True) or not _was_still_waiting(steps, block):
                 raise
             return Repeat.BRANCH_CANCELLED
-    return Repeat.SAGA_FAILED if block.is_ending and _was_still_waiting(steps, block) else None
+    return Repeat.SAGA_FAILED if _has_ended(block) and _was_still_waiting(steps, block) else None
+
+
+def _has_ended(block: Block) -> bool:
+    """Reports whether a saga starts no further step. The branch of a step may outlive a cancelled block, for example in a failed gather."""
+    return block.is_ending or any(each.is_cancelled for each in block.outwards())
 
 
 def _may_lack_steps(steps: Steps) -> bool:

@@ -277,10 +277,10 @@ class Replay:
         """Returns when the other branches have got all results before a position. None: all, and no step runs."""
         await self.turn(_LAST if position is None else position)
 
-    def cancel_closed_waits(self) -> None:
-        """Ends the branches that wait inside sagas which are compensating."""
+    def cancel_waits_in(self, block: Block) -> None:
+        """Ends the branches that wait inside a saga which is about to compensate."""
         for waiter in (*self._blocked.values(), *self._signals, *self._held, *self._conditions):
-            if waiter.block is not None and waiter.block.closed and waiter.task not in self._sagas and not waiter.outlasts_saga:
+            if waiter.block is not None and block in waiter.block.outwards() and waiter.task not in self._sagas and not waiter.outlasts_saga:
                 waiter.future.cancel()
 
     async def ends(self, keys: list[Key]) -> None:

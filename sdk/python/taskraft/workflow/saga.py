@@ -22,7 +22,7 @@ from ..twins import finish
 from . import execute, idle, waits
 from .block import Block, Compensating, block_of
 from .context import inside
-from .history import CALL, RUN, marker_name
+from .history import CALL, FAILURE, RUN, marker_name
 from .state import Steps, current
 
 P = ParamSpec("P")
@@ -216,10 +216,8 @@ class Saga:
                 failures = await self._run_compensations(steps, blocking)
             finally:
                 block_of.reset(before)
-        for name in failures:
-            steps.history.permanent.pop(name, None)  # a manual retry runs it again
         if failures:
-            raise Permanent("\n".join([*failures.values(), _CANCELLED]))
+            raise _error_of_cancelled_saga(steps, failures)
 
     @contextlib.contextmanager
     def _compensating(self, steps: Steps) -> Iterator[None]:
@@ -236,7 +234,7 @@ class Saga:
         block = self._block
         final = None if error is None else final_in(error)
         if steps.park or (final is None and block.recorded is None):
-            if error is None and not block.closed:
+            if error is None and not self._was_undone(steps):
                 for name in list(block.undos):
                     block.forget(name)
             return
@@ -249,10 +247,14 @@ class Saga:
             if blocking or inside.get():
                 failures = await work
             else:
-                failures = await steps.replay().await_compensations(steps.replay().start_compensations(work))
+                failures = await _await_compensations(steps, steps.replay().start_compensations(work))
         same = final is not None and block.recorded in (None, text)
         if failures or from_step or not same or not isinstance(error, Permanent):
             raise Permanent("\n".join([str(final if same else block.recorded), *failures.values()])) from error
+
+    def _was_undone(self, steps: Steps) -> bool:
+        """Reports whether an outer saga has run one of this saga's compensations in an earlier attempt, and so has to run them all."""
+        return any(steps.history.has((RUN, name, 0)) or steps.history.has((FAILURE, name, 0)) for name in list(self._block.undos))
 
     async def _compensate(self, steps: Steps, text: str, blocking: bool) -> dict[str, str]:
         await self._stop(steps, text, blocking)
@@ -293,7 +295,7 @@ class Saga:
 
     async def _await_results(self, steps: Steps) -> None:
         """Returns when the block's branches have got the results that are sure to come, and ends their waits."""
-        steps.replay().cancel_closed_waits()
+        steps.replay().cancel_waits_in(self._block)
         await steps.replay().until(lambda: not self._block.pending_results)
 
     def _cancel_waits(self, steps: Steps, blocking: bool) -> None:
@@ -319,6 +321,23 @@ class Saga:
             steps.history.count += 1
             name, result = marker_name(next(iter(block.undos)), block.note), base64.b64encode(json.dumps(text).encode())
             await execute.mark(steps, {"name": name, "result": result.decode(), "content_type": "application/json"}, blocking)
+
+
+async def _await_compensations(steps: Steps, task: asyncio.Task[dict[str, str]]) -> dict[str, str]:
+    """Returns the failures of a saga's compensations. If its branch is cancelled meanwhile, they fail the task instead."""
+    try:
+        return await steps.replay().await_compensations(task)
+    except asyncio.CancelledError:
+        if not task.cancelled() and (failures := task.result()):
+            steps.undo_error = steps.undo_error or _error_of_cancelled_saga(steps, failures)
+        raise
+
+
+def _error_of_cancelled_saga(steps: Steps, failures: dict[str, str]) -> Permanent:
+    """Returns the error that reports the failed compensations of a saga whose branch cannot get their errors."""
+    for name in failures:
+        steps.history.permanent.pop(name, None)  # a manual retry runs it again
+    return Permanent("\n".join([*failures.values(), _CANCELLED]))
 
 
 async def _record_permanent(steps: Steps, blocking: bool) -> None:

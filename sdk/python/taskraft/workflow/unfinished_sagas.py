@@ -290,6 +290,8 @@ class UnfinishedSagas:
             await self.end_branches()
         for block in list(self._entered):
             block.is_cancelled = True
+            if block.owner is not None and block.owner.done():  # it was cancelled while it left the block
+                self.note_cancelled(block)
         while blocking and self._entered and not steps.park:  # on other threads
             steps.attempt.check()
             with steps.lock:
