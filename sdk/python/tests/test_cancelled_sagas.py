@@ -389,6 +389,31 @@ def test_a_replay_does_not_undo_an_inner_saga_that_has_completed(anywhere, book,
     assert effects(book) == ["charge outer", "charge inner", "refund outer"]
 
 
+async def nested_and_left_open(book):
+    def refund():
+        if effects(book).count("outage") < 2:  # once for the inner saga, and once for the outer one
+            do(book, "outage")
+            raise ConnectionError("reset")
+        do(book, "refund inner")
+
+    async def inner():
+        async with taskraft.Saga() as saga:
+            saga.on_failure("refund inner", refund)
+            await approval()
+
+    outer = asyncio.ensure_future(charged(book, "outer", lambda: asyncio.wait([asyncio.ensure_future(inner())])))
+    await limit()
+    assert not outer.done()
+
+
+@every_handler
+def test_an_outer_saga_takes_over_from_an_inner_one_in_the_next_attempt(real, book, handler):
+    task = await_wait(handler.submit_sync(book, "nested_and_left_open"), "approve")
+    task.signal_sync("limit")
+    task.result_sync(30)
+    assert effects(book) == ["charge outer", "outage", "outage", "refund inner", "refund outer"]
+
+
 async def cancelled_while_it_compensates(book):
     async def refund():
         do(book, "begin refund")

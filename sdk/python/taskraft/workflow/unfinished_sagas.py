@@ -27,6 +27,16 @@ _POLL_INTERVAL = 0.25  # seconds between two checks whether a handler that waits
 _THREAD_LAG = 1.0  # seconds by which a handler's thread may be behind the others in a replay
 
 
+async def _compensate_on_loop(block: Block) -> None:
+    """Runs the compensations of a cancelled saga, until an outer saga takes them over.
+
+    Compensating must not end the asyncio task, because only the first of those that await a
+    cancelled task gets its exception. The others would take it for their own cancellation.
+    """
+    with contextlib.suppress(Compensating):
+        await block.compensate(False)
+
+
 class UnfinishedSagas:
     """The unfinished sagas of one run of a handler, except for those inside steps."""
 
@@ -191,7 +201,7 @@ class UnfinishedSagas:
 
     def _start(self, block: Block) -> asyncio.Task[None]:
         if block.compensation is None:
-            block.compensation = block.context.copy().run(self._steps.replay().start_compensations, block.compensate(False))
+            block.compensation = block.context.copy().run(self._steps.replay().start_compensations, _compensate_on_loop(block))
             block.compensation.add_done_callback(lambda task: self._note_ended(block, task))
         return block.compensation
 
@@ -204,7 +214,7 @@ class UnfinishedSagas:
     async def compensate(self, block: Block, blocking: bool) -> None:
         """Returns when a cancelled block has compensated. A failure is left in Steps.undo_error."""
         if not blocking:
-            with contextlib.suppress(Compensating, Exception):
+            with contextlib.suppress(Exception):
                 await self._steps.replay().await_compensations(self._start(block))
             return
         with self._compensating_thread:
