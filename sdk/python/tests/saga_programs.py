@@ -9,6 +9,7 @@ import itertools
 import os
 import random
 import signal
+import threading
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +24,7 @@ from taskraft.worker.attempt import current
 Part = Callable[[], Awaitable[Any]]
 
 define = taskraft.task(queue="generated", backoff=(0.01, 0.01), max_attempts=5)
+cancelling = threading.Lock()  # is held from the loss of an inline attempt until its task is cancelled
 
 
 @dataclass
@@ -50,12 +52,13 @@ class Trial:
         lines = self.lines()
         position = lines.count("position")
         self.write("position")
-        is_cut_off = position == self.cut_off_at and _lose_attempt(task)
-        if is_cut_off:
-            self.write("cut off")
-        if position == self.cancel_at or is_cut_off:
-            with ThreadPoolExecutor(1) as thread:  # the cancellation would interrupt a call on the step's own thread
-                thread.submit(taskraft.client().task(task).cancel_sync).result()
+        if position == self.cut_off_at:
+            with cancelling:
+                if _lose_attempt(task):
+                    self.write("cut off")
+                    _cancel(task)
+        if position == self.cancel_at:
+            _cancel(task)
         if position == self.kill_at:
             os.kill(os.getpid(), signal.SIGKILL)
 
@@ -67,6 +70,11 @@ class Trial:
             raise ConnectionError("a brief outage")
         self.write(line)
         self.pass_position(task)
+
+
+def _cancel(task: int) -> None:
+    with ThreadPoolExecutor(1) as thread:  # the cancellation would interrupt a call on the step's own thread
+        thread.submit(taskraft.client().task(task).cancel_sync).result()
 
 
 def _lose_attempt(task: int) -> bool:

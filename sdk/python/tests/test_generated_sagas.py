@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from invariants import invariant
-from saga_programs import Trial, check_ledger, generated_on_loop, generated_on_thread
+from saga_programs import Trial, cancelling, check_ledger, generated_on_loop, generated_on_thread
 from workers import Workers
 
 import taskraft
@@ -48,12 +48,12 @@ def run_inline(definition, trial: Trial) -> int:
         task = definition.submit_sync(trial)
         for turn in range(100):
             client.drain_sync()
+            with cancelling:  # a lost attempt does not wait for a step outside sagas, which may be cancelling the task
+                pass
+            client.drain_sync()
             record = task.record_sync()
             if record.state in FINISHED:
                 break
-            if not record.waits:  # its attempt is lost, and the thread of a step is about to cancel it
-                time.sleep(0.05)
-                continue
             has_timer = any(wait.kind == "STEP_SLEEP" for wait in record.waits)
             if (has_timer and (trial.seed + turn) % 2) or not send_awaited_signal(trial, task, record):
                 client.expire_timer_sync(task)
