@@ -201,6 +201,18 @@ async def inside_a_loser(ledger: Ledger, way: str) -> None:
     await taskraft.wait_any(loser(), taskraft.step("rival", ledger.await_effect, "charge"))
 
 
+async def failed_around_a_last_step(ledger: Ledger) -> None:
+    async def pay() -> None:
+        async with taskraft.Saga() as inner:
+            await charge(ledger, inner)
+        outer.on_failure("undo pay", ledger.do, "refund")
+
+    with contextlib.suppress(taskraft.Permanent):
+        async with taskraft.Saga() as outer:
+            await asyncio.gather(pay(), taskraft.step("rival", refuse, ledger))
+    await taskraft.sleep("replay", 0)
+
+
 async def _go_on_beside(ledger: Ledger) -> None:
     await ledger.step("aside")
     await taskraft.step("further", asyncio.sleep, 0)

@@ -200,6 +200,15 @@ def test_a_saga_loses_a_race_only_if_the_cancellation_of_the_loser_reaches_it(wo
 
 
 @every_handler
+def test_an_inner_saga_whose_last_step_outlasts_the_outer_one_is_undone_once(worker, ledger, handler):
+    task = start_charging(handler, ledger, "failed_around_a_last_step")
+    await_step(task, "rival")
+    ledger.release("charge")
+    assert outcome(task, ledger) == ("SUCCEEDED", ["charge", "refund"])
+    assert "refund" in [step.name for step in task.record_sync().steps]
+
+
+@every_handler
 def test_a_step_that_has_lost_a_race_inside_a_saga_does_not_run_again(worker, ledger, handler):
     assert outcome(start_charging(handler, ledger, "losing_step"), ledger) == ("SUCCEEDED", ["charge"])
 

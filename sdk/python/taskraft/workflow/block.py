@@ -35,7 +35,8 @@ class Block:
     def __init__(self, outer: Block | None, compensate: Callable[[bool], Coroutine[Any, Any, None]]) -> None:
         self.outer = outer
         self.compensate = compensate  # for a block that was cancelled or left behind. Its argument is blocking.
-        self.stopped = False
+        self.stopped = False  # in a replay, as soon as its marker is found
+        self.is_compensating = False  # this run has got to the point at which it stops
         self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
         self.is_draining = False  # it is about to be cancelled, or a final error is leaving the event loop of a `def` handler
         self.has_lost_race = False  # wait_any cancels its owner, because another argument has won

@@ -280,7 +280,8 @@ class Replay:
     def cancel_waits_in(self, block: Block) -> None:
         """Ends the branches that wait inside a saga which is about to compensate."""
         for waiter in (*self._blocked.values(), *self._signals, *self._held, *self._conditions):
-            if waiter.block is not None and block in waiter.block.outwards() and waiter.task not in self._sagas and not waiter.outlasts_saga:
+            is_inside = waiter.block is not None and block in waiter.block.outwards()
+            if is_inside and waiter.task not in self._sagas and not waiter.outlasts_saga:
                 waiter.future.cancel()
 
     async def ends(self, keys: list[Key]) -> None:

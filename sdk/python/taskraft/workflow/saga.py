@@ -139,6 +139,9 @@ class Saga:
             self._leave_unfinished(steps, steps.sagas.note_interrupted)
             return
         await self._check_timeouts(steps, blocking)
+        if error is None and self._is_taken_over():
+            self._note_finished(steps)
+            raise Compensating  # the branch must not add another compensation for the same work
         if error is None:
             steps.sagas.keep_if_last_work(block)
         try:
@@ -222,7 +225,7 @@ class Saga:
     @contextlib.contextmanager
     def _compensating(self, steps: Steps) -> Iterator[None]:
         with steps.lock:
-            self._block.stopped = True
+            self._block.stopped = self._block.is_compensating = True
             steps.compensating += 1
         try:
             yield
@@ -251,6 +254,11 @@ class Saga:
         same = final is not None and block.recorded in (None, text)
         if failures or from_step or not same or not isinstance(error, Permanent):
             raise Permanent("\n".join([str(final if same else block.recorded), *failures.values()])) from error
+
+    def _is_taken_over(self) -> bool:
+        """Reports whether an outer saga has begun to compensate before this block has ended, and so runs its compensations."""
+        block = self._block
+        return bool(block.undos) and block.recorded is None and any(each.is_compensating for each in block.outwards())
 
     def _was_undone(self, steps: Steps) -> bool:
         """Reports whether an outer saga has run one of this saga's compensations in an earlier attempt, and so has to run them all."""
