@@ -213,6 +213,21 @@ async def failed_around_a_last_step(ledger: Ledger) -> None:
     await taskraft.sleep("replay", 0)
 
 
+async def after_a_loser_that_has_failed(ledger: Ledger) -> None:
+    async def book() -> None:
+        if "outage" not in ledger.effects():
+            await ledger.do_async("outage")
+            raise ConnectionError("a brief outage")
+
+    async def loser() -> None:
+        async with taskraft.Saga():
+            await taskraft.step("book", book)
+
+    await taskraft.wait_any(loser(), taskraft.step("rival", ledger.await_effect, "outage"))
+    async with taskraft.Saga() as saga:
+        await charge(ledger, saga)
+
+
 async def _go_on_beside(ledger: Ledger) -> None:
     await ledger.step("aside")
     await taskraft.step("further", asyncio.sleep, 0)

@@ -209,6 +209,22 @@ def test_an_inner_saga_whose_last_step_outlasts_the_outer_one_is_undone_once(wor
 
 
 @every_handler
+def test_the_failed_step_of_a_loser_does_not_hide_a_later_step_that_was_cut_off(worker, ledger, handler):
+    ledger.hold("outage")
+    ledger.hold("charge")
+    task = handler.submit_sync(ledger, "after_a_loser_that_has_failed")
+    await_step(task, "rival")
+    time.sleep(0.2)  # in which the race ends
+    ledger.release("outage")
+    until(lambda: "charge" in ledger.effects(), "the charge")
+    worker.kill()
+    task.cancel_sync()
+    ledger.release("charge")
+    worker.start()
+    assert outcome(task, ledger) == ("CANCELLED", ["outage", "charge", "charge", "refund"])
+
+
+@every_handler
 def test_a_step_that_has_lost_a_race_inside_a_saga_does_not_run_again(worker, ledger, handler):
     assert outcome(start_charging(handler, ledger, "losing_step"), ledger) == ("SUCCEEDED", ["charge"])
 

@@ -22,7 +22,7 @@ from ..twins import finish
 from . import execute, idle, waits
 from .block import Block, Compensating, block_of
 from .context import inside
-from .history import CALL, FAILURE, RUN, marker_name
+from .history import CALL, FAILURE, RUN, Json, marker_name
 from .state import Steps, current
 
 P = ParamSpec("P")
@@ -291,7 +291,7 @@ class Saga:
             await self._await_results(steps)
         with steps.lock:
             steps.history.permanent.update(steps.unrecorded.take_failures(self._block))
-        await _record_permanent(steps, blocking)
+        await _record_failures(steps, steps.history.permanent, blocking)
         await self._mark(steps, text, blocking)
 
     async def _stop_cancelled(self, steps: Steps, blocking: bool) -> None:
@@ -299,6 +299,9 @@ class Saga:
         self._cancel_waits(steps, blocking)
         if not blocking:
             await self._await_results(steps)
+        with steps.lock:
+            failures = steps.unrecorded.take_failures(self._block)
+        await _record_failures(steps, failures, blocking)  # a replay would otherwise take those steps for cut off
         await self._mark(steps, _CANCELLED, blocking)
 
     async def _await_results(self, steps: Steps) -> None:
@@ -348,14 +351,14 @@ def _error_of_cancelled_saga(steps: Steps, failures: dict[str, str]) -> Permanen
     return Permanent("\n".join([*failures.values(), _CANCELLED]))
 
 
-async def _record_permanent(steps: Steps, blocking: bool) -> None:
-    """Records the errors of steps without a policy that have led to the failure of a saga.
+async def _record_failures(steps: Steps, failures: dict[str, Json], blocking: bool) -> None:
+    """Records and removes the errors of steps without a policy, in a saga that is about to compensate.
 
     Otherwise such a step could succeed in a later attempt, and the workflow would continue after it
     was compensated.
     """
-    failures = steps.history.permanent
     while failures:
         name, failure = failures.popitem()
+        steps.history.permanent.pop(name, None)  # no other saga records it again
         with steps.doing(name):
             await execute.record(steps, failure, blocking)
