@@ -213,7 +213,7 @@ async def failed_around_a_last_step(ledger: Ledger) -> None:
     await taskraft.sleep("replay", 0)
 
 
-async def after_a_loser_that_has_failed(ledger: Ledger) -> None:
+async def after_a_loser_that_has_failed(ledger: Ledger, race: str) -> None:
     async def book() -> None:
         if "outage" not in ledger.effects():
             await ledger.do_async("outage")
@@ -223,7 +223,12 @@ async def after_a_loser_that_has_failed(ledger: Ledger) -> None:
         async with taskraft.Saga():
             await taskraft.step("book", book)
 
-    await taskraft.wait_any(loser(), taskraft.step("rival", ledger.await_effect, "outage"))
+    if race == "wait_any":
+        await taskraft.wait_any(loser(), taskraft.step("rival", ledger.await_effect, "outage"))
+    else:
+        booking = asyncio.create_task(loser())
+        await taskraft.step("rival", ledger.await_effect, "outage")
+        booking.cancel()
     async with taskraft.Saga() as saga:
         await charge(ledger, saga)
 

@@ -209,10 +209,11 @@ def test_an_inner_saga_whose_last_step_outlasts_the_outer_one_is_undone_once(wor
 
 
 @every_handler
-def test_the_failed_step_of_a_loser_does_not_hide_a_later_step_that_was_cut_off(worker, ledger, handler):
+@pytest.mark.parametrize("race", ["wait_any", "by_hand"])
+def test_the_failed_step_of_a_loser_does_not_hide_a_later_step_that_was_cut_off(worker, ledger, handler, race):
     ledger.hold("outage")
     ledger.hold("charge")
-    task = handler.submit_sync(ledger, "after_a_loser_that_has_failed")
+    task = handler.submit_sync(ledger, f"after_a_loser_that_has_failed {race}")
     await_step(task, "rival")
     time.sleep(0.2)  # in which the race ends
     ledger.release("outage")
