@@ -275,6 +275,48 @@ for (const [mode, start] of Object.entries({ served, inlined })) {
   });
 }
 
+/** Pays after the signal "go", beside a wait that is open by then. The replay gets to that wait only once `isDue` holds. */
+async function payBesideLateWait(t: TestContext, bank: Bank, isDue: () => boolean, awaitsOtherBranch: boolean): Promise<unknown> {
+  const order = flow(async (attempt) => {
+    const asked = Promise.withResolvers<void>();
+    const approve = async (): Promise<unknown> => {
+      await (attempt.number > 1 && until(isDue, "the other branch", 5));
+      asked.resolve();
+      return attempt.waitSignal("approve");
+    };
+    const pay = async (): Promise<string> => {
+      await attempt.waitSignal("go");
+      try {
+        return await attempt.step("charge", bank.charge);
+      } catch {
+        await (awaitsOtherBranch && asked.promise);
+        return bank.step(attempt, "invoice");
+      }
+    };
+    const [, paid] = await Promise.all([approve(), pay()]);
+    return paid;
+  }, RETRIED);
+  served(t, [order]);
+  const sent = await order.submit();
+  await until(async () => (await sent.get()).waits.length === 2 && sent.parkedFor(), "both waits");
+  await sent.signal("go");
+  await until(async () => bank.effects.length > 0 || (await sent.get()).state === "DEAD", "the payment");
+  await sent.signal("approve").catch(() => undefined); // the result has the error of a dead task
+  return sent.result(PATIENCE);
+}
+
+test("a plain Permanent is recorded while I/O keeps another branch from its open wait", async (t) => {
+  const bank = new Bank(1, () => new Permanent("declined"));
+  const paid = await payBesideLateWait(t, bank, () => bank.effects.length > 0, false);
+  assert.deepEqual([paid, bank.effects], ["invoice", ["invoice"]]);
+});
+
+test("a branch that gets to its open wait late excuses no error", async (t) => {
+  const bank = new Bank(1);
+  const paid = await payBesideLateWait(t, bank, () => bank.tries > 0, true);
+  assert.deepEqual([paid, bank.effects], ["card", ["card"]]);
+});
+
 test("a handler that returns right after it has called children in forEach stops", async (t) => {
   const hasty = flow(({ callTask }) => ["ada", "bob"].forEach(async (to) => void (await callTask(to, echo.call(to)))));
   serve(t, [hasty]);

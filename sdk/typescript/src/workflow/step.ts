@@ -370,8 +370,9 @@ export class Step {
       const isRetriedWithTask = !policy || (last && !(intention instanceof Permanent) && flow.cancellation.isRepeat(this.promise));
       if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
-        const frontier = this.#nested || this.compensation ? undefined : new Frontier(session, flow.replay.signals);
-        if (returned || !frontier || !this.#recordsError(e, frontier)) {
+        const isHandlerStep = !this.#nested && !this.compensation;
+        if (returned || !isHandlerStep || !this.#recordsError(e)) {
+          const frontier = isHandlerStep ? await this.#frontierAfterOtherBranches() : undefined;
           this.#leaveUnrecorded(step, e, frontier);
           throw e;
         }
@@ -387,14 +388,29 @@ export class Step {
     return { step, error, ...(await record(flow, step, () => this.#endDeferral())) };
   }
 
-  /**
-   * Reports whether the error of a step without a policy is recorded. A replay can make an equal Permanent, but no instance
-   * of another class. If the history goes further, the record would follow the results that have depended on it.
-   */
-  #recordsError(error: unknown, frontier: Frontier): boolean {
-    const { session } = this.flow;
+  /** Reports whether the error of a step without a policy is recorded. A replay can make an equal Permanent, but no instance of another class. */
+  #recordsError(error: unknown): boolean {
     const isPlain = error instanceof Permanent && error.name === "Permanent";
-    return isPlain && frontier.isEmpty && !this.#wasContinued && !session.attempt.stopping;
+    return isPlain && !this.#replaysOldError && !this.flow.attempt.stopping;
+  }
+
+  /**
+   * Returns the part of the history that the handler does not reach without this step's error. I/O may delay another branch on
+   * its way to an open wait or a reply. That branch gets there first, or it would pass for a continuation from the error.
+   */
+  async #frontierAfterOtherBranches(): Promise<Frontier> {
+    const { session, replay, attempt } = this.flow;
+    const frontier = (): Frontier => new Frontier(session, replay.signals);
+    const isFinal = (): boolean => this.#replaysOldError || attempt.stopReason !== undefined || frontier().isEmpty;
+    if (!replay.over && !isFinal()) {
+      await replay.until(() => isFinal() || replay.passesGaps());
+    }
+    return frontier();
+  }
+
+  /** Whether a marker of an earlier SDK shows that the history depends on this step's error. A record would come too late. */
+  get #replaysOldError(): boolean {
+    return this.#wasContinued || this.#contentType === RERUN;
   }
 
   /** Whether an earlier SDK has recorded that the handler continued from this step's error. */
