@@ -8,7 +8,7 @@ import { CONTENT_TYPE, encode } from "../core/values.js";
 import { Block } from "./block.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
-import { keyOf } from "./history.js";
+import { isSignal, keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { insideBlock, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
@@ -303,10 +303,12 @@ export class Saga implements OpenSaga {
     }
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
     const texts = [same ? own : block.recorded];
+    const failed: string[] = [];
     for (let pending = [...block.undos]; pending.length > 0; ) {
       const [name, undo] = pending.pop()!;
       try {
         await this.#undo(name, undo);
+        block.forget(name);
       } catch (e) {
         const permanent = permanentIn(e);
         if (!permanent) {
@@ -315,16 +317,20 @@ export class Saga implements OpenSaga {
           throw e;
         }
         texts.push(`compensation "${name}" failed: ${permanent.message}`);
+        failed.push(name);
+        block.undos.delete(name);
       }
-      block.forget(name);
       // An inner saga has run this compensation while the block went on, so the replay may add more.
       if (flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name }))! < (block.recordedAt ?? -1)) {
         await this.#settled(true);
         pending = [...block.undos];
       }
     }
+    if (!block.outwards[1]?.closed) {
+      failed.forEach((name) => block.forget(name)); // an outer saga that has taken over reports them instead
+    }
     const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
-    if (texts.length > 1 && (isInterrupted || flow.session.history.cancelledAt !== undefined)) {
+    if (texts.length > 1 && (isInterrupted || this.#isUnawaited)) {
       // No branch would get the saga's error. Lists show the first line, so the failures come first.
       flow.sagas.failure ??= { error: new Permanent([...texts.slice(1), texts[0]].join("\n")) };
     }
@@ -332,6 +338,12 @@ export class Saga implements OpenSaga {
       return new Permanent(`${LOST}, so ${LOST_ADVICE}`);
     }
     return same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
+  }
+
+  /** Whether the handler has given up the saga, or has ended. */
+  get #isUnawaited(): boolean {
+    const { admission, draining } = this.flow;
+    return this.#isCancelled || this.#hasLost || admission.isEnding || (draining && !this.isNested);
   }
 
   #leaveToNextAttempt(reason: StopReason): Stopped {
@@ -345,12 +357,22 @@ export class Saga implements OpenSaga {
     const { flow } = this;
     const started = flow.session.compensations;
     if (!started.has(name)) {
-      if (this.block.outwards[1]?.closed && !this.#isRecorded(name)) {
+      if (this.block.outwards[1]?.closed && !this.#isRecorded(name) && !this.#hasOuterSagaContinued) {
         return never();
       }
       started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, true)));
     }
     return started.get(name)!;
+  }
+
+  /**
+   * Whether the history has results before an outer saga's marker that the handler has yet to ask for. They may have followed
+   * this saga's error, since a compensation's permanent failure is not recorded. The outer saga needs their compensations.
+   */
+  get #hasOuterSagaContinued(): boolean {
+    const { history } = this.flow.session;
+    const end = Math.max(...this.block.outwards.slice(1).map(({ recordedAt = 0 }) => recordedAt));
+    return history.steps.slice(0, end).some((step) => !isSignal(step) && history.expects(step));
   }
 
   #isRecorded(step: string): boolean {
