@@ -13,7 +13,7 @@ import { type Durable, never } from "./wait.js";
 
 /** @internal Decides whether one run of a handler may do something new. */
 export class Admission {
-  readonly unrecorded = new UnrecordedErrors();
+  readonly unrecorded: UnrecordedErrors;
   /** The steps and calls that have lost their last race to a timer or to other I/O, with their descriptions. */
   readonly #outrun = new Map<Durable<unknown>, string>();
 
@@ -22,7 +22,9 @@ export class Admission {
     readonly replay: Replay,
     readonly sagas: Sagas,
     readonly cancellation: Cancellation,
-  ) {}
+  ) {
+    this.unrecorded = new UnrecordedErrors(sagas);
+  }
 
   /** Whether `admit` would resolve immediately, as it mostly does. */
   get isOpen(): boolean {

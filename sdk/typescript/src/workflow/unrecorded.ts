@@ -4,6 +4,7 @@ import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from 
 import { intentionIn } from "../core/intentions.js";
 import { printed } from "./failure.js";
 import type { Frontier } from "./frontier.js";
+import type { Sagas } from "./sagas.js";
 import type { Durable } from "./wait.js";
 
 /** @internal A call of a step that has failed without a record. */
@@ -18,6 +19,8 @@ export interface UnrecordedError {
 /** @internal The unrecorded errors of one run of a handler. */
 export class UnrecordedErrors {
   readonly #byStep = new Map<string, UnrecordedError>();
+
+  constructor(readonly sagas: Sagas) {}
 
   get isEmpty(): boolean {
     return this.#byStep.size === 0;
@@ -42,16 +45,20 @@ export class UnrecordedErrors {
     this.#byStep.delete(step);
   }
 
-  /** Returns an error that keeps the handler from starting anything new, and forgets the errors that no longer do. */
+  /**
+   * Returns an error that keeps the handler from starting anything new, and forgets the errors that no longer do. An error in
+   * an abandoned saga counts only if the handler awaits that saga again.
+   */
   blocking(): UnrecordedError | undefined {
     for (const failure of this.#byStep.values()) {
       const { step, promise, frontier } = failure;
       // A replay starts neither a step of a failed saga, nor the loser of a Promise.any.
       const neverRunsAgain = promise.block?.closed === true || (promise.outdone && !promise.awaited);
-      if (!neverRunsAgain && !frontier.isCrossed) {
+      if (neverRunsAgain || frontier.isCrossed) {
+        this.#byStep.delete(step);
+      } else if (!this.sagas.isInAbandoned(promise.block)) {
         return failure;
       }
-      this.#byStep.delete(step);
     }
     return undefined;
   }
