@@ -116,6 +116,11 @@ export class Sagas {
     return uses === 1 ? `saga at ${operation}` : `saga ${uses} at ${operation}`;
   }
 
+  /** Reports whether a block belongs to a saga that may still compensate. */
+  isInOpen(block: Block | undefined): boolean {
+    return this.#some((saga) => block?.outwards.includes(saga.block) === true);
+  }
+
   /** Reports whether a block belongs to an abandoned saga. */
   isInAbandoned(block: Block | undefined): boolean {
     return this.#some((saga) => mustCompensateFirst(saga) && block?.outwards.includes(saga.block) === true);

@@ -168,11 +168,14 @@ export class Step {
       this.#mayHaveRun ||= this.#followsLostAttempt();
       await replay.caughtUp();
     }
+    if (this.#mayHaveRun && promise.block?.awaitsSteps) {
+      await replay.running(() => this.#otherBranchesCaughtUp());
+    }
     this.#isOwedToSaga = attempt.running === running && this.#isAwaitedBySaga();
     if (this.#isOwedToSaga) {
       return;
     }
-    if (!this.#nested && session.history.steps.length > 0 && promise.abandoned) {
+    if (!this.#nested && session.history.steps.length > 0 && promise.abandoned && !this.#outlivesCombinator) {
       replay.detours.delete(this.name);
       await promise.wanted();
     }
@@ -200,8 +203,17 @@ export class Step {
     if (!this.#mayHaveRun || !block?.awaitsSteps) {
       return false;
     }
-    const hadLostBefore = this.promise.abandoned && block.outwards.every(({ stoppedAt }) => lostAt < stoppedAt);
+    const hadLostBefore = this.promise.abandoned && !this.#outlivesCombinator && block.outwards.every(({ stoppedAt }) => lostAt < stoppedAt);
     return !hadLostBefore && new Frontier(session, replay.signals).isEmpty;
+  }
+
+  /**
+   * Whether the step is repeated although its combinator has settled, as after a failed Promise.all. Its callback may have a
+   * compensation to add. A step that another step or wait has beaten in a race is given up.
+   */
+  get #outlivesCombinator(): boolean {
+    const { promise } = this;
+    return this.#mayHaveRun && promise.hasCallback && !promise.beaten && this.flow.sagas.isInOpen(promise.block);
   }
 
   /** Returns why the task has to be suspended for a moment before a try, if it has to. */
@@ -372,8 +384,10 @@ export class Step {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
         const isHandlerStep = !this.#nested && !this.compensation;
         if (returned || !isHandlerStep || !this.#recordsError(e)) {
-          const frontier = isHandlerStep ? await this.#frontierAfterOtherBranches() : undefined;
-          this.#leaveUnrecorded(step, e, frontier);
+          if (isHandlerStep && !this.#replaysOldError) {
+            await this.#otherBranchesCaughtUp();
+          }
+          this.#leaveUnrecorded(step, e, isHandlerStep ? new Frontier(session, flow.replay.signals) : undefined);
           throw e;
         }
       } else {
@@ -395,17 +409,15 @@ export class Step {
   }
 
   /**
-   * Returns the part of the history that the handler does not reach without this step's error. I/O may delay another branch on
-   * its way to an open wait or a reply. That branch gets there first, or it would pass for a continuation from the error.
+   * Resolves when the rest of the history can only follow this step. I/O may delay another branch on its way to an open wait or
+   * a reply. Until that branch gets there, a Frontier would take its entry for a sign that an earlier run has continued.
    */
-  async #frontierAfterOtherBranches(): Promise<Frontier> {
+  async #otherBranchesCaughtUp(): Promise<void> {
     const { session, replay, attempt } = this.flow;
-    const frontier = (): Frontier => new Frontier(session, replay.signals);
-    const isFinal = (): boolean => this.#replaysOldError || attempt.stopReason !== undefined || frontier().isEmpty;
-    if (!replay.over && !isFinal()) {
-      await replay.until(() => isFinal() || replay.passesGaps());
+    const isDone = (): boolean => attempt.stopReason !== undefined || new Frontier(session, replay.signals).isEmpty;
+    if (!replay.over && !isDone()) {
+      await replay.until(() => isDone() || replay.passesGaps());
     }
-    return frontier();
   }
 
   /** Whether a marker of an earlier SDK shows that the history depends on this step's error. A record would come too late. */
@@ -428,6 +440,10 @@ export class Step {
     }
     if (permanentIn(error) && !this.compensation) {
       flow.permanent.set(name, failure);
+    }
+    if (frontier && promise.block && flow.attempt.stopReason) {
+      // The error may not reach the handler. A suspension would tell the masters that no step was cut off.
+      flow.sagas.failure ??= { error: new Stopped(flow.attempt.stopReason) };
     }
     if (frontier && !this.#wasContinued) {
       flow.admission.unrecorded.add({ step: name, error, promise, frontier });

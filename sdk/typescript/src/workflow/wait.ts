@@ -85,6 +85,11 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     return this.#followers.length > 0;
   }
 
+  /** Whether the handler has given it a callback, with `then`, `catch` or `finally`. */
+  get hasCallback(): boolean {
+    return this.#followers.some((next) => #followers in next);
+  }
+
   /** Whether it has been in a race that is over. */
   get lost(): boolean {
     return this.#followers.some((next) => (#followers in next ? next.lost : isOver(next)));
