@@ -65,7 +65,7 @@ def _has_ended(block: Block) -> bool:
 def _may_lack_steps(steps: Steps) -> bool:
     """Reports whether an earlier attempt of a task that is not cancelled may have got to this point, and lost its running steps."""
     attempt, history = steps.attempt, steps.history
-    if history.cancellation is not None or attempt.inline:
+    if history.cancellation is not None:
         return False
     if attempt.assignment.get("resumes") or attempt.assignment.get("attempt", 1) == 1:
         return False
