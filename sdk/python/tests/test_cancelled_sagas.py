@@ -371,6 +371,25 @@ def test_a_loser_compensates_before_the_handler_goes_on(anywhere, book, handler,
     assert effects(book) == ["charge a", "refund a", "go on"]
 
 
+async def together_after_a_race(book):
+    barrier = asyncio.Barrier(2)
+
+    async def meet() -> None:
+        await asyncio.wait_for(barrier.wait(), 20)
+
+    await by_hand(book)
+    once = taskraft.StepPolicy(max_attempts=1)
+    await asyncio.gather(once.step("left", meet), once.step("right", meet))
+
+
+@every_handler
+def test_steps_that_start_together_after_a_loser_has_compensated_run_together(anywhere, book, handler):
+    task = await_wait(handler.submit_sync(book, "together_after_a_race"), "approve")
+    task.signal_sync("limit")
+    task.result_sync(60)
+    assert effects(book) == ["charge a", "refund a"]
+
+
 async def after_an_inner_saga(book):
     async def complete_and_fail():
         await charged(book, "inner", lambda: asyncio.sleep(0))

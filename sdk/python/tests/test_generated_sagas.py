@@ -18,7 +18,7 @@ from taskraft.testing.history import History
 
 IS_FULL = os.environ.get("TIER") == "all"
 FINISHED = ("SUCCEEDED", "CANCELLED", "DEAD")
-REVEALING_SEEDS = (179, 267, 291, 338, 445, 594, 819, 3100, 5125)  # their handlers have combinations that the first seeds lack
+REVEALING_SEEDS = (179, 267, 291, 338, 445, 594, 819, 3100, 5125, 20006)  # their handlers have combinations that the first seeds lack
 _numbers = itertools.count()
 
 

@@ -30,7 +30,7 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_r
         await idle.receive_cancellation()
         if not sagas.has_met_cancellation and sagas.is_any_leaving:
             _end_cancelled_branch()
-            await steps.come_to_rest(blocking=False)
+            await _await_cancelled_sagas(steps, blocking)
     while True:
         _end_cancelled_branch()
         if sagas.has_met_cancellation:
@@ -39,7 +39,8 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_r
             await _check_errors(steps, subject, blocking, step)
         if not sagas.has_cancelled:
             break
-        await _come_to_rest(steps, blocking)
+        await _await_cancelled_sagas(steps, blocking)
+        _end_orphaned_branch(steps, blocking)
         await sagas.compensate_cancelled(blocking)
     if steps.undo_error is not None:
         await steps.fail(steps.undo_error, blocking)
@@ -55,9 +56,20 @@ def _end_cancelled_branch() -> None:
         raise Compensating
 
 
-async def _come_to_rest(steps: Steps, blocking: bool) -> None:
-    """Gives an error the time to end the handler. A retry must not repeat the steps that still run."""
-    await steps.come_to_rest(blocking)
+async def _await_cancelled_sagas(steps: Steps, blocking: bool) -> None:
+    """Returns when the cancelled sagas may compensate, or another branch has compensated them.
+
+    An error that has caused their cancellation gets the time to end the handler first. The other branches
+    must not wait any longer, or steps that the handler starts together would run one after the other.
+    """
+    sagas = steps.sagas
+    if blocking:
+        await steps.come_to_rest(blocking)
+    else:
+        await steps.replay().at_rest_unless(lambda: not sagas.is_any_leaving and not sagas.has_cancelled)
+
+
+def _end_orphaned_branch(steps: Steps, blocking: bool) -> None:
     if not blocking and steps.replay().orphaned:
         raise asyncio.CancelledError
 
@@ -67,7 +79,8 @@ async def _check_errors(steps: Steps, subject: str, blocking: bool, step: str) -
         unrecorded = steps.unrecorded.find(step)
     if unrecorded is None:
         return
-    await _come_to_rest(steps, blocking)
+    await steps.come_to_rest(blocking)  # gives the error the time to end the handler. A retry must not repeat running steps.
+    _end_orphaned_branch(steps, blocking)
     with steps.lock:
         unrecorded = steps.unrecorded.find(step)
     if unrecorded is None:
