@@ -23,6 +23,8 @@ var cancellationID = stepID{kind: taskraftv1.StepKind_STEP_SIGNAL, name: "saga (
 var (
 	errSagaCancelled = errors.New("the task was cancelled inside the saga")
 	errLostRace      = fmt.Errorf("the saga has lost a race: %w", context.Canceled)
+	// errOuterSagaFailed keeps a branch from adding a compensation for an inner saga that is undone anyway.
+	errOuterSagaFailed = fmt.Errorf("the saga is undone by an outer saga: %w", context.Canceled)
 	// errCompensated is the result of a cancelled task's run that has nothing left to compensate.
 	errCompensated = fmt.Errorf("the sagas have compensated: %w", ErrCancelled)
 )
@@ -52,14 +54,14 @@ type completedSaga struct {
 }
 
 // keepIfLastWork is called when a saga succeeds in branch b, which may be nil.
-func (s *Saga) keepIfLastWork(b *branch) {
+func (s *Saga) keepIfLastWork(b *branch, compensations []*compensation) {
 	h := s.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if b == nil || s.outer != nil || !h.isCancelled() {
 		return
 	}
-	completed := completedSaga{s, slices.Clone(s.compensations), b.scheduler.cursor}
+	completed := completedSaga{s, compensations, b.scheduler.cursor}
 	h.lastSagas = append(h.lastSagas, completed)
 	if attemptFrom(s.ctx).isChild && len(h.openSagas) == 1 {
 		h.unreportedSaga = &completed
@@ -69,7 +71,7 @@ func (s *Saga) keepIfLastWork(b *branch) {
 // reopenSaga makes a saga compensate that has succeeded. The caller must hold h.mu.
 func (h *history) reopenSaga(completed completedSaga) {
 	if !slices.Contains(h.openSagas, completed.saga) {
-		completed.saga.compensations = completed.compensations
+		completed.saga.compensations = slices.Concat(completed.compensations, completed.saga.compensations)
 		h.openSagas = append(h.openSagas, completed.saga)
 	}
 }
@@ -254,10 +256,11 @@ func (s *scheduler) markLostSagas() bool {
 // windDownLostSagas ends the run of a handler that has succeeded, after its lost sagas have compensated.
 func (s *scheduler) windDownLostSagas() {
 	if s.phase != phaseRunning || !s.markLostSagas() {
-		s.stop(nil)
+		s.stop(s.unawaitedCompensationError())
 		return
 	}
 	s.isWindingDown = true
+	s.history.compensationErr = s.unawaitedCompensationError()
 	s.history.wakeAll() // ends the waits and backoffs of those sagas
 }
 
@@ -269,8 +272,9 @@ func (b *branch) compensateLostSagas() {
 	h := b.scheduler.history
 	h.mu.Lock()
 	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isAbandoned })
+	unawaitedErr := b.scheduler.unawaitedCompensationError()
 	h.mu.Unlock()
-	if err := b.compensateOpenSagas(errLostRace); err != nil {
+	if err := cmp.Or(b.compensateOpenSagas(errLostRace), unawaitedErr); err != nil {
 		b.exit(err)
 	}
 }
@@ -319,7 +323,9 @@ func (s *scheduler) closingBranch() *branch {
 func (b *branch) compensateOpenSagas(cause error) error {
 	h := b.scheduler.history
 	h.mu.Lock()
-	outermost := slices.DeleteFunc(slices.Clone(h.openSagas), func(saga *Saga) bool { return slices.Contains(h.openSagas, saga.outer) })
+	outermost := slices.DeleteFunc(slices.Clone(h.openSagas), func(saga *Saga) bool {
+		return slices.ContainsFunc(slices.Collect(saga.outer.selfAndOuter), func(outer *Saga) bool { return slices.Contains(h.openSagas, outer) })
+	})
 	h.mu.Unlock()
 	var failures []error
 	for _, saga := range slices.Backward(outermost) {

@@ -177,3 +177,67 @@ func TestAFailedGroupStartsNoChild(t *testing.T) {
 		}
 	}
 }
+
+func TestAStepThatIsCutOffInABranchIsRepeatedAndUndone(t *testing.T) {
+	type booking = func(context.Context) error
+	for name, c := range map[string]struct {
+		handler     func(context.Context, *workflowRig, booking) error
+		isCancelled bool
+		state       string
+	}{
+		"beside a failed branch": {func(ctx context.Context, _ *workflowRig, book booking) error {
+			return withSaga(ctx, "order", func(ctx context.Context, _ *worker.Saga) error {
+				g, ctx := worker.NewGroup(ctx)
+				g.Go(func() error { return book(ctx) })
+				g.Go(func() error { return runStep(ctx, "rival", decline) })
+				return g.Wait()
+			})
+		}, false, "DEAD"},
+		"outlasting a failed saga": {func(ctx context.Context, _ *workflowRig, book booking) error {
+			return withSaga(ctx, "order", func(ctx context.Context, _ *worker.Saga) error {
+				g, _ := worker.NewGroup(ctx)
+				g.Go(func() error { return book(ctx) })
+				return runStep(ctx, "rival", decline)
+			})
+		}, false, "DEAD"},
+		"outlasting the handler": {func(ctx context.Context, r *workflowRig, book booking) error {
+			raceWithRival(ctx, r, book)
+			return nil
+		}, false, "SUCCEEDED"},
+		"after a loser's failed step": {func(ctx context.Context, r *workflowRig, book booking) error {
+			_ = raceWithRival(ctx, r, func(ctx context.Context) error {
+				return withSaga(ctx, "loser", func(ctx context.Context, _ *worker.Saga) error { return r.slowStep(ctx, "pay", decline) })
+			}).Wait()
+			return book(ctx)
+		}, true, "CANCELLED"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newWorkflowRig(t)
+			r.config.DrainTimeout = time.Millisecond
+			book := func(ctx context.Context) error {
+				return withSaga(ctx, "trip", func(ctx context.Context, saga *worker.Saga) error {
+					err := r.slowStep(ctx, "book", func(ctx context.Context) error {
+						if r.record("book") == 1 {
+							<-ctx.Done()
+						}
+						return ctx.Err()
+					})
+					if err != nil {
+						return err
+					}
+					saga.OnFailure("release", r.effect("release"))
+					return awaitApproval(ctx)
+				})
+			}
+			handler := func(ctx context.Context, _ int) (int, error) { return 0, c.handler(ctx, r, book) }
+			r.deploy(handler)
+			r.eventually("the booking", func() bool { return len(r.recorded()) == 1 })
+			r.stopWorker()
+			if c.isCancelled {
+				r.cancel()
+			}
+			r.deploy(handler)
+			r.wantEnd(c.state, "", "book, book, release")
+		})
+	}
+}

@@ -12,6 +12,8 @@ import (
 // the step.
 func (b *branch) step(ctx context.Context, name string, call func(context.Context) error) error {
 	s, h := b.scheduler, b.scheduler.history
+	defer b.trackWork(ctx)()
+	defer b.markOvertaken(liveSagas(ctx))
 	h.mu.Lock()
 	position := h.outcomePosition(name)
 	h.mu.Unlock()

@@ -48,6 +48,7 @@ func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, erro
 	}
 	isCancelled := func() bool { return cancellable && s.isCancelledByHandler(ctx) }
 
+	live := liveSagas(ctx)
 	b.setWait(w)
 	defer b.setWait(nil)
 	// Look again after each turn, because another branch may have taken the signal.
@@ -61,6 +62,7 @@ func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, erro
 	isSagaEnding := (isCancelled() && isInEndingSaga(ctx)) || h.isLeftBehind(w)
 	if isSagaEnding && h.stopChildrenOfEndingSaga(w) {
 		cancellable = false
+		b.markOvertaken(live)
 		for position, visible := b.lookUp(ctx, w); !visible; position, visible = b.lookUp(ctx, w) {
 			b.yield(position, nil)
 		}

@@ -1,0 +1,156 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Each compensation has one runner. A saga that has begun to compensate runs all its compensations,
+// and the sagas around it wait for that. An inner saga that has not begun when an outer saga stops
+// leaves its compensations to the outer saga.
+
+// trackWork is called when the branch begins a step, or the compensations of an inner saga. The sagas of
+// ctx do not compensate until the branch has called finish.
+func (b *branch) trackWork(ctx context.Context) (finish func()) {
+	inner := sagaFrom(ctx)
+	if inner == nil {
+		return func() {}
+	}
+	h := b.scheduler.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for s := range inner.selfAndOuter {
+		s.unfinishedWork++
+	}
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		for s := range inner.selfAndOuter {
+			s.unfinishedWork--
+		}
+	}
+}
+
+// liveSagas returns the sagas of ctx whose contexts are not cancelled.
+func liveSagas(ctx context.Context) (live []*Saga) {
+	for s := range sagaFrom(ctx).selfAndOuter {
+		if s.ctx != nil && s.ctx.Err() == nil {
+			live = append(live, s)
+		}
+	}
+	return live
+}
+
+// markOvertaken is called when the branch gets an outcome that a cancellation does not interrupt. live
+// is the result of liveSagas from before the branch gave up the turn.
+func (b *branch) markOvertaken(live []*Saga) {
+	h := b.scheduler.history
+	for _, s := range live {
+		if b.scheduler.isCancelledByHandler(s.ctx) {
+			h.mu.Lock()
+			s.isOvertaken = true
+			h.mu.Unlock()
+		}
+	}
+}
+
+// overtakingCause returns the reason why a saga must compensate although its block has succeeded, or
+// nil. The caller must hold history.mu.
+func (s *Saga) overtakingCause() error {
+	if !s.isOvertaken || len(s.compensations) == 0 {
+		return nil
+	}
+	for outer := range s.outer.selfAndOuter {
+		// An earlier run has let s complete, and the outer saga may have a compensation for it.
+		if outer.recordedMarker != nil && s.recordedMarker == nil {
+			return nil
+		}
+	}
+	switch cause := context.Cause(s.ctx); {
+	case cause == context.Canceled:
+		return errLostRace
+	case s.outer != nil && isFinal(cause):
+		return cause
+	}
+	return nil
+}
+
+// isTakenOver reports whether an outer saga has stopped, and so runs the compensations of s.
+func (s *Saga) isTakenOver() bool {
+	s.history.mu.Lock()
+	defer s.history.mu.Unlock()
+	for outer := range s.outer.selfAndOuter {
+		if outer.stoppedInThisRun {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitBranches stops the saga, and lets other branches get the outcomes of its running steps, add
+// their compensations, and finish the compensations of inner sagas.
+func (s *Saga) awaitBranches(b *branch) {
+	h := s.history
+	isSettled := func() bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return s.unfinishedWork == 0 || b.scheduler.isClosing // no other branch follows the closing one
+	}
+	if isSettled() {
+		return
+	}
+	h.mu.Lock()
+	s.stopped = true
+	s.stoppedInThisRun = true
+	h.wakeAll()
+	h.mu.Unlock()
+	b.yield(noPosition, isSettled)
+}
+
+// detachFromOuter returns a context for the compensations of s. The end of an outer saga does not stop
+// them, but they outlast a cancellation of the task, like that saga's other steps.
+func (s *Saga) detachFromOuter(ctx context.Context) context.Context {
+	if s.outer == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, sagaKey{}, &Saga{history: s.history})
+}
+
+// compensationError is the permanent error of a compensation.
+type compensationError struct {
+	name string
+	err  error
+}
+
+func (e *compensationError) Error() string {
+	return fmt.Sprintf("compensation %q failed: %v", e.name, e.err)
+}
+
+func (e *compensationError) Unwrap() error { return e.err }
+
+func hasCompensationError(err error) bool {
+	_, found := errors.AsType[*compensationError](err)
+	return found
+}
+
+// unawaitedCompensationError returns the errors of the groups in which a compensation has failed, and
+// for which the handler has not waited. The caller must hold history.mu.
+func (s *scheduler) unawaitedCompensationError() error {
+	var failures []error
+	for _, g := range s.unawaitedGroups {
+		failures = append(failures, g.err)
+	}
+	return errors.Join(failures...)
+}
+
+// setUnawaited adds g to unawaitedGroups, or removes it. The caller must not hold history.mu.
+func (s *scheduler) setUnawaited(g *Group, isUnawaited bool) {
+	s.history.mu.Lock()
+	defer s.history.mu.Unlock()
+	s.unawaitedGroups = slices.DeleteFunc(s.unawaitedGroups, func(other *Group) bool { return other == g })
+	if isUnawaited {
+		s.unawaitedGroups = append(s.unawaitedGroups, g)
+	}
+}
