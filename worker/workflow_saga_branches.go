@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // Each compensation has one runner. A saga that has begun to compensate runs all its compensations,
@@ -116,6 +118,51 @@ func (s *Saga) detachFromOuter(ctx context.Context) context.Context {
 		return ctx
 	}
 	return context.WithValue(ctx, sagaKey{}, &Saga{history: s.history})
+}
+
+// runCompensation runs u as a step of the branch, which may be nil.
+//
+// The permanent error of a compensation is not recorded, so that a manual retry runs the compensation
+// again. Every replay then does so too. Beside other branches, the marker "NAME (runs again)" therefore
+// holds the position at which the branch has got the error, and a replay keeps the turn there.
+func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
+	if b == nil {
+		return u.runAsStep(ctx)
+	}
+	s, h := b.scheduler, b.scheduler.history
+	markerID := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(u.name, "runs again")}
+	h.mu.Lock()
+	marker, position := h.find(markerID)
+	h.mu.Unlock()
+	if marker != nil {
+		return b.replayStep(ctx, position, func(ctx context.Context) error {
+			ctx, release := s.stepContext(ctx)
+			defer release()
+			return h.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
+		})
+	}
+	err := u.runAsStep(ctx)
+	// A manual retry removes the recorded failure of a step only if no marker follows it.
+	if _, isRecorded := errors.AsType[*StepError](err); isRecorded || !IsPermanent(err) {
+		return err
+	}
+	h.mu.Lock()
+	needsMarker := len(s.branches) > 1 && !s.isClosing
+	if needsMarker {
+		h.stepCount++
+	}
+	h.mu.Unlock()
+	if !needsMarker {
+		return err
+	}
+	if markerErr := b.keepTurn(ctx, func(ctx context.Context) (err error) {
+		position, err = h.recordStep(ctx, &taskraftv1.StepDone{Name: markerID.name})
+		return err
+	}); markerErr != nil {
+		return errors.Join(err, markerErr)
+	}
+	b.yield(position, nil)
+	return err
 }
 
 // compensationError is the permanent error of a compensation.

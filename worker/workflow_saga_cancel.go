@@ -237,31 +237,35 @@ func (s *Saga) hasLostRace(b *branch, err error) bool {
 }
 
 // markLostSagas marks the open sagas that the workflow has gone on without, now that the branch with the
-// turn finishes the task. It reports whether there are any. A saga of that branch without a call of
-// Finish counts as successful. The caller must hold history.mu.
-func (s *scheduler) markLostSagas() bool {
+// turn finishes the task. The caller must hold history.mu.
+func (s *scheduler) markLostSagas() {
 	h := s.history
-	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool {
-		isInProgress := saga.branch != s.holder && slices.Contains(s.branches, saga.branch)
-		return !isInProgress && !saga.isAbandoned
-	})
 	for _, saga := range h.openSagas {
-		saga.isLost = true
-		saga.stopped = true
-		saga.stoppedInThisRun = true
+		isInProgress := saga.branch != s.holder && slices.Contains(s.branches, saga.branch)
+		if isInProgress || saga.isAbandoned {
+			saga.isLost = true
+			saga.stopped = true
+			saga.stoppedInThisRun = true
+		}
 	}
-	return len(h.openSagas) > 0
+	h.wakeAll() // ends the waits and backoffs of those sagas
 }
 
 // windDownLostSagas ends the run of a handler that has succeeded, after its lost sagas have compensated.
+// A saga of the handler's branch without a call of Finish counts as successful.
 func (s *scheduler) windDownLostSagas() {
-	if s.phase != phaseRunning || !s.markLostSagas() {
+	h := s.history
+	if s.phase != phaseRunning {
+		return
+	}
+	s.markLostSagas()
+	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isLost })
+	if len(h.openSagas) == 0 {
 		s.stop(s.unawaitedCompensationError())
 		return
 	}
 	s.isWindingDown = true
-	s.history.compensationErr = s.unawaitedCompensationError()
-	s.history.wakeAll() // ends the waits and backoffs of those sagas
+	h.compensationErr = s.unawaitedCompensationError()
 }
 
 // compensateLostSagas is called before a restart, when b is the only branch. b may be nil.
@@ -302,8 +306,9 @@ func (s *scheduler) startClosingBranch() {
 			err := s.closingBranch().compensateOpenSagas(cause)
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if h.compensationErr != nil {
-				err = Permanent(errors.Join(h.compensationErr, cause))
+			// A branch may have returned the error of an earlier compensation only during the wind-down.
+			if failed := cmp.Or(h.compensationErr, s.unawaitedCompensationError()); failed != nil {
+				err = Permanent(errors.Join(failed, cause))
 			}
 			s.stop(cmp.Or(err, result))
 		})

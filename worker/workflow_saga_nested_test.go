@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/taskraft/taskraft/worker"
@@ -265,6 +266,16 @@ func TestTheErrorOfACompensationInABranchIsNotLost(t *testing.T) {
 		"the branch loses a race": {func(ctx context.Context, r *workflowRig) error {
 			return raceWithRival(ctx, r, func(ctx context.Context) error { return r.failToRefund(ctx, decline) }).Wait()
 		}, "DEAD", text, ""},
+		"the loser returns the error after the handler": {func(ctx context.Context, r *workflowRig) error {
+			var failed error
+			raceWithRival(ctx, r, func(context.Context) error {
+				return withSaga(ctx, "order", func(ctx context.Context, _ *worker.Saga) error {
+					failed = r.failToRefund(ctx, decline)
+					return errors.Join(failed, awaitApproval(ctx))
+				})
+			})
+			return worker.Await(ctx, func() bool { return failed != nil })
+		}, "DEAD", text, ""},
 		"the handler does not wait for the loser": {func(ctx context.Context, r *workflowRig) error {
 			hasEnded := false
 			raceWithRival(ctx, r, func(ctx context.Context) error {
@@ -275,4 +286,55 @@ func TestTheErrorOfACompensationInABranchIsNotLost(t *testing.T) {
 			return worker.Await(ctx, func() bool { return hasEnded })
 		}, "DEAD", text, ""},
 	})
+}
+
+// The replay runs "void" again. If the other branch got its result meanwhile, the replay would pass the
+// cancellation before the saga "b" completes.
+func TestAFailedCompensationKeepsItsPlaceInAReplay(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.inSaga(ctx, "a", func(ctx context.Context) error {
+			g, ctx := worker.NewGroup(ctx)
+			var hasBranchBegun atomic.Bool
+			g.Go(func() error {
+				hasBranchBegun.Store(true)
+				return runStep(ctx, "cancel", func(ctx context.Context) error {
+					r.eventually("the mail", func() bool { return slices.Contains(r.recorded(), "mail") })
+					_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+					return err
+				})
+			})
+			_ = withSaga(ctx, "card", func(ctx context.Context, saga *worker.Saga) error {
+				saga.OnFailure("void", func(ctx context.Context) error {
+					r.eventually("the other branch", hasBranchBegun.Load)
+					_, err := r.master.Client().Get(ctx, worker.TaskOf(ctx).ID) // takes longer than a replayed step
+					return errors.Join(err, decline(ctx))
+				})
+				return decline(ctx)
+			})
+			return errors.Join(r.inSaga(ctx, "b", succeed), r.step(ctx, "mail"), g.Wait())
+		})
+	})
+	r.wantEnd("DEAD", `compensation "void" failed`, "charge a, charge b, mail, refund a")
+}
+
+func TestACancellationDoesNotCompleteASagaThatTheHandlerHasLeftBehind(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		raceWithRival(ctx, r, func(context.Context) error {
+			return withSaga(ctx, "order", func(ctx context.Context, outer *worker.Saga) error {
+				outer.OnFailure("release", func(ctx context.Context) error {
+					_, _, err := r.master.Client().Cancel(context.WithoutCancel(ctx), worker.TaskOf(ctx).ID, "")
+					return err
+				})
+				if err := r.paySlowly(ctx); err != nil {
+					return err
+				}
+				outer.OnFailure("undo pay", r.effect("undo pay"))
+				return nil
+			})
+		})
+		return 0, nil
+	})
+	r.wantEnd("CANCELLED", "", "charge, refund")
 }

@@ -25,7 +25,7 @@ import (
 func generateSagaNode(r *rand.Rand, name string, depth int) handlerNode {
 	kinds := []string{"charge", "charge", "charge", "charge", "fallback", "fallback", "sleep", "child", "no refund"}
 	if depth > 0 {
-		kinds = []string{"sequence", "group", "saga", "saga", "failed saga", "failed group", "unawaited group", "race", "close race", "unawaited race"}
+		kinds = []string{"sequence", "group", "saga", "saga", "failed saga", "caught refund", "failed group", "unawaited group", "race", "close race", "unawaited race"}
 	}
 	node := handlerNode{kind: kinds[r.IntN(len(kinds))], name: name}
 	for i := 0; depth > 0 && i < 2; i++ {
@@ -185,6 +185,17 @@ func (p *sagaTask) run(ctx context.Context, saga *sagaScope, node handlerNode) e
 		return onlyFailedRefund(p.inSaga(ctx, saga, node.name, func(ctx context.Context, saga *sagaScope) error {
 			return errors.Join(sequence(ctx, saga), worker.Permanent(errDeclined))
 		}))
+	case "caught refund":
+		err := p.inSaga(ctx, saga, node.name, func(ctx context.Context, saga *sagaScope) error {
+			saga.OnFailure("void "+node.name, func(ctx context.Context) error {
+				return cmp.Or(p.pass(ctx, "void "+node.name, func() {}), worker.Permanent(errDeclined))
+			})
+			return worker.Permanent(errDeclined)
+		})
+		if !worker.IsPermanent(err) {
+			return err
+		}
+		return sequence(ctx, saga)
 	case "failed group", "unawaited group":
 		return onlyFailedRefund(p.inSaga(ctx, saga, node.name, func(ctx context.Context, saga *sagaScope) error {
 			return p.failGroup(ctx, saga, node)
@@ -274,6 +285,9 @@ func (p *sagaTask) isExpectedEnd(err error) bool {
 	ended, _ := errors.AsType[*client.EndedError](err)
 	if p.hasFailedRefund {
 		return ended != nil && strings.Contains(ended.Task.GetError(), errNoRefund.Error())
+	}
+	if ended != nil && strings.Contains(ended.Task.GetError(), `compensation "void `) {
+		return true // the handler cannot catch this error in a run that only compensates
 	}
 	if p.wasCancelled {
 		return ended != nil && ended.Task.GetState().String() == "CANCELLED"
