@@ -477,6 +477,39 @@ def test_a_branch_is_cancelled_while_its_failed_saga_compensates(real, book, han
         assert (record.state, effects(book)) == ("SUCCEEDED", ["begin refund", "refund"])
 
 
+async def sold_out():
+    raise taskraft.Permanent("sold out")
+
+
+@define
+async def catch_a_failed_saga(book: str, ending: str) -> None:
+    if ending == "done":
+        return
+    with contextlib.suppress(taskraft.Permanent):
+        await charged(book, "a", sold_out)
+    await taskraft.step("apologize", do, book, "apologize")
+    if ending == "restart":
+        await taskraft.restart(book, "done")
+    if ending == "cancel":
+        await charged(book, "b", approval)
+
+
+@pytest.mark.parametrize(("ending", "state"), [("return", "SUCCEEDED"), ("restart", "SUCCEEDED"), ("cancel", "CANCELLED")])
+def test_a_handler_cannot_hide_a_failed_compensation(real, book, ending, state):
+    refusal = Path(f"{book} refuses refund a")
+    refusal.touch()
+    task = catch_a_failed_saga.submit_sync(book, ending)
+    if ending == "cancel":
+        await_wait(task, "approve").cancel_sync()
+    record = task.wait_sync(60)
+    assert (record.state, record.error.count("compensation 'refund a' failed: the bank refuses")) == ("DEAD", 1)
+    assert effects(book)[:2] == ["charge a", "apologize"]
+    refusal.unlink()
+    task.retry_sync()
+    assert real.task(task.id).wait_sync(60).state == state
+    assert (effects(book).count("apologize"), effects(book)[-1]) == (1, "refund a")
+
+
 async def left_open(book):
     loser = asyncio.ensure_future(charged(book, "a", approval))
     await limit()

@@ -260,6 +260,12 @@ const departures: Record<string, Handler> = {
     await shop.step(a, "invoice");
   },
   "is left behind by the handler": (a, shop) => Promise.race([hidden(refusedRefund(a, shop)), duringRefund(a, shop)]).then(() => shop.note("gone")),
+  "is hidden from the race that it loses": async (a, shop) => {
+    const paying = hidden(refusedRefund(a, shop));
+    await Promise.race([paying, duringRefund(a, shop)]);
+    shop.note("gone");
+    await paying.catch(ignore);
+  },
   "is inside a saga that fails": (a, shop) =>
     a.saga(() => Promise.all([hidden(refusedRefund(a, shop)), duringRefund(a, shop).then(soldOut)]).finally(() => shop.note("gone"))),
 };
@@ -271,6 +277,39 @@ for (const [how, handler] of Object.entries(departures)) {
     serve(t, [order]);
     await assert.rejects(order.run(undefined, PATIENCE), (e) => e instanceof TaskDead && e.error.split('compensation "refund" failed: the bank refuses').length === 2);
     assert.deepEqual(shop.effects, []);
+  });
+}
+
+for (const ending of ["return", "restart", "cancel"]) {
+  test(`a handler cannot hide a failed compensation behind a ${ending}`, async (t) => {
+    const shop = new Shop();
+    let [isRefused, isRestarted] = [true, false];
+    const handler = async (a: Attempt): Promise<void> => {
+      if (isRestarted) {
+        return;
+      }
+      const refund = (): unknown => (isRefused ? Promise.reject(new Permanent("the bank refuses")) : shop.undo("charge"));
+      await a.saga((onFailure) => (onFailure("refund", refund), soldOut())).catch(ignore);
+      await shop.step(a, "apologize");
+      if (ending === "restart") {
+        isRestarted = !isRefused;
+        await a.restart(undefined);
+      } else if (ending === "cancel") {
+        await shop.saga(a, "book", () => a.waitSignal("approve"));
+      }
+    };
+    const order = flow(handler, { timeout: 4 }); // the replay waits half of the timeout before it repeats the refund
+    serve(t, [order]);
+    const sent = await order.submit();
+    if (ending === "cancel") {
+      await waitsFor(sent, "approve");
+      await sent.cancel();
+    }
+    await assert.rejects(sent.result(PATIENCE), (e) => e instanceof TaskDead && e.error.includes('compensation "refund" failed: the bank refuses'));
+    isRefused = false;
+    await sent.retry();
+    await (ending === "cancel" ? assert.rejects(sent.result(PATIENCE), TaskCancelled) : sent.result(PATIENCE));
+    assert.deepEqual(shop.effects.filter((effect) => !effect.includes("book")), ["apologize", "undo charge"]);
   });
 }
 

@@ -41,8 +41,8 @@ class Saga:
     Final errors are Permanent, StepFailed, TaskDead, TaskCancelled and WaitTimeout. Anything else
     passes through: a suspension, a shutdown, or a failure that will be retried. If a compensation
     fails, the attempt fails, even if the handler catches the error, and the next one continues with
-    that compensation. One that fails permanently does not keep the others from running. A `def`
-    handler uses `with`.
+    that compensation. One that fails permanently does not keep the others from running, and the task
+    ends DEAD even if the handler catches the error. A `def` handler uses `with`.
 
     Before the first compensation, the block's running steps and child tasks end, and its other waits are
     cancelled. From then on it starts no other step or wait, even after a manual retry.
@@ -278,7 +278,7 @@ class Saga:
                 if not is_permanent(e):
                     steps.undo_error = e
                     raise
-                failures[name] = f"compensation {name!r} failed: {permanent_in(e)}"
+                failures[name] = steps.sagas.failed_compensations[name] = f"compensation {name!r} failed: {permanent_in(e)}"
             self._block.forget(name)
         return failures
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Container, Iterator
 from typing import TYPE_CHECKING, NoReturn
 
-from ..errors import Parked, Stopped
+from ..errors import Parked, Permanent, Stopped
 from ..tracebacks import final_in
 from . import idle, outcomes
 from .block import Block, Compensating, Undos, block_of
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from .state import Steps
 
 _POLL_INTERVAL = 0.25  # seconds between two checks whether a handler that waits for its threads has to stop
+_NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation"
 _THREAD_LAG = 1.0  # seconds by which a handler's thread may be behind the others in a replay
 
 
@@ -55,6 +56,7 @@ class UnfinishedSagas:
         self._watcher: asyncio.Task[None] | None = None
         self.has_met_cancellation = False  # the replay of a cancelled task has got as far as the task had come
         self.has_got_cancelled_child = False  # the handler has got the outcome of a child that was cancelled with the task
+        self.failed_compensations: dict[str, str] = {}  # the descriptions of permanent failures, by the compensation's name
         self.repeats: set[str] = set()  # the steps of a cancelled task that are being called again, or are in their backoffs
         self.failed_repeats: dict[str, tuple[Block, Exception]] = {}  # the sagas and retryable errors of such steps
 
@@ -314,6 +316,12 @@ class UnfinishedSagas:
         while self._interrupted:  # inner ones come first
             self.note_cancelled(next(iter(self._interrupted)))
             await self.compensate_cancelled(blocking)
+
+    def find_failed_compensation(self) -> Permanent | None:
+        """Returns the error for a run that would end without one, although a compensation has failed permanently."""
+        if not self.failed_compensations:
+            return None
+        return Permanent("\n".join([*self.failed_compensations.values(), _NOT_UNDONE]))
 
     def find_other_branch(self) -> str | None:
         """Returns a compensation of an open saga that does not surround the running branch."""

@@ -171,7 +171,7 @@ export class Execution {
       again();
     } else {
       const forgotten = returned && !this.settled ? flow.checkOpenCalls("returned") : undefined;
-      const failure = flow.sagas.failure ?? (returned ? forgotten && { error: forgotten } : { error: outcome });
+      const failure = returned ? (flow.sagas.finalFailure ?? (forgotten && { error: forgotten })) : (flow.sagas.failure ?? { error: outcome });
       this.leave();
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));

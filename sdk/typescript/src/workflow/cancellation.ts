@@ -132,8 +132,9 @@ export class Cancellation {
       sagas.confirmAll();
     }
     await sagas.closeAll();
-    if (sagas.failure) {
-      throw sagas.failure.error;
+    const { finalFailure } = sagas;
+    if (finalFailure) {
+      throw finalFailure.error;
     }
     if (attempt.stopReason) {
       throw new Stopped(attempt.stopReason);

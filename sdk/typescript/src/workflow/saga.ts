@@ -317,6 +317,7 @@ export class Saga implements OpenSaga {
           throw e;
         }
         texts.push(`compensation "${name}" failed: ${permanent.message}`);
+        flow.sagas.failedCompensations.set(name, texts.at(-1)!);
         failed.push(name);
         block.undos.delete(name);
       }

@@ -1,8 +1,11 @@
 /** The unfinished sagas of one run of a handler. */
 
+import { Permanent } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import type { Block } from "./block.js";
 import type { Session } from "./session.js";
+
+const NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation";
 
 /** Why the SDK makes a saga compensate. The saga's marker records the text. */
 export const CANCELLED = "the saga was cancelled";
@@ -33,6 +36,8 @@ export interface OpenSaga {
 export class Sagas {
   /** An error that has kept a saga from compensating. The attempt fails with it, whatever the handler does. */
   failure: { error: unknown } | undefined;
+  /** The descriptions of permanent failures, by the compensation's name. */
+  readonly failedCompensations = new Map<string, string>();
   /** Whether the run is ending, so that every saga has to compensate. */
   closing = false;
   readonly #open = new Set<OpenSaga>();
@@ -40,6 +45,14 @@ export class Sagas {
   readonly #nameUses = new Map<string, number>();
 
   constructor(readonly session: Session) {}
+
+  /** The error for a run that would otherwise succeed, restart or finish its cancellation. */
+  get finalFailure(): { error: unknown } | undefined {
+    if (this.failure || this.failedCompensations.size === 0) {
+      return this.failure;
+    }
+    return { error: new Permanent([...this.failedCompensations.values(), NOT_UNDONE].join("\n")) };
+  }
 
   /** An inner saga does not count once an outer one has taken over its compensations. */
   get compensating(): boolean {

@@ -580,6 +580,10 @@ export class Workflow {
       await checkRestart(session, replay, cutOff);
       const received = replay.signals.received(); // the input lacks the signals that other branches get from now on
       await this.closeSagas().catch((e: unknown) => session.fail(e));
+      const { finalFailure } = this.sagas;
+      if (finalFailure) {
+        session.fail(finalFailure.error);
+      }
       attempt.running?.suspend("restart", { restart: { payload, content_type: contentType, received } });
       return never();
     });
