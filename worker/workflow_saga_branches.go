@@ -3,8 +3,6 @@ package worker
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -163,41 +161,4 @@ func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 	}
 	b.yield(position, nil)
 	return err
-}
-
-// compensationError is the permanent error of a compensation.
-type compensationError struct {
-	name string
-	err  error
-}
-
-func (e *compensationError) Error() string {
-	return fmt.Sprintf("compensation %q failed: %v", e.name, e.err)
-}
-
-func (e *compensationError) Unwrap() error { return e.err }
-
-func hasCompensationError(err error) bool {
-	_, found := errors.AsType[*compensationError](err)
-	return found
-}
-
-// unawaitedCompensationError returns the errors of the groups in which a compensation has failed, and
-// for which the handler has not waited. The caller must hold history.mu.
-func (s *scheduler) unawaitedCompensationError() error {
-	var failures []error
-	for _, g := range s.unawaitedGroups {
-		failures = append(failures, g.err)
-	}
-	return errors.Join(failures...)
-}
-
-// setUnawaited adds g to unawaitedGroups, or removes it. The caller must not hold history.mu.
-func (s *scheduler) setUnawaited(g *Group, isUnawaited bool) {
-	s.history.mu.Lock()
-	defer s.history.mu.Unlock()
-	s.unawaitedGroups = slices.DeleteFunc(s.unawaitedGroups, func(other *Group) bool { return other == g })
-	if isUnawaited {
-		s.unawaitedGroups = append(s.unawaitedGroups, g)
-	}
 }

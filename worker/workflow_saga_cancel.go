@@ -23,6 +23,7 @@ var cancellationID = stepID{kind: taskraftv1.StepKind_STEP_SIGNAL, name: "saga (
 var (
 	errSagaCancelled = errors.New("the task was cancelled inside the saga")
 	errLostRace      = fmt.Errorf("the saga has lost a race: %w", context.Canceled)
+	errNotUndone     = errors.New("the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation")
 	// errOuterSagaFailed keeps a branch from adding a compensation for an inner saga that is undone anyway.
 	errOuterSagaFailed = fmt.Errorf("the saga is undone by an outer saga: %w", context.Canceled)
 	// errCompensated is the result of a cancelled task's run that has nothing left to compensate.
@@ -42,8 +43,8 @@ type sagaState struct {
 	// compensating is the number of sagas that are compensating. A history limit may have caused
 	// their failure, so their steps may use the slack that the masters allow beyond the limits.
 	compensating int
-	// compensationErr holds the permanent errors of the compensations of a run that winds down.
-	compensationErr error
+	// failedCompensations holds the permanent errors of this run's compensations.
+	failedCompensations []error
 }
 
 // completedSaga is a saga that has succeeded when the scheduler had this cursor.
@@ -117,13 +118,21 @@ func (h *history) removeOpenSaga(s *Saga) {
 	})
 }
 
-// noteFailedCompensation keeps the error of a run that winds down, whose handler cannot return it.
+// noteFailedCompensation stores the permanent error of a compensation, which the handler may drop.
 func (h *history) noteFailedCompensation(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.isScheduled() && h.scheduler.isWindingDown {
-		h.compensationErr = errors.Join(h.compensationErr, err)
+	h.failedCompensations = append(h.failedCompensations, err)
+}
+
+// withFailedCompensations returns the error with which a run ends: err, which may be nil, and the errors of
+// failed compensations that err lacks. The caller must hold h.mu.
+func (h *history) withFailedCompensations(err error) error {
+	missing := slices.DeleteFunc(slices.Clone(h.failedCompensations), func(failure error) bool { return errors.Is(err, failure) })
+	if len(missing) == 0 {
+		return err
 	}
+	return Permanent(errors.Join(append(missing, cmp.Or(err, errNotUndone))...))
 }
 
 // queueSagaWait tells the masters of an open saga before the next step, or with the next suspension.
@@ -261,11 +270,10 @@ func (s *scheduler) windDownLostSagas() {
 	s.markLostSagas()
 	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isLost })
 	if len(h.openSagas) == 0 {
-		s.stop(s.unawaitedCompensationError())
+		s.stop(h.withFailedCompensations(nil))
 		return
 	}
 	s.isWindingDown = true
-	h.compensationErr = s.unawaitedCompensationError()
 }
 
 // compensateLostSagas is called before a restart, when b is the only branch. b may be nil.
@@ -276,9 +284,14 @@ func (b *branch) compensateLostSagas() {
 	h := b.scheduler.history
 	h.mu.Lock()
 	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isAbandoned })
-	unawaitedErr := b.scheduler.unawaitedCompensationError()
 	h.mu.Unlock()
-	if err := cmp.Or(b.compensateOpenSagas(errLostRace), unawaitedErr); err != nil {
+	err := b.compensateOpenSagas(errLostRace)
+	if err == nil {
+		h.mu.Lock()
+		err = h.withFailedCompensations(nil)
+		h.mu.Unlock()
+	}
+	if err != nil {
 		b.exit(err)
 	}
 }
@@ -306,9 +319,8 @@ func (s *scheduler) startClosingBranch() {
 			err := s.closingBranch().compensateOpenSagas(cause)
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			// A branch may have returned the error of an earlier compensation only during the wind-down.
-			if failed := cmp.Or(h.compensationErr, s.unawaitedCompensationError()); failed != nil {
-				err = Permanent(errors.Join(failed, cause))
+			if len(h.failedCompensations) > 0 && (err == nil || IsPermanent(err)) {
+				err = h.withFailedCompensations(cause)
 			}
 			s.stop(cmp.Or(err, result))
 		})

@@ -153,7 +153,7 @@ func TestNestedSagas(t *testing.T) {
 				outer.OnFailure("credit", r.effectAtSecondTry("credit"))
 				return runStep(ctx, "ship", decline)
 			}))
-		}, "SUCCEEDED", "", "invoice, outage, credit"},
+		}, "DEAD", `compensation "void" failed`, "invoice, outage, credit"},
 		"a last step outlasts a failed group":  {lastStep(true), "SUCCEEDED", "", "charge, refund"},
 		"a last step outlasts the outer block": {lastStep(false), "SUCCEEDED", "", "charge, refund"},
 		"a branch's step outlasts the block": {func(ctx context.Context, r *workflowRig) error {
@@ -285,6 +285,26 @@ func TestTheErrorOfACompensationInABranchIsNotLost(t *testing.T) {
 			})
 			return worker.Await(ctx, func() bool { return hasEnded })
 		}, "DEAD", text, ""},
+	})
+}
+
+func TestAHandlerCannotHideAFailedCompensation(t *testing.T) {
+	endingWith := func(end func(context.Context, *workflowRig) error) workflowCase {
+		return workflowCase{func(ctx context.Context, r *workflowRig) error {
+			_ = withSaga(ctx, "pay", func(ctx context.Context, saga *worker.Saga) error {
+				saga.OnFailure("refund", decline)
+				return decline(ctx)
+			})
+			r.check(r.step(ctx, "apologize"))
+			return end(ctx, r)
+		}, "DEAD", `compensation "refund" failed`, "apologize"}
+	}
+	runWorkflowCases(t, map[string]workflowCase{
+		"a success": endingWith(func(context.Context, *workflowRig) error { return nil }),
+		"a restart": endingWith(func(ctx context.Context, _ *workflowRig) error {
+			return worker.Restart(ctx, []byte("1"), "application/json")
+		}),
+		"another failure": endingWith(func(ctx context.Context, _ *workflowRig) error { return decline(ctx) }),
 	})
 }
 

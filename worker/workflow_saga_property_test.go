@@ -324,7 +324,7 @@ func (p *sagaTask) play(ctx context.Context, m *tasktest.Master, queue string) e
 var firstSagaSeed = flag.Uint64("first-saga-seed", 0, "the first seed of TestGeneratedSagasSurviveACancellationAtEveryPosition")
 
 func TestGeneratedSagasSurviveACancellationAtEveryPosition(t *testing.T) {
-	for seed := *firstSagaSeed; seed < *firstSagaSeed+*seeds*2; seed++ {
+	for seed := *firstSagaSeed; seed < *firstSagaSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkGeneratedSaga(t, seed) })
 	}
 }

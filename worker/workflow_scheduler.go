@@ -63,9 +63,6 @@ type scheduler struct {
 	turns    int  // number of turns given
 	idle     bool // only the masters can let a branch continue
 
-	// unawaitedGroups holds the groups in which a compensation has failed, until Wait returns that error.
-	unawaitedGroups []*Group
-
 	isWindingDown bool // the task was cancelled, or the handler has returned beside open sagas
 	isClosing     bool // the last branch, which compensates those sagas, has been added
 
