@@ -56,7 +56,7 @@ export class Execution {
     }
     const handle = async (): Promise<unknown> => {
       forgetAll(); // earlier promises are not the handler's
-      return task.handler(input, attempt);
+      return await task.handler(input, attempt); // a plain return would subscribe too late, so the handler would seem to float
     };
     const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
     attempt.running = this;

@@ -20,8 +20,6 @@ export class Branches {
   readonly #unwatched = new Set<Durable<unknown>>();
   /** The steps and sagas of `#entered` that no result and no I/O has followed, with their descriptions. */
   readonly #newWork = new Map<Durable<unknown>, string>();
-  /** The unfinished operations that may belong to a floating branch which the hooks have missed. */
-  readonly #untraced = new Set<Durable<unknown>>();
   /** Whether a floating branch has got a result. It may have woken the handler, or started other branches. */
   #hasAdvanced = false;
 
@@ -30,9 +28,7 @@ export class Branches {
     const entered = enteredFunctions();
     const isUntraced = mayHaveMissedFunctions();
     const promise = Durable.make();
-    if (isUntraced) {
-      this.#untraced.add(promise);
-    }
+    promise.isUntraced = isUntraced;
     if (entered.length > 0) {
       this.#entered.set(promise, entered);
       this.#unwatched.add(promise);
@@ -53,7 +49,10 @@ export class Branches {
 
   /** Is called before the handler gets an operation's outcome. */
   noteOutcome(promise: Durable<unknown>): void {
-    const mayBeSibling = this.#untraced.has(promise) && this.#entered.keys().some((other) => !this.#newWork.has(other) && this.#floats(other));
+    if (this.#entered.size === 0) {
+      return;
+    }
+    const mayBeSibling = promise.isUntraced && this.#entered.keys().some((other) => !this.#newWork.has(other) && this.#floats(other));
     this.#hasAdvanced ||= mayBeSibling || this.#floats(promise);
     if (promise.hasFollowers) {
       this.#unwatched.clear();
@@ -64,7 +63,7 @@ export class Branches {
   /** Forgets an operation that has ended, or that the handler has given up. */
   forget(promise: Durable<unknown>): void {
     this.#entered.delete(promise);
-    this.#untraced.delete(promise);
+    promise.isUntraced = false;
     this.#unwatched.delete(promise);
     this.#newWork.delete(promise);
   }
@@ -76,7 +75,7 @@ export class Branches {
 
   /** Whether the running code has started a step or a saga in a function that nothing awaits so far. */
   get hasFloatingWork(): boolean {
-    return this.#newWork.keys().some((promise) => this.#floats(promise));
+    return this.#newWork.size > 0 && this.#newWork.keys().some((promise) => this.#floats(promise));
   }
 
   /** Describes the steps and sagas of the floating branches after whose start the handler has not waited for anything. */

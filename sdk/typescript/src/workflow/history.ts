@@ -199,7 +199,7 @@ export class History {
 
   /** Whether the masters know of an open saga, or are being told. */
   get hasSagaWait(): boolean {
-    return this.open.has(keyOf(SAGA_WAIT));
+    return this.open.size > 0 && this.open.has(keyOf(SAGA_WAIT));
   }
 
   /** Whether the masters have yet to learn of an open saga. */

@@ -37,6 +37,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   block: Block | undefined;
   /** The latest position that the handler had got when its last race ended. */
   lostAt = -1;
+  /** Whether it may belong to a floating branch that the promise hooks have missed. */
+  isUntraced = false;
   /** Called when the handler may have begun to await it. */
   changed = (): void => undefined;
   /** Called when a combinator that depends on it has settled. See Trace.onSettled. */
