@@ -1,10 +1,14 @@
 """The keys of the encrypted tasks that this process defines, for callers that name a task without its definition."""
 
-from __future__ import annotations
+from typing import Any, Protocol
 
-from typing import TYPE_CHECKING
+from .workflow.needs import Sealing
 
-if TYPE_CHECKING:
-    from .sealed import Keys
 
-by_kind: dict[str, Keys] = {}
+class TaskKeys(Sealing, Protocol):
+    """The parts of `sealed.Keys` that lower layers use."""
+
+    def seal(self, call: Any) -> Any: ...
+
+
+by_kind: dict[str, TaskKeys] = {}

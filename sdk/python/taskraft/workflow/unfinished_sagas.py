@@ -11,17 +11,16 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Container, Iterator
-from typing import TYPE_CHECKING, NoReturn
+from collections.abc import Callable, Container, Coroutine, Iterator
+from typing import Any, NoReturn, Protocol
 
 from ..errors import Parked, Permanent, Stopped
 from ..tracebacks import final_in
 from . import idle, outcomes
 from .block import Block, Compensating, Undos, block_of
 from .context import inside
-
-if TYPE_CHECKING:
-    from .state import Steps
+from .history import History, Json, Key
+from .needs import HandlerRun
 
 _POLL_INTERVAL = 0.25  # seconds between two checks whether a handler that waits for its threads has to stop
 _NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation"
@@ -38,10 +37,36 @@ async def _compensate_on_loop(block: Block) -> None:
         await block.compensate(False)
 
 
+class SagaReplay(Protocol):
+    """The parts of Replay that UnfinishedSagas uses."""
+
+    def start_compensations[R](self, work: Coroutine[Any, Any, R]) -> asyncio.Task[R]: ...
+    async def await_compensations[R](self, task: asyncio.Task[R]) -> R: ...
+    async def until(self, condition: Callable[[], bool]) -> None: ...
+    def orphan_branches(self) -> None: ...
+    def poke(self) -> None: ...
+
+
+class SagaHost(HandlerRun, Protocol):
+    """The parts of Steps that UnfinishedSagas uses."""
+
+    lock: threading.Condition
+    park: Json | None
+    undo_error: Exception | None
+
+    @property
+    def history(self) -> History: ...
+    async def come_to_rest(self, blocking: bool) -> None: ...
+    async def fail(self, error: BaseException, blocking: bool) -> NoReturn: ...
+    def notify(self) -> None: ...
+    def replay(self) -> SagaReplay: ...
+    def went_on(self) -> Key | None: ...
+
+
 class UnfinishedSagas:
     """The unfinished sagas of one run of a handler, except for those inside steps."""
 
-    def __init__(self, steps: Steps) -> None:
+    def __init__(self, steps: SagaHost) -> None:
         self._steps = steps
         self._entered: dict[Block, None] = {}
         self._cancelled: dict[Block, None] = {}  # they compensate before the handler goes on

@@ -14,7 +14,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, cast
+from typing import Any, Protocol, cast
 
 from ..errors import Permanent
 from ..unawaited import awaits_result, discards_result
@@ -24,12 +24,20 @@ from .context import inside, of_attempt
 _RECENT = 8  # coroutines that are looked at before each step, which avoids quadratic time
 
 
+class UnstartedHost(Protocol):
+    """The parts of Steps that must_be_awaited uses."""
+
+    unstarted: Unstarted | None
+
+    def follow_unstarted(self) -> Unstarted: ...
+
+
 def must_be_awaited[F: Callable[..., Coroutine[Any, Any, Any]]](function: F) -> F:
     """Decorates an `async def` operation of workflows, so that the task stops if its handler never starts the coroutine."""
 
     @functools.wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
-        steps = of_attempt.get(None)
+        steps = cast("UnstartedHost | None", of_attempt.get(None))
         if steps is None or (not steps.unstarted and awaits_result(sys._getframe().f_back)):
             return function(*args, **kwargs)
         if inside.get() and not discards_result(sys._getframe().f_back):  # a cancelled step drops the coroutine that its function returns
