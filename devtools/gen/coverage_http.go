@@ -74,7 +74,8 @@ func (rs routeList) usedIn(dir, extension string) (rpcSet, error) {
 		if err != nil {
 			return err
 		}
-		if err := rs.scan(string(source), filepath.Base(filepath.Dir(file)) == "worker", used); err != nil {
+		inWorker := slices.Contains([]string{"worker", "_worker"}, filepath.Base(filepath.Dir(file)))
+		if err := rs.scan(string(source), inWorker, used); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 		return nil

@@ -69,9 +69,9 @@ func generateOptions(p *protogen.Plugin) error {
 		generateConversions(p, options),
 		writeGo(p, "internal/input/tasklimit/limits.gen.go", goLimits(options)),
 		writeSection(p, "docs/reference/task-options.md", optionTable(options)),
-		writeSection(p, "sdk/python/taskraft/testing/checks.py", pythonLimits(options)),
+		writeSection(p, "sdk/python/taskraft/_tasks/spec_checks.py", pythonLimits(options)),
 		writeSection(p, "sdk/typescript/src/core/spec-checks.ts", typeScriptLimits(options)),
-		writeSection(p, "sdk/python/taskraft/options.py", pythonOptions(inSDKs)),
+		writeSection(p, "sdk/python/taskraft/_tasks/call.py", pythonOptions(inSDKs)),
 		writeSection(p, "sdk/typescript/src/tasks/options.ts", typeScriptOptions(inSDKs)),
 	)
 }

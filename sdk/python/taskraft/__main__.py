@@ -10,11 +10,11 @@ import sys
 import threading
 from collections.abc import Sequence
 
-from . import frameworks
-from .durations import parse
+from ._client import frameworks
+from ._core.durations import parse
+from ._worker import Worker, logs
+from ._worker.stuck import force_exit_soon
 from .errors import HandlerStuck, TaskraftError
-from .worker import Worker, logs
-from .worker.stuck import force_exit_soon
 
 
 def main() -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Literal
 
-from .durations import RetryDelay, retry_delay
+from ._core.durations import RetryDelay, retry_delay
 from .records import TaskRecord
 
 _DEFAULT_SNOOZE = 10.0  # seconds

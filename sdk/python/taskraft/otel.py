@@ -16,14 +16,13 @@ from typing import Any
 from opentelemetry import context, trace
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from . import middleware
-from .call import Call
+from ._tasks.call import Call
+from ._tasks.submitted import Submitted
+from ._values.intentions import intention_in
+from ._values.tracebacks import text_of
+from ._worker import Attempt, middleware
 from .errors import Snooze
-from .intentions import intention_in
-from .submitted import Submitted
-from .tracebacks import text_of
 from .version import VERSION
-from .worker import Attempt
 
 # The API carries W3C Trace Context, whichever propagator the application uses for HTTP.
 _W3C = TraceContextTextMapPropagator()

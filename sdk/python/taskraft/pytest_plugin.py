@@ -11,12 +11,13 @@ from collections.abc import Collection, Iterator
 
 import pytest
 
-from . import hooks, testing
-from .client import Client, use
-from .periodic import not_applied
-from .settings import Settings
-from .task import registry
-from .worker import Worker
+from . import testing
+from ._client.client import Client, use
+from ._client.task import registry
+from ._handler import hooks
+from ._periodic import not_applied
+from ._transport.settings import Settings
+from ._worker import Worker
 
 
 @pytest.fixture

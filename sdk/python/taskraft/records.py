@@ -6,7 +6,7 @@ from base64 import b64decode
 from datetime import datetime, timedelta
 from typing import Literal
 
-from .fields import Field, Record, mapping, optional, read_duration, read_time, repeated, unchanged
+from ._core.fields import Field, Record, mapping, optional, read_duration, read_time, repeated, unchanged
 
 # BEGIN GENERATED from proto/taskraft/v1 by make generate
 TaskState = Literal[

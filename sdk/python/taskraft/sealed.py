@@ -21,10 +21,10 @@ from typing import Any, Generic, TypeVar, cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from .call import Call
+from ._core.textfile import decode_text
+from ._tasks.call import Call
+from ._workflow.protocols import Assigned
 from .errors import Permanent, TaskraftError
-from .textfile import decode_text
-from .workflow.needs import Assigned
 
 R = TypeVar("R")
 

@@ -13,11 +13,12 @@ from typing import Any
 import sentry_sdk
 from sentry_sdk.integrations.logging import EventHandler, LoggingIntegration
 
-from . import hooks, middleware
+from ._handler import hooks
+from ._values.intentions import intention_in
+from ._values.tracebacks import is_permanent
+from ._worker import middleware
+from ._worker.attempt import Attempt, current
 from .errors import CannotRun, RetryAfter, Snooze, Unwell
-from .intentions import intention_in
-from .tracebacks import is_permanent
-from .worker.attempt import Attempt, current
 
 
 def install() -> None:

@@ -6,8 +6,8 @@ import ssl
 import subprocess
 from pathlib import Path
 
-from taskraft.token import PREFIX, crc32c, pin_text
-from taskraft.trust import ZONE, pin_of_ca
+from taskraft._transport.token import PREFIX, crc32c, pin_text
+from taskraft._transport.trust import ZONE, pin_of_ca
 
 
 def token_for(pin: bytes, own: bytes = bytes(range(16))) -> str:

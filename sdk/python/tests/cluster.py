@@ -9,7 +9,7 @@ from pathlib import Path
 from places import PROXY
 
 import taskraft
-from taskraft.masters import Masters
+from taskraft._transport.masters import Masters
 from taskraft.testing import must_be_free
 
 NAMES = ("n1", "n2", "n3")

@@ -21,7 +21,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture
 def warned(caplog: pytest.LogCaptureFixture):
     """Returns a function that lists the SDK's warnings with a text. Warnings of earlier tests do not suppress them."""
-    from taskraft import notices
+    from taskraft._core import notices
 
     notices._logged.clear()
 

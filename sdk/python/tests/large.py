@@ -5,7 +5,7 @@ import contextlib
 import hashlib
 
 import taskraft
-from taskraft.client import use
+from taskraft._client.client import use
 
 KIB, MIB = 1 << 10, 1 << 20
 effects = []

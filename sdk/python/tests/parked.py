@@ -14,12 +14,11 @@ import subprocess
 import sys
 from types import SimpleNamespace
 
-from test_sealed import keys
-from workers import until
-
 import taskraft
 from taskraft import testing
-from taskraft.client import use
+from taskraft._client.client import use
+from test_sealed import keys
+from workers import until
 
 define = taskraft.task(queue="parked", max_attempts=1)
 effects = []

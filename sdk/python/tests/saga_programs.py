@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 import taskraft
+from taskraft._worker.attempt import current
 from taskraft.testing.history import History
-from taskraft.worker.attempt import current
 
 Part = Callable[[], Awaitable[Any]]
 

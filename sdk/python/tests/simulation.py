@@ -11,14 +11,13 @@ from concurrent.futures import Future
 from typing import Any
 from unittest import mock
 
-from programs import FORMS, Program
-
 import taskraft
-from taskraft.worker import handler
-from taskraft.workflow.allowance import Allowance
-from taskraft.workflow.history import CALL, FAILURE, RUN, SIGNAL, Json, Key, key_of, park_of
-from taskraft.workflow.idle import Activity
-from taskraft.workflow.outcomes import ANSWERED, REJECTED
+from programs import FORMS, Program
+from taskraft._worker import handler
+from taskraft._workflow.allowance import Allowance
+from taskraft._workflow.history import CALL, FAILURE, RUN, SIGNAL, Json, Key, key_of, park_of
+from taskraft._workflow.idle import Activity
+from taskraft._workflow.replay_errors import ANSWERED, REJECTED
 
 
 class Masters:

@@ -6,11 +6,11 @@ import signal
 import threading
 
 import pytest
-from mocks import Mock, NoUpgrade
-from places import NOBODY
 
 import taskraft
-from taskraft import results, streams, submits, watch
+from mocks import Mock, NoUpgrade
+from places import NOBODY
+from taskraft._transport import result_stream, result_waiter, streams, submit_batcher
 
 
 @taskraft.task(queue="aio")
@@ -34,12 +34,12 @@ def client(request, taskraft_master):
     else:
         with NoUpgrade(taskraft_master.http) as proxy:
             yield client_of(proxy.address)
-    assert not results._hubs.get() and not submits._batchers.get()
+    assert not result_waiter._hubs.get() and not submit_batcher._batchers.get()
 
 
 def test_pending_results_delay_no_other(client, monkeypatch):
-    monkeypatch.setattr(results, "MAX_POLLS", 8)
-    monkeypatch.setattr(results, "SHORT_WAIT", 0.05)
+    monkeypatch.setattr(result_waiter, "MAX_POLLS", 8)
+    monkeypatch.setattr(result_waiter, "SHORT_WAIT", 0.05)
 
     async def main():
         slow = await client.submit_many([idle(n) for n in range(100)])
@@ -64,8 +64,8 @@ def test_awaiting_needs_no_thread_and_one_stream(taskraft_master, monkeypatch):
         return headers()
 
     monkeypatch.setattr(streams.websocket, "upgrade_headers", counted)
-    monkeypatch.setattr(watch, "MAX_IDS", 70)
-    monkeypatch.setattr(watch, "MAX_WATCHED", 200)
+    monkeypatch.setattr(result_stream, "MAX_IDS", 70)
+    monkeypatch.setattr(result_stream, "MAX_WATCHED", 200)
 
     async def run(n):
         return await (await client.submit(double.call(n))).result()

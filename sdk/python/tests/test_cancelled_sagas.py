@@ -7,12 +7,12 @@ import time
 from pathlib import Path
 
 import pytest
-from workers import until
 
 import taskraft
 from taskraft import testing
-from taskraft.client import use
-from taskraft.worker import activity
+from taskraft._client.client import use
+from taskraft._worker import activity
+from workers import until
 
 define = taskraft.task(queue="cancelled_sagas", max_attempts=2, backoff=(0.01, 0.01))
 

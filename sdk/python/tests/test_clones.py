@@ -7,12 +7,12 @@ import threading
 import time
 
 import pytest
-from mocks import Mock
-from places import ROOT
 
 import taskraft
-from taskraft import numbers
-from taskraft.masters import Masters
+from mocks import Mock
+from places import ROOT
+from taskraft._transport import numbers
+from taskraft._transport.masters import Masters
 
 DONE = (200, {"id": "7"})
 REUSED = (409, {"reason": "CALL_ID_REUSED"})
@@ -25,7 +25,7 @@ import asyncio, ctypes, os, sys, time, taskraft
 client = taskraft.connect(sys.argv[1])
 asyncio.run(client.submit(taskraft.call("parent")))
 time.sleep(0.2)  # until the thread of that call is idle
-sys.modules["taskraft.client"]._lock.get().acquire()
+sys.modules["taskraft._client.client"]._lock.get().acquire()
 for _ in range(2):
     if (child := ctypes.PyDLL(None).fork()) == 0:
         asyncio.run(taskraft.task(lambda: None, kind="child").submit())

@@ -9,8 +9,8 @@ from places import PAIR, ROOT
 from workers import TERM, Workers
 
 import taskraft
-from taskraft.client import use
-from taskraft.clusters import Clusters
+from taskraft._client.client import use
+from taskraft._client.clusters import Clusters
 from taskraft.testing import Master
 
 CASES = json.loads((ROOT.parent / "testdata/clustermap.json").read_text())

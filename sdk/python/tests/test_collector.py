@@ -17,14 +17,14 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from workers import until
 
 import taskraft
 import taskraft.otel
 from taskraft import Collector, Permanent, RetryAfter, Snooze
-from taskraft.client import use
-from taskraft.task import registry
-from taskraft.worker.attempt import current
+from taskraft._client.client import use
+from taskraft._client.task import registry
+from taskraft._worker.attempt import current
+from workers import until
 
 both_forms = pytest.mark.parametrize("form", ["async", "def"])
 
@@ -192,7 +192,7 @@ def test_the_failures_that_gather_returns_are_no_results():
 
 
 def test_a_timed_out_task_frees_its_slot_when_its_retry_starts(serve, gate, monkeypatch):
-    monkeypatch.setattr("taskraft.collector.queue.LONGEST_STOP", 0.01)
+    monkeypatch.setattr("taskraft._worker.collector.queue.LONGEST_STOP", 0.01)
     task = serve(Collector(gate, size=1), "async", slots=1, timeout=0.5, max_attempts=1)
     assert outcome(task.submit_sync(0))
     assert outcome(task.using(timeout=60).submit_sync(1)) == 2
@@ -204,7 +204,7 @@ def await_timeouts(task, count):
 
 @pytest.mark.parametrize("form", ["async", "def", "own loop"])
 def test_a_timed_out_task_waits_for_its_call_and_succeeds_with_it(serve, gate, form, monkeypatch):
-    monkeypatch.setattr("taskraft.worker.activity.HUNG", 0.1)
+    monkeypatch.setattr("taskraft._worker.activity.HUNG", 0.1)
     task = serve(Collector(gate, size=3, wait="1h"), form, timeout=2, max_attempts=1)
     *valid, invalid = submit(task, 0, 1, 13)
     await_timeouts(task, 3)

@@ -19,7 +19,7 @@ from places import CLUSTER, ROOT
 from workers import CONT, STOP, TERM, KILL, Workers, until
 
 import taskraft
-from taskraft.client import use
+from taskraft._client.client import use
 
 pytestmark = pytest.mark.conformance
 

@@ -5,8 +5,8 @@ import datetime
 import pytest
 
 import taskraft
-from taskraft.changes import to_changes
-from taskraft.durations import to_seconds
+from taskraft._core.durations import to_seconds
+from taskraft._tasks.changes import to_changes
 
 
 @pytest.mark.parametrize(

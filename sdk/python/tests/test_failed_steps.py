@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 import taskraft
-from taskraft.worker import requests
-from taskraft.worker.identity import Identity
-from taskraft.worker.reporter import Reporter
+from taskraft._worker import workflow_requests
+from taskraft._worker.identity import Identity
+from taskraft._worker.reporter import Reporter
 
 
 def fail() -> None:
@@ -94,7 +94,7 @@ def test_the_first_failure_on_a_stream(_taskraft_process, monkeypatch: pytest.Mo
         reads.append(path)
         return {"feature_level": 7}
 
-    monkeypatch.setattr(requests, "RECHECK", 3600.0)
+    monkeypatch.setattr(workflow_requests, "RECHECK", 3600.0)
     monkeypatch.setattr(Identity, "read", read)
     send = Reporter._send
     monkeypatch.setattr(Reporter, "_send", lambda reporter, reports: (requested.append(reports), send(reporter, reports)))

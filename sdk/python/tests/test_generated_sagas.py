@@ -7,14 +7,14 @@ import time
 from pathlib import Path
 
 import pytest
-from invariants import invariant
-from saga_programs import Trial, cancelling, check_ledger, generated_on_loop, generated_on_thread
-from workers import Workers
 
 import taskraft
+from invariants import invariant
+from saga_programs import Trial, cancelling, check_ledger, generated_on_loop, generated_on_thread
 from taskraft import testing
-from taskraft.client import use
+from taskraft._client.client import use
 from taskraft.testing.history import History
+from workers import Workers
 
 IS_FULL = os.environ.get("TIER") == "all"
 FINISHED = ("SUCCEEDED", "CANCELLED", "DEAD")
@@ -71,7 +71,7 @@ def test_a_cancellation_at_any_position(tmp_path, definition):
 
 @pytest.mark.parametrize("definition", [generated_on_loop, generated_on_thread], ids=lambda task: task.kind)
 def test_a_crash_and_a_cancellation_at_any_position(tmp_path, definition, monkeypatch):
-    monkeypatch.setattr("taskraft.workflow.unfinished_sagas._THREAD_LAG", 0)  # these handlers start no threads
+    monkeypatch.setattr("taskraft._workflow.unfinished_sagas._THREAD_LAG", 0)  # these handlers start no threads
     assignment = History.assignment
 
     def mark_cut_off(history):

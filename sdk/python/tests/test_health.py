@@ -9,16 +9,16 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-import hung_jobs as jobs
 import pytest
-from mocks import NoUpgrade
-from workers import Workers, until
 
+import hung_jobs as jobs
 import taskraft
+from mocks import NoUpgrade
+from taskraft._worker import run
+from taskraft._worker.health import parse_address
 from taskraft.testing import Master
 from taskraft.testing.ports import reserve
-from taskraft.worker import run
-from taskraft.worker.health import parse_address
+from workers import Workers, until
 
 OK = (200, "ok\n")
 

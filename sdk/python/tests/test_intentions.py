@@ -7,8 +7,8 @@ import pytest
 
 import taskraft
 from taskraft import CannotRun, Permanent, RetryAfter, Snooze, Unwell, testing
-from taskraft.worker.attempt import Attempt
-from taskraft.worker.report import raised
+from taskraft._worker.attempt import Attempt
+from taskraft._worker.report import raised
 
 
 def group(*errors: Exception) -> Exception:

@@ -3,6 +3,8 @@
 import time
 
 import pytest
+
+import taskraft
 from interrupted_sagas import (
     QUEUE,
     Ledger,
@@ -13,11 +15,9 @@ from interrupted_sagas import (
     run_on_threads,
     run_sync,
 )
-from workers import Workers, until
-
-import taskraft
 from taskraft import testing
-from taskraft.client import use
+from taskraft._client.client import use
+from workers import Workers, until
 
 every_handler = pytest.mark.parametrize("handler", [interrupted_form, interrupted_form_in_a_def], ids=["async", "def"])
 

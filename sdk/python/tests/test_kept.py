@@ -9,12 +9,12 @@ from collections.abc import AsyncGenerator, Iterator
 from typing import Any
 
 import pytest
-from workers import until
 
 import taskraft
-from taskraft.client import use
+from taskraft._client.client import use
+from taskraft._worker.handler_reports import HandlerReporter
 from taskraft.testing import Master
-from taskraft.worker.handler_reports import HandlerReporter
+from workers import until
 
 LONG = 30  # waits. The masters advise keeping a handler from 20 on.
 

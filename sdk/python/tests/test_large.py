@@ -5,13 +5,13 @@ import os
 import subprocess
 
 import pytest
-from large import KIB, MIB, collect, digest, effect, effects, produce, shout, text, working
-from workers import until
 
 import taskraft
 import taskraft.sealed
+from large import KIB, MIB, collect, digest, effect, effects, produce, shout, text, working
 from taskraft import testing
-from taskraft.task import registry
+from taskraft._client.task import registry
+from workers import until
 
 LARGE = text(64 * KIB + 1)
 
@@ -89,7 +89,7 @@ def test_a_removed_value_does_not_look_empty(client, monkeypatch):
     async def removed_for_room(*_):
         raise taskraft.Refused(404, {"reason": "BLOB_GONE"})
 
-    monkeypatch.setattr("taskraft.blobs.download", removed_for_room)
+    monkeypatch.setattr("taskraft._transport.blobs.download", removed_for_room)
     record = task.record_sync()
     assert "SUCCEEDED" in repr(record)
     with pytest.raises(LookupError, match="retention"):

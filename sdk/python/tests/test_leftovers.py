@@ -6,17 +6,17 @@ import sys
 from pathlib import Path
 
 import pytest
-from places import ROOT
-from workers import until
 
 import taskraft
+from places import ROOT
+from taskraft._worker import run
 from taskraft.testing import Master
-from taskraft.worker import run
+from workers import until
 
 PROGRAM = """
 import asyncio, atexit, os, pathlib, subprocess, sys, threading, time, taskraft
-from taskraft.worker import link, run
-from taskraft.worker.tree import _processes
+from taskraft._worker import link, run
+from taskraft._worker.process_tree import _processes
 
 run.STOP_GRACE = 0.1
 STUBBORN = "trap '' TERM; sleep 600 & echo $! > pid; mv pid begun; wait"

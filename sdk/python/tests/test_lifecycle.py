@@ -13,9 +13,9 @@ import time
 import pytest
 
 import taskraft
-from taskraft.tracebacks import MAX_ERROR, describe
-from taskraft.worker import handler
-from taskraft.worker.attempt import Attempt
+from taskraft._values.tracebacks import MAX_ERROR, describe
+from taskraft._worker import handler
+from taskraft._worker.attempt import Attempt
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 tenant = contextvars.ContextVar("tenant", default="")

@@ -7,12 +7,12 @@ import threading
 import time
 
 import pytest
-from mocks import Mock
-from workers import until
 
 import taskraft
-from taskraft import liveness
-from taskraft.masters import Masters
+from mocks import Mock
+from taskraft._transport import liveness
+from taskraft._transport.masters import Masters
+from workers import until
 
 DONE = (200, {"id": "7"})
 NEVER = 600.0  # as answer_time: only the probe can end a call within a test

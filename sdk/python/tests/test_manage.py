@@ -10,10 +10,10 @@ import signal
 import threading
 
 import pytest
-from places import NOBODY
 
 import taskraft
-from taskraft.manage.queues import QueueOptions
+from places import NOBODY
+from taskraft._admin.queues import QueueOptions
 from taskraft.records import QueueSettings, TaskRecord
 
 SECOND = datetime.timedelta(seconds=1)

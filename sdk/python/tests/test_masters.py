@@ -9,9 +9,9 @@ from mocks import Mock
 from places import NOBODY as NOBODY_PORT
 
 import taskraft
-from taskraft import failover
-from taskraft.masters import Interrupted, Masters
-from taskraft.wire import Interrupt
+from taskraft._transport import failover
+from taskraft._transport.masters import Interrupted, Masters
+from taskraft._transport.wire import Interrupt
 
 DONE = (200, {"id": "7"})
 NOBODY = f"127.0.0.1:{NOBODY_PORT}"

@@ -5,13 +5,13 @@ import os
 import threading
 
 import pytest
-from authority import Authority, token_for
-from mocks import Mock
-from workers import until
 
 import taskraft
-from taskraft.masters import Masters
-from taskraft.roster import Roster
+from authority import Authority, token_for
+from mocks import Mock
+from taskraft._transport.masters import Masters
+from taskraft._transport.members import Roster
+from workers import until
 
 STOPPING = (503, {"reason": "STOPPING"})
 

@@ -90,5 +90,5 @@ def test_unsampled_trace_stays_unsampled(traced, taskraft_master):
 
 
 def test_middleware_reaches_a_pool_process_without_its_provider(traced):
-    (tracing,) = taskraft.middleware.installed
+    (tracing,) = taskraft._worker.middleware.installed
     assert type(pickle.loads(pickle.dumps(tracing))) is type(tracing)

@@ -6,9 +6,9 @@ import logging
 import math
 
 import pytest
-from workers import until
 
 import taskraft
+from workers import until
 
 NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
 
@@ -78,7 +78,7 @@ def lacks_memory() -> None:
 
 
 def test_unwell_that_makes_a_task_dead_is_an_error(taskraft_master, caplog, monkeypatch):
-    monkeypatch.setattr("taskraft.worker.poller.Poller.unwell", lambda self: None)  # the pauses would take minutes
+    monkeypatch.setattr("taskraft._worker.poller.Poller.unwell", lambda self: None)  # the pauses would take minutes
     record = lacks_memory.submit_sync().wait_sync(60)
     assert (record.state, record.attempts) == ("DEAD", 12)
     errors = [r for r in caplog.records if r.levelno == logging.ERROR]

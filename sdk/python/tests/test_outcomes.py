@@ -8,12 +8,12 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 import pytest
-from workers import until
 
 import taskraft
 from taskraft import NoAnswer, RequestRejected, testing
-from taskraft.client import use
-from taskraft.workflow import allowance
+from taskraft._client.client import use
+from taskraft._workflow import allowance
+from workers import until
 
 define = taskraft.task(queue="outcomes", max_attempts=1)
 effects = []

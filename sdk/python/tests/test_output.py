@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster import Cluster
-from places import CLUSTER
-from workers import until
 
 import taskraft
+from cluster import Cluster
+from places import CLUSTER
+from taskraft._worker.identity import Identity
+from taskraft._worker.output_buffer import CHUNK, MAX_STORED, OutputBuffer
 from taskraft.testing import Master
-from taskraft.worker.buffer import CHUNK, MAX_STORED, OutputBuffer
-from taskraft.worker.identity import Identity
+from workers import until
 
 LABELS = {"for": "output"}
 OPTIONS: dict[str, Any] = {"queue": "output", "max_attempts": 1, "require": LABELS}

@@ -16,8 +16,8 @@ from places import ROOT
 
 import taskraft
 import taskraft.otel
-from taskraft.client import use
-from taskraft.task import registry
+from taskraft._client.client import use
+from taskraft._client.task import registry
 from taskraft.testing import Master
 
 DOCS = ROOT.parent.parent / "docs"
@@ -39,7 +39,7 @@ def kinds():
     yield
     registry.clear()
     registry.update(before)
-    sys.modules["taskraft.periodic"].declared.clear()
+    sys.modules["taskraft._periodic"].declared.clear()
     taskraft.otel.uninstrument()
 
 

@@ -13,17 +13,17 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 import pytest
-from samples import SAMPLES, Sample
-from test_workflow_parameters import IN_WORKFLOWS
 
 import taskraft
-from taskraft.changes import Changes
-from taskraft.client import use
-from taskraft.manage.queues import QueueOptions
-from taskraft.manage.tasks import TaskFilter
-from taskraft.periodic import declared, not_applied
-from taskraft.task import registry
+from samples import SAMPLES, Sample
+from taskraft._admin.queues import QueueOptions
+from taskraft._admin.tasks import TaskFilter
+from taskraft._client.client import use
+from taskraft._client.task import registry
+from taskraft._periodic import declared, not_applied
+from taskraft._tasks.changes import Changes
 from taskraft.testing import Master
+from test_workflow_parameters import IN_WORKFLOWS
 
 REJECTED = "an error that names the parameter"
 OPEN = "either an effect or such an error"

@@ -4,16 +4,16 @@ import os
 import subprocess
 from pathlib import Path
 
-import parked
 import pytest
+
+import parked
+import taskraft
 from parked import effects
 from places import ROOT
-from workers import until
-
-import taskraft
 from taskraft import testing
-from taskraft.client import use
-from taskraft.feature import SUPERVISION, FLOOR
+from taskraft._client.client import use
+from taskraft._core.feature import FLOOR, SUPERVISION
+from workers import until
 
 BACKUP = Path(__file__).with_name("testdata") / "v7" / "parked.backup"
 

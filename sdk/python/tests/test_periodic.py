@@ -8,12 +8,12 @@ import threading
 from decimal import Decimal
 
 import pytest
-from workers import until
 
 import taskraft
-from taskraft.task import registry
+from taskraft._client.task import registry
+from workers import until
 
-declared = sys.modules["taskraft.periodic"].declared
+declared = sys.modules["taskraft._periodic"].declared
 
 
 @pytest.fixture
@@ -96,7 +96,7 @@ def test_invalid_declaration_fails_the_start(ticks, taskraft_master):
 
 
 def test_outage_delays_the_rejection(ticks, taskraft_master, monkeypatch):
-    monkeypatch.setattr("taskraft.worker.schedules.START_TIME", 0.1)
+    monkeypatch.setattr("taskraft._worker.schedules.START_TIME", 0.1)
     taskraft.periodic("61 * * * *")(ticks[0])
     taskraft_master.stop()
     restart = threading.Timer(0.5, taskraft_master.start)
@@ -165,10 +165,10 @@ def test_start_end_and_first_run(ticks, taskraft_master):
 @pytest.mark.parametrize("polls", [False, True])
 def test_application_follows_its_code(ticks, taskraft_master, monkeypatch, polls):
     tick = ticks[0]
-    monkeypatch.setattr("taskraft.worker.schedules.REDECLARE", 0.05)
+    monkeypatch.setattr("taskraft._worker.schedules.REDECLARE", 0.05)
     if polls:
-        monkeypatch.setattr("taskraft.worker.poller.Poller._listen", lambda self: None)
-        monkeypatch.setattr("taskraft.worker.poller.LONG_WAIT", 0.05)
+        monkeypatch.setattr("taskraft._worker.poller.Poller._listen", lambda self: None)
+        monkeypatch.setattr("taskraft._worker.poller.LONG_WAIT", 0.05)
 
     def deploy(**crons):
         declared.clear()

@@ -12,11 +12,11 @@ import time
 from pathlib import Path
 
 import pytest
-from places import ROOT
-from workers import until
 
 import taskraft
-from taskraft.worker.processes import Limits
+from places import ROOT
+from taskraft._worker.processes import Limits
+from workers import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the tests read /proc")
 

@@ -7,7 +7,7 @@ from decimal import Decimal
 import pytest
 
 import taskraft
-from taskraft.worker import Attempt
+from taskraft._worker import Attempt
 
 
 def reported(attempt):

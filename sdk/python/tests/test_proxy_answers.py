@@ -1,11 +1,11 @@
 """When the answer of a proxy ends a call. e2e/workflows/proxy_faults_test.go has the outages that end none."""
 
 import pytest
-from mocks import Mock
 
 import taskraft
-from taskraft import failover
-from taskraft.masters import Masters
+from mocks import Mock
+from taskraft._transport import failover
+from taskraft._transport.masters import Masters
 
 PAGE = {"message": "of the proxy"}
 
@@ -70,5 +70,5 @@ def test_a_request_that_is_too_large_is_sent_once():
 
 def test_a_long_poll_is_retried_without_waiting():
     with Proxy([504, 0], passes_probes=True) as proxy:
-        taskraft.twins.block(proxy.masters(60).poll(lambda wait: f"/v1/tasks/1:wait?timeout={wait}", 10))
+        taskraft._core.sync_bridge.block(proxy.masters(60).poll(lambda wait: f"/v1/tasks/1:wait?timeout={wait}", 10))
     assert [request[1].partition("=")[2] for request in proxy.requests] == ["10.000s", "0.001s"]

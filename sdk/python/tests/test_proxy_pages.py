@@ -3,12 +3,12 @@
 import threading
 
 import pytest
-from large import MIB, digest, effect, effects, text, working
-from workers import until
 
 import taskraft
+from large import MIB, digest, effect, effects, text, working
 from taskraft import testing
-from taskraft.wire import Answer, Connection
+from taskraft._transport.wire import Answer, Connection
+from workers import until
 
 finish = threading.Event()
 

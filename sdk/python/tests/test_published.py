@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from mocks import Lossy, Mock
-from workers import until
 
 import taskraft
+from mocks import Lossy, Mock
 from taskraft import AskTimeout, NoAnswer, NoValue, RequestRejected, testing
-from taskraft.client import use
+from taskraft._client.client import use
+from workers import until
 
 LONG = 30  # waits. The masters advise keeping a handler from 20 on.
 

@@ -8,9 +8,9 @@ import pytest
 from mocks import Answer, Mock
 
 import taskraft
-from taskraft.worker.attempt import Attempt
-from taskraft.worker.identity import Identity
-from taskraft.worker.recorder import Recorder
+from taskraft._worker.attempt import Attempt
+from taskraft._worker.identity import Identity
+from taskraft._worker.recorder import Recorder
 
 
 def attempt(fence: int, **more: object) -> Attempt:

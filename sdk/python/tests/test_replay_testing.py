@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from workers import until
 
 import taskraft
-from taskraft.client import use
+from taskraft._client.client import use
 from taskraft.testing import CannotReplay, Master, ReplayReport, replay, replay_sync
+from workers import until
 
 define = taskraft.task(queue="replayed", max_attempts=1)
 

@@ -15,7 +15,8 @@ import pytest
 from workers import until
 
 import taskraft
-from taskraft import keyring, values
+from taskraft._tasks import keyring
+from taskraft import _values as values
 from taskraft.testing import Master
 
 pytest.importorskip("cryptography", reason="Debian's python3-cryptography")

@@ -5,13 +5,13 @@ import sys
 import threading
 
 import pytest
-from mocks import NoUpgrade
-from workers import until
 
 import taskraft
-from taskraft.background import Threads
-from taskraft.streams import Stream
-from taskraft.worker.identity import Identity
+from mocks import NoUpgrade
+from taskraft._transport.background import Threads
+from taskraft._transport.streams import Stream
+from taskraft._worker.identity import Identity
+from workers import until
 
 mine = taskraft.task(queue="session", max_attempts=1, require={"for": "session"})
 release = threading.Event()
@@ -134,7 +134,7 @@ def test_no_end_of_a_handler_costs_the_slot(single):
 
 
 def test_a_report_that_closes_the_stream_harms_no_other(taskraft_master, monkeypatch):
-    monkeypatch.setattr(taskraft.worker.session, "MAX_REPORT", 1 << 30)
+    monkeypatch.setattr(taskraft._worker.stream, "MAX_REPORT", 1 << 30)
     one = worker(slots=8)
     tasks = taskraft.client().submit_many_sync([bad_report.call()] + [nap.call(0)] * 50)
     one.start()

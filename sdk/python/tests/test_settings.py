@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from taskraft import Settings
-from taskraft.token import PREFIX, crc32c, pin_of_token, pin_text, read_token
+from taskraft._transport.token import PREFIX, crc32c, pin_of_token, pin_text, read_token
 
 # The bytes 0 to 31 with their checksum, as the masters write them.
 TOKEN = PREFIX + "aaaqeayeaudaocajbifqydiob4ibceqtcqkrmfyydenbwha5dypunxlzjy"

@@ -5,12 +5,12 @@ import contextlib
 from collections import defaultdict
 
 import pytest
-from workers import until
 
 import taskraft
 from taskraft import testing
-from taskraft.client import use
-from taskraft.workflow.state import current
+from taskraft._client.client import use
+from taskraft._workflow.state import current
+from workers import until
 
 define = taskraft.task(queue="stalls", max_attempts=1)
 figures = defaultdict(set)  # by point of a handler: what its runs have consumed there

@@ -9,13 +9,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
-from workers import Workers, until
 
 import taskraft
-from taskraft.client import use
-from taskraft.worker import activity
-from taskraft.worker.awaited_threads import AwaitedThreads
-from taskraft.worker.tree import _processes
+from taskraft._client.client import use
+from taskraft._worker import activity
+from taskraft._worker.awaited_threads import AwaitedThreads
+from taskraft._worker.process_tree import _processes
+from workers import Workers, until
 
 define = taskraft.task(queue="stopping", timeout=0.2, backoff=(0.01, 0.01))
 effects = []
@@ -254,7 +254,7 @@ async def awaits_a_program(call: str, script: str) -> bool:
 
 @pytest.mark.parametrize(("call", "trap"), [("wait", ""), ("communicate", "trap '' TERM;")])
 def test_awaited_program_is_ended_before_the_retry(call, trap, monkeypatch):
-    monkeypatch.setattr("taskraft.worker.awaited_programs.KILL_GRACE", 0.1)
+    monkeypatch.setattr("taskraft._worker.awaited_subprocesses.KILL_GRACE", 0.1)
     with working(awaits_a_program):
         assert awaits_a_program.using(timeout=1).submit_sync(call, f"{trap} sleep 60 & echo $!; wait").result_sync(30) is False
 
@@ -291,7 +291,7 @@ def never_checks() -> None:
 
 @pytest.mark.parametrize("task", [never_checks, returns_early])
 def test_shutdown_ends_a_handler_before_its_task_is_handed_back(task, monkeypatch):
-    monkeypatch.setattr("taskraft.worker.run.STOP_GRACE", 0.1)
+    monkeypatch.setattr("taskraft._worker.run.STOP_GRACE", 0.1)
     with working(task) as worker:
         submitted = task.using(timeout=600).submit_sync()
         until(lambda: any(attempt._activity for attempt in worker._running()), "the handler runs")
@@ -307,7 +307,7 @@ async def blocks_or_not(blocks: bool) -> None:
 
 
 def test_blocked_event_loop_strands_no_task(monkeypatch):
-    monkeypatch.setattr("taskraft.worker.lanes.BLOCKED", 0.2)
+    monkeypatch.setattr("taskraft._worker.lanes.BLOCKED", 0.2)
     patient = blocks_or_not.using(timeout=600)
     with working(blocks_or_not):
         patient.submit_sync(True)

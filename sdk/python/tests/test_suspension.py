@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from workers import until
 
 import taskraft
-from taskraft.client import use
+from taskraft._client.client import use
+from taskraft._worker import clock, kept, slot_holders
+from taskraft._workflow import allowance
 from taskraft.testing import Master
-from taskraft.worker import clock, kept, slot_holders
-from taskraft.workflow import allowance
+from workers import until
 
 define = taskraft.task(queue="suspension", max_attempts=1)
 runs: Counter[int] = Counter()  # by task

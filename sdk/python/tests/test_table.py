@@ -1,8 +1,8 @@
 """What a worker asks for while handlers go on that the masters count no more."""
 
-from taskraft.worker.attempt import Attempt
-from taskraft.worker.report import released
-from taskraft.worker.table import Slots, Table
+from taskraft._worker.attempt import Attempt
+from taskraft._worker.report import released
+from taskraft._worker.table import Slots, Table
 
 
 def attempts(*fences: int, **more: object) -> list[Attempt]:

@@ -7,13 +7,13 @@ import re
 from pathlib import Path
 
 import pytest
-from authority import Authority, token_for
 
+from authority import Authority, token_for
 from taskraft import Settings, sealed
-from taskraft.clusters import Clusters
+from taskraft._client.clusters import Clusters
+from taskraft._transport.token import read_token
+from taskraft._transport.trust import Trust
 from taskraft.testing import exports
-from taskraft.token import read_token
-from taskraft.trust import Trust
 
 TOKEN = token_for(bytes(16))
 KEY = {

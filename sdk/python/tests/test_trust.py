@@ -14,12 +14,12 @@ from places import SECURE
 
 import taskraft
 from taskraft import sealed
-from taskraft.masters import Masters
-from taskraft.proof import Proof
+from taskraft._transport.masters import Masters
+from taskraft._transport.proof import Proof
 from taskraft.testing import Master
-from taskraft.token import pin_text, read_token
-from taskraft.trust import ZONE, pin_of_ca
-from taskraft.twins import block
+from taskraft._transport.token import pin_text, read_token
+from taskraft._transport.trust import ZONE, pin_of_ca
+from taskraft._core.sync_bridge import block
 
 DONE = (200, {"id": "7"})
 

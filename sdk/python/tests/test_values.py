@@ -9,7 +9,7 @@ from typing import Any, Literal, Optional
 
 import pytest
 
-from taskraft import values
+from taskraft import _values as values
 
 
 class Color(enum.Enum):

@@ -8,7 +8,7 @@ import ipaddress
 import pathlib
 import typing
 from collections.abc import Mapping, Sequence
-from datetime import date, datetime, time, timedelta, timezone, UTC
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from fractions import Fraction
 from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, TypedDict, TypeVar
@@ -18,10 +18,11 @@ from zoneinfo import ZoneInfo
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from trips import as_argument, as_result, echo_task, received, task_of
 
 import taskraft
-from taskraft import EncodeError, values
+from taskraft import EncodeError
+from taskraft import _values as values
+from trips import as_argument, as_result, echo_task, received, task_of
 
 T = TypeVar("T")
 UserId = NewType("UserId", int)

@@ -6,15 +6,15 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from mocks import Mock, NoUpgrade
-from places import ROOT
-from workers import until
 
 import taskraft
-from taskraft import version_check
+from mocks import Mock, NoUpgrade
+from places import ROOT
+from taskraft._transport import version_check
+from taskraft._worker import workflow_requests
+from taskraft._worker.identity import Identity
 from taskraft.testing import Master
-from taskraft.worker import requests
-from taskraft.worker.identity import Identity
+from workers import until
 
 TOO_OLD = "master n1 runs version {}, which is too old for this SDK: upgrade the masters first (docs/operate/upgrade.md)"
 NOT_FINALIZED = "the cluster is at feature level 6, and this SDK needs level 7: run taskraft cluster finalize"
@@ -159,7 +159,7 @@ def test_only_the_leader_can_stop_a_worker(_taskraft_process, monkeypatch):
     """A follower that replays its log shows the levels of the past."""
     status = {"feature_level": 6}
     monkeypatch.setattr(Identity, "read", lambda *_: status)
-    monkeypatch.setattr(requests, "RECHECK", 0.0)
+    monkeypatch.setattr(workflow_requests, "RECHECK", 0.0)
 
     def run_a_task():
         _taskraft_process.client.submit_sync(nothing.call()).result_sync(60)

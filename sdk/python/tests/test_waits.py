@@ -7,10 +7,10 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from workers import until
 
 import taskraft
-from taskraft.workflow.state import STALE
+from taskraft._workflow.state import STALE
+from workers import until
 
 did = Counter()
 define = taskraft.task(queue="t", max_attempts=1)

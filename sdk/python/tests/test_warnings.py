@@ -5,12 +5,12 @@ import datetime
 import itertools
 
 import pytest
-from mocks import Mock
-from workers import Workers
 
 import taskraft
 import taskraft.testing
-from taskraft import notices
+from mocks import Mock
+from taskraft._core import notices
+from workers import Workers
 
 SUBMITS = {
     "one": lambda client, call: client.submit_sync(call),

@@ -8,11 +8,11 @@ import threading
 
 import pytest
 
-from taskraft.response import BadAnswer, Response
-from taskraft.settings import Address
-from taskraft.twins import block
-from taskraft.websocket import WebSocket
-from taskraft.wire import Connection
+from taskraft._core.sync_bridge import block
+from taskraft._transport.response import BadAnswer, Response
+from taskraft._transport.settings import Address
+from taskraft._transport.websocket import WebSocket
+from taskraft._transport.wire import Connection
 
 
 @contextlib.contextmanager

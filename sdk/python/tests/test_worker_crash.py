@@ -4,13 +4,13 @@ import asyncio
 import threading
 
 import pytest
-from workers import until
 
 import taskraft
-from taskraft.worker.clock import Clock
-from taskraft.worker.heart import Heart
-from taskraft.worker.poller import Poller
-from taskraft.worker.reporter import Reporter
+from taskraft._worker.clock import Clock
+from taskraft._worker.heart import Heart
+from taskraft._worker.poller import Poller
+from taskraft._worker.reporter import Reporter
+from workers import until
 
 began = threading.Event()
 
@@ -40,8 +40,8 @@ def break_method(monkeypatch, cls, name):
     [(Clock, "_look", 3600), (Reporter, "_tell_last_news", 0), (taskraft.Worker, "_finish", 0)],
 )
 def test_worker_in_the_background_stops(_taskraft_process, monkeypatch, caplog, cls, method, seconds):
-    monkeypatch.setattr("taskraft.worker.link.SETTLE", 0.1)
-    monkeypatch.setattr("taskraft.worker.run.STOP_GRACE", 0.1)
+    monkeypatch.setattr("taskraft._worker.link.SETTLE", 0.1)
+    monkeypatch.setattr("taskraft._worker.run.STOP_GRACE", 0.1)
     break_method(monkeypatch, cls, method)
     client = _taskraft_process.client
     task = client.submit_sync(outlives_a_thread.call(seconds))
@@ -55,7 +55,7 @@ def test_worker_in_the_background_stops(_taskraft_process, monkeypatch, caplog, 
 
 
 def test_run_raises(_taskraft_process, monkeypatch):
-    monkeypatch.setattr("taskraft.worker.link.SETTLE", 0.1)
+    monkeypatch.setattr("taskraft._worker.link.SETTLE", 0.1)
     break_method(monkeypatch, Heart, "_beat")
     client = _taskraft_process.client
     task = client.submit_sync(outlives_a_thread.call(3600))

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from workers import until
 
 import taskraft
 from taskraft import testing
-from taskraft.client import use
+from taskraft._client.client import use
+from workers import until
 
 define = taskraft.task(queue="safety", max_attempts=2, backoff=(0.01, 0.01))
 did: Counter[Any] = Counter()

@@ -1,7 +1,7 @@
 """Sends values the way a producer and a worker do, without a master."""
 
 import taskraft
-from taskraft import values
+from taskraft import _values as values
 
 
 def task_of(function, keys=None):

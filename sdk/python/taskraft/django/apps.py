@@ -10,8 +10,8 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from ..client import Client, use
-from ..settings import Settings
+from .._client.client import Client, use
+from .._transport.settings import Settings
 from ..testing import LocalClient
 from . import lifecycle
 

@@ -16,12 +16,12 @@ from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultD
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 
-from ..blobs import absent
-from ..call import Call
-from ..client import Client, client, in_test_mode
+from .._client.client import Client, client, in_test_mode
+from .._tasks.call import Call
+from .._tasks.submitted import Submitted
+from .._transport.blobs import absent
+from .._transport.numbers import unique_hex
 from ..errors import Refused, TaskraftError
-from ..numbers import unique_hex
-from ..submitted import Submitted
 from . import commit, handlers, outbox, results
 from .options import check_options
 from .submit import after_commit, submit_to_outbox

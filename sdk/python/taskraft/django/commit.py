@@ -19,13 +19,14 @@ from django.conf import settings
 from django.db import connections
 from django.db.transaction import TransactionManagementError
 
-from .. import limits, timeouts
-from ..call import Call
-from ..client import Client
+from .._client.client import Client
+from .._core import timeouts
+from .._tasks.call import Call
+from .._tasks.spec_checks import check_spec
+from .._tasks.submitted import Submitted
+from .._transport import size_limits
+from .._worker.middleware import may_change_calls
 from ..errors import TaskraftError
-from ..middleware import may_change_calls
-from ..submitted import Submitted
-from ..testing.checks import check_spec
 
 log = logging.getLogger("taskraft")
 
@@ -114,8 +115,8 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
     checked.encoded()
     size = len(call.payload)
     if not may_change_calls():
-        limits.check_size(size, call.content_type)
-        check_spec(checked.spec(), limits.MAX_SIZE)
+        size_limits.check_size(size, call.content_type)
+        check_spec(checked.spec(), size_limits.MAX_SIZE)
 
     # Middleware needs the submit's context variables, such as its trace. Its time limit counts from
     # the commit, or a slow transaction would lose the task although the cluster is healthy.

@@ -24,20 +24,19 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
-from .. import middleware, values
-from ..call import Call
-from ..client import client
-from ..convert import unwrap
+from .. import _values as values
+from .._client.client import client
+from .._client.task import Task, registry
+from .._core.convert import unwrap
+from .._core.notices import warn_once
+from .._tasks.call import Call, Options, merged
+from .._tasks.submitted import Submitted
+from .._values.intentions import intention_in
+from .._values.plain import check_arrives_equal, loosened, received
+from .._values.tracebacks import is_permanent
+from .._worker import Attempt, attempt, middleware
+from .._worker.handler import read_arguments
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
-from ..intentions import intention_in
-from ..notices import warn_once
-from ..options import Options, merged
-from ..submitted import Submitted
-from ..task import Task, registry
-from ..tracebacks import is_permanent
-from ..values.plain import check_arrives_equal, loosened, received
-from ..worker import Attempt, attempt
-from ..worker.handler import read_arguments
 from . import results
 
 ID_LABEL = "django_id"  # finds a task whose result had to have an id before the submit

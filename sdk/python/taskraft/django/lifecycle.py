@@ -13,10 +13,10 @@ from django.apps import apps
 from django.core.cache import close_caches
 from django.db import close_old_connections, connections, reset_queries
 
-from .. import hooks, middleware
-from ..background import has_left_pool
-from ..worker import Attempt
-from ..worker.attempt import Host
+from .._handler import hooks
+from .._transport.background import has_left_pool
+from .._worker import Attempt, middleware
+from .._worker.attempt import Host
 from . import commit, databases, pools, queries, workflows
 
 _inherit = databases.Inherit()

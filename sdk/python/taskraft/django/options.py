@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar, Unpack, cast
 
-from ..options import Options, check_names, normalized
+from .._tasks.call import Options, check_names, normalized
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -8,7 +8,7 @@ from typing import Any
 from django.db import DEFAULT_DB_ALIAS, NotSupportedError, connections, router
 from django.db.migrations.operations.base import Operation
 
-from .. import outbox
+from .._client import outbox
 
 
 def schema(vendor: str) -> str:

@@ -14,8 +14,8 @@ from django.tasks import Task, TaskResult, TaskResultStatus, task_backends
 from django.tasks.base import TaskError
 from django.utils import timezone
 
-from .. import values
-from ..values.shapes import shape_of
+from .. import _values as values
+from .._values.shapes import shape_of
 
 _STATUS = {
     "SCHEDULED": TaskResultStatus.READY,

@@ -7,9 +7,9 @@ from typing import Any
 
 from django.db import transaction
 
-from ..call import Call
-from ..client import Client, client, in_test_mode
-from ..outbox import check_call, submit_row
+from .._client.client import Client, client, in_test_mode
+from .._client.outbox import check_call, submit_row
+from .._tasks.call import Call
 from . import commit, outbox
 
 

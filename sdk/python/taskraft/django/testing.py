@@ -9,7 +9,7 @@ from django.core.signals import setting_changed
 from django.dispatch import receiver
 from django.tasks import TaskResult
 
-from ..limits import DEFAULT_SIZE
+from .._transport.size_limits import DEFAULT_SIZE
 from ..testing import LocalClient, LocalTask
 from . import handlers, results
 from .backend import TaskraftBackend

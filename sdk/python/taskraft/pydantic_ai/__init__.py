@@ -28,10 +28,10 @@ from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import WrapRunHandler
 from pydantic_ai.models import Model
 
+from .._worker.attempt import current
+from .._workflow.context import inside
+from .._workflow.step_runner import StepPolicy
 from ..errors import Parked, Permanent
-from ..worker.attempt import current
-from ..workflow.context import inside
-from ..workflow.execute import StepPolicy
 from .operations import Backend
 from .outputs import process_output
 from .runs import current_runs

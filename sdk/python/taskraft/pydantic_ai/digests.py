@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from pydantic_ai import messages
 from pydantic_core import to_jsonable_python
 
-from ..workflow.digests import input_digest
+from .._workflow.digests import input_digest
 
 # Dates, times of day, and Unix times in seconds or their fractions.
 _TIME = re.compile(r"\d{4}-\d\d-\d\d|\d\d?:\d\d(:\d\d)?(\.\d+)?|\b[12]\d{9}(\d{3}){0,3}(\.\d+)?\b")

@@ -8,10 +8,10 @@ from typing import Any
 
 from pydantic_ai import durable_exec, exceptions
 
-from ..durations import to_seconds
+from .._core.durations import to_seconds
+from .._workflow.history import Json
+from .._workflow.step_runner import StepPolicy
 from ..errors import Permanent, RetryAfter, StepFailed
-from ..workflow.execute import StepPolicy
-from ..workflow.history import Json
 from . import objects
 
 PARTIAL_RESPONSE = "_pydantic_ai_streamed_before_failing"  # the library's attribute of an error in the middle of a stream

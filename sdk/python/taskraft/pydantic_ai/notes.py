@@ -17,10 +17,10 @@ import json
 import zlib
 from typing import Any
 
-from .. import values
-from ..workflow.execute import MAX_DETAILS, details_of, open_result
-from ..workflow.history import FAILURE, Json
-from ..workflow.state import Steps
+from .. import _values as values
+from .._workflow.history import FAILURE, Json
+from .._workflow.state import Steps
+from .._workflow.step_runner import MAX_DETAILS, details_of, open_result
 
 _KEY = "__taskraft__"  # a further field of the result, which earlier SDKs ignore
 

@@ -9,12 +9,12 @@ from typing import Any
 
 from pydantic_ai import RunContext, RunUsage, durable_exec
 
-from .. import values
+from .. import _values as values
+from .._workflow import step_runner
+from .._workflow.history import FAILURE, RUN, Json
+from .._workflow.state import current
+from .._workflow.step_runner import StepPolicy
 from ..errors import StepFailed
-from ..workflow import execute
-from ..workflow.execute import StepPolicy
-from ..workflow.history import FAILURE, RUN, Json
-from ..workflow.state import current
 from . import failures, notes, objects
 from .digests import Digests, digests_of, outline
 from .runs import current_runs
@@ -107,7 +107,7 @@ class Operation:
         try:
             with self._steps.suspending_promptly():  # for a backoff: the tasks of the library never look idle
                 do = functools.partial(self._try)
-                result = await execute.run(self._name, do, self._policy, blocking=False, details=self._note_failure)
+                result = await step_runner.run(self._name, do, self._policy, blocking=False, details=self._note_failure)
         except StepFailed as e:
             error = failures.rebuild(e, self._failed_tries[-1])
             if error is None:
@@ -131,7 +131,7 @@ class Operation:
         history = self._steps.history
         last_failure = history.positions[FAILURE, self._name, len(self._failed_tries) - 1]
         await self._steps.replay().turn(min(start, last_failure) - 1)
-        if history.steps[last_failure].get("result") == execute.FINAL:
+        if history.steps[last_failure].get("result") == step_runner.FINAL:
             end = last_failure
         else:
             end = history.positions.get((RUN, self._name, 0), len(history.steps))
@@ -146,7 +146,7 @@ class Operation:
         await self._steps.replay().turn(min(opened_at, position) - 1)
         relay.before_end = self.run
         durable_exec.record_durable_unit(executed=False)
-        result = values.decode(*execute.open_result(self._steps, history.steps[position]))
+        result = values.decode(*step_runner.open_result(self._steps, history.steps[position]))
         notes.detach(result)
         return result
 

@@ -7,10 +7,10 @@ from typing import Any
 from pydantic import ValidationError
 from pydantic_ai import RunContext, exceptions
 
+from .._workflow.history import Json
+from .._workflow.state import current
+from .._workflow.step_runner import StepPolicy
 from ..errors import Permanent
-from ..workflow.execute import StepPolicy
-from ..workflow.history import Json
-from ..workflow.state import current
 from . import objects
 from .operations import Body, Operation
 from .runs import current_runs

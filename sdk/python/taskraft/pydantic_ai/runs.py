@@ -18,11 +18,11 @@ from typing import Any, NamedTuple
 
 from pydantic_ai import RunContext
 
+from .._handler.steps import step_key
+from .._workflow.digests import InputCheck
+from .._workflow.history import FAILURE, MAX_NAME, RUN
+from .._workflow.state import Steps, current
 from ..errors import Permanent
-from ..steps import step_key
-from ..workflow.digests import InputCheck
-from ..workflow.history import FAILURE, MAX_NAME, RUN
-from ..workflow.state import Steps, current
 from . import notes
 from .digests import Digests
 

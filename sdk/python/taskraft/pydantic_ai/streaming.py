@@ -16,7 +16,7 @@ from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.models import CompletedStreamedResponse, StreamedResponse
 from pydantic_ai.models.wrapper import WrapperModel
 
-from ..workflow.state import current
+from .._workflow.state import current
 
 
 class Relay:

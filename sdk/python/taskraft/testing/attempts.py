@@ -10,11 +10,11 @@ import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, cast
 
-from ..feature import COMPENSATIONS
-from ..task import Task
-from ..twins import is_blocking
-from ..worker import Attempt, handler
-from ..worker.report import Report
+from .._client.task import Task
+from .._core.feature import COMPENSATIONS
+from .._core.sync_bridge import is_blocking
+from .._worker import Attempt, handler
+from .._worker.report import Report
 from .history import History
 from .lineage import Lineage
 

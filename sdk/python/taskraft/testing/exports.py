@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from .. import blobs
+from .._core.textfile import decode_text
+from .._transport import blobs
+from .._workflow.history import CALL, RUN, SIGNAL, Key, count_received, is_replayed, key_of
 from ..errors import TaskraftError
-from ..textfile import decode_text
-from ..workflow.history import CALL, RUN, SIGNAL, Key, is_replayed, count_received, key_of
 from .history import ANSWER, VALUE
 
 Json = dict[str, Any]

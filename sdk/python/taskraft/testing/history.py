@@ -7,9 +7,9 @@ import datetime
 import itertools
 from typing import Any
 
-from ..durations import seconds
-from ..workflow.history import CANCELLATION, park_of
-from ..workflow.outcomes import ANSWERED, REJECTED
+from .._core.durations import seconds
+from .._workflow.history import CANCELLATION, park_of
+from .._workflow.replay_errors import ANSWERED, REJECTED
 
 Json = dict[str, Any]
 

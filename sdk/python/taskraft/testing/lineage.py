@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from ..call import Call
+from .._tasks.call import Call
 from ..errors import TaskDead
 
 _MAX_DELAYED_SUCCESSORS = 20  # as of a polling job

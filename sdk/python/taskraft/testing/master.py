@@ -6,8 +6,8 @@ import os
 import shutil
 import signal
 import subprocess
-import sysconfig
 import sys
+import sysconfig
 import tempfile
 import time
 from collections.abc import Sequence
@@ -15,11 +15,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import TracebackType
 
-from ..client import Client
+from .._client.client import Client
+from .._transport.settings import Settings
+from .._transport.trust import Trust
+from .._transport.wire import Connection
 from ..errors import TaskraftError
-from ..settings import Settings
-from ..trust import Trust
-from ..wire import Connection
 from .ports import must_be_free, reserve
 
 START_TIME = 30.0  # seconds for a master on a busy machine

@@ -9,16 +9,17 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 from urllib.parse import urlencode
 
-from .. import blobs, values
-from ..client import Client
-from ..client import client as default_client
-from ..feature import COMPENSATIONS
-from ..limits import SEALED
-from ..task import Task, registry
-from ..twins import block
-from ..worker import Attempt
-from ..worker.report import Report
-from ..workflow.history import RUN, SLEEP, is_marker, key_of
+from .. import _values as values
+from .._client.client import Client
+from .._client.client import client as default_client
+from .._client.task import Task, registry
+from .._core.feature import COMPENSATIONS
+from .._core.sync_bridge import block
+from .._transport import blobs
+from .._transport.size_limits import SEALED
+from .._worker import Attempt
+from .._worker.report import Report
+from .._workflow.history import RUN, SLEEP, is_marker, key_of
 from . import exports
 from .attempts import run_handler
 from .exports import CannotReplay, Export, Json
@@ -157,7 +158,7 @@ class _Replay:
                 _note(self.report.would_wait, wait["name"])
 
     def answer(self, request: Json) -> Json:
-        """Answers a request of worker/requests.py."""
+        """Answers a request of _worker/workflow_requests.py."""
         if request["ask"] == "level":
             return {"level": COMPENSATIONS}
         if request["ask"] == "waits":

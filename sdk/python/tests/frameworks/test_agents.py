@@ -10,20 +10,20 @@ import socket
 import sys
 
 import pytest
-from cluster import Cluster
-from invariants import invariant
-from places import CLUSTER, MOCKS, ROOT
 from pydantic import BaseModel, Field
 from pydantic_ai import Agent, ModelResponse, ModelRetry, TextPart, ToolCallPart, exceptions
 from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.test import TestModel as EchoModel
 from services import running
-from workers import until
 
 import taskraft
+from cluster import Cluster
+from invariants import invariant
+from places import CLUSTER, MOCKS, ROOT
+from taskraft._client.task import registry
 from taskraft.pydantic_ai import Durability
-from taskraft.task import registry
 from taskraft.testing import Master, must_be_free
+from workers import until
 
 QUICK = taskraft.StepPolicy(backoff=(0.01, 0.01))
 

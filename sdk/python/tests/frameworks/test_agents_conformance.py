@@ -6,8 +6,8 @@ import pytest
 from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
 
 import taskraft
+from taskraft._client.task import registry
 from taskraft.pydantic_ai import Durability
-from taskraft.task import registry
 from taskraft.testing import Master
 
 

@@ -14,8 +14,8 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.output import PromptedOutput, TextOutput
 
 import taskraft
+from taskraft._client.task import registry
 from taskraft.pydantic_ai import Durability, notes, runs, write_tokens
-from taskraft.task import registry
 
 pytestmark = pytest.mark.usefixtures("taskraft_inline")
 

@@ -21,13 +21,13 @@ from django.test import override_settings
 from django.utils.translation import gettext_lazy
 from services import RELAY, relay_of_store, running
 from store import tasks
-from trips import as_argument
-from workers import until
 
 import taskraft
-from taskraft.client import use
+from taskraft._client.client import use
+from taskraft._periodic import declared, not_applied
 from taskraft.django import outbox, submit_on_commit, submit_to_outbox
-from taskraft.periodic import declared, not_applied
+from trips import as_argument
+from workers import until
 
 LOSES_ITS_CONNECTION = """
 import taskraft
@@ -201,7 +201,7 @@ def test_timeout_counts_from_the_commit(taskraft_master, monkeypatch):
     monotonic = time.monotonic
     with transaction.atomic():
         with monkeypatch.context() as patch:
-            patch.setattr(taskraft.timeouts, "time", types.SimpleNamespace(monotonic=lambda: monotonic() - 3600))
+            patch.setattr(taskraft._core.timeouts, "time", types.SimpleNamespace(monotonic=lambda: monotonic() - 3600))
             with taskraft.timeout(60):  # an hour before the commit
                 submit_on_commit(taskraft.call("welcome"), robust=False)
         assert not list(taskraft_master.client.tasks_sync())

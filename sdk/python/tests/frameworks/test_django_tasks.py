@@ -17,12 +17,12 @@ from django.utils import timezone
 from services import relay_of_store, running
 from store import tasks
 from transactions import like_a_test_case
-from workers import until
 
 import taskraft
 import taskraft.django
 import taskraft.testing
-from taskraft.client import use
+from taskraft._client.client import use
+from workers import until
 
 BACKEND = "taskraft.django.backend.TaskraftBackend"
 TEST_BACKEND = "taskraft.django.testing.TestBackend"
@@ -266,7 +266,7 @@ def test_test_modes_limit_payloads(taskraft_recorder):
 
 
 def test_outbox(sql, taskraft_master, tmp_path, monkeypatch):
-    monkeypatch.setattr("taskraft.outbox.check_spec", lambda *_: None)  # so that the masters reject a task
+    monkeypatch.setattr("taskraft._client.outbox.check_spec", lambda *_: None)  # so that the masters reject a task
     with transaction.atomic():
         result = tasks.second_attempt.using(backend="outbox").enqueue()
     too_late = tasks.echo.using(backend="outbox", run_after=timezone.now() + timedelta(days=40_000)).enqueue()

@@ -9,8 +9,8 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 
 import taskraft
+from taskraft._worker import activity
 from taskraft.testing import Master
-from taskraft.worker import activity
 
 define = taskraft.task(queue="library-threads", timeout=0.2, backoff=(0.01, 0.01))
 effects: list[str] = []

@@ -8,7 +8,7 @@ import pytest
 from fastapi import FastAPI
 
 import taskraft
-from taskraft.periodic import declared
+from taskraft._periodic import declared
 
 loops = []
 

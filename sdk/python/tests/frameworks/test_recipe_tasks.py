@@ -5,17 +5,17 @@ import http.server
 import sys
 import threading
 import types
-from datetime import datetime, timedelta, UTC
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from recipes import Project
 from standardwebhooks import Webhook
-from workers import until
 
 import taskraft
-from taskraft.client import use
-from taskraft.task import registry
+from taskraft._client.client import use
+from taskraft._client.task import registry
 from taskraft.testing import Master
+from workers import until
 
 DAY = timedelta(days=1)
 SECRET = "whsec_c2VjcmV0LW9mLWEtY3VzdG9tZXI="

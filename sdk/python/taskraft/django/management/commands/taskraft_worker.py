@@ -13,11 +13,11 @@ from django.utils import autoreload
 from django.utils.module_loading import autodiscover_modules
 
 from .... import __main__ as cli
+from ...._client.task import registry
+from ...._worker import Worker, logs
+from ...._worker.identity import queues_of
+from ...._worker.stuck import force_exit_soon
 from ....errors import HandlerStuck, TaskraftError
-from ....task import registry
-from ....worker import Worker, logs
-from ....worker.identity import queues_of
-from ....worker.stuck import force_exit_soon
 
 
 class Command(BaseCommand):

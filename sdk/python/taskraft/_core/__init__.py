@@ -1,0 +1,1 @@
+"""The lowest layer: conversions, durations, timeouts, and the bridge between asyncio and blocking callers."""

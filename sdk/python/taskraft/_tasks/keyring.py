@@ -1,0 +1,14 @@
+"""The keys of the encrypted tasks that this process defines, for callers that name a task without its definition."""
+
+from typing import Any, Protocol
+
+from .._workflow.protocols import Sealing
+
+
+class TaskKeys(Sealing, Protocol):
+    """The parts of `sealed.Keys` that lower layers use."""
+
+    def seal(self, call: Any) -> Any: ...
+
+
+by_kind: dict[str, TaskKeys] = {}

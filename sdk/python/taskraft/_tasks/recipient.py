@@ -1,0 +1,191 @@
+"""The requests behind reading a task's published values and asking it. The test modes replace them."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import copy
+import functools
+import math
+import time
+from typing import Any
+
+from .. import _values as values
+from .._core import timeouts
+from .._core.convert import to_text
+from .._core.durations import duration
+from .._transport import blobs
+from .._transport.masters import LONG_WAIT, Masters
+from .._transport.pages import query
+from .._transport.size_limits import SEALED, check_inline
+from .._transport.version_check import TooOld
+from .._workflow.context import waiting_for_task
+from .._workflow.protocols import Sealing
+from ..errors import NoAnswer, Refused, RequestRejected
+from . import keyring, payloads
+from .call import Call
+from .key_scope import ANY_SCOPE, KeyScope
+
+Json = dict[str, Any]
+
+_FIRST_WAIT = 1.0  # seconds. A numbered call stays short, and a timeout can then name the task.
+_GRACE = 1.0  # seconds after a wait for the masters' response to arrive
+
+_OWN_CLASSES: dict[str, type[Refused]] = {"REQUEST_REJECTED": RequestRejected, "NO_ANSWER": NoAnswer}
+
+
+class Recipient:
+    """A task, by its id or else its unique key. An end is a monotonic time.
+
+    keys are those of a sealed task. A request submits start if no task holds the unique key.
+    """
+
+    TOO_LATE = " within the timeout"
+    is_anonymous = True  # the caller has not passed the task's definition
+
+    def __init__(
+        self, masters: Masters, keys: Sealing | None, id: int, unique_key: str = "", start: Call[Any] | None = None,
+        scope: KeyScope = ANY_SCOPE,
+    ) -> None:
+        self._masters, self.keys, self._scope = masters, keys, scope
+        self.id, self.unique_key, self.start = id, unique_key, start
+
+    def waits_until(self, end: float) -> bool:
+        """Reports whether there is time for another poll."""
+        return time.monotonic() < end
+
+    async def get_value(self, name: str, end: float | None, after: int = 0, request_id: str = "") -> Json:
+        """Calls GetValue once, and waits unless end is None. From then on it keeps to the task that it has found."""
+        wait = 0.0 if end is None else _wait_time(end, LONG_WAIT)
+        which = query(name=name, after=after, request_id=request_id)
+
+        async def poll(scope: Json) -> Json:
+            if self.id:
+                path = f"/v1/tasks/{self.id}:value?{which}"
+            else:
+                path = f"/v1/tasks:value?{which}&{query(unique_key=self.unique_key, **scope)}"
+            return await self._masters.poll(lambda timeout: f"{path}&timeout={timeout}", wait, patience=_patience(end))
+
+        try:
+            with _limited(end), waiting_for_task():
+                response = await self._scope.send(poll)
+        except Refused as e:
+            raise _in_own_class(e) from None
+        self.id = int(response["id"])
+        return response
+
+    async def ask_task(self, request: Json, end: float) -> Json:
+        """Calls AskTask, and returns its response in the form of GetValue."""
+        masters, wait = self._masters, _wait_time(end, _FIRST_WAIT)
+        body = {**request, "timeout": duration(wait)}
+        options: Json = {"wait": wait, "patience": _patience(end)}
+        try:
+            with _limited(end), waiting_for_task():
+                if self.id:
+                    response = await masters.write("POST", f"/v1/tasks/{self.id}:ask", body, **options)
+                else:
+                    calls = await payloads.refer(masters, [] if self.start is None else [self.start])
+                    body["unique_key"] = self.unique_key
+                    if calls:
+                        body["start"] = calls[0].spec()
+                    ask = functools.partial(self._scope.send, lambda scope: masters.write("POST", "/v1/tasks:ask", body | scope, **options))
+                    response = await payloads.supply(masters, calls, ask)
+        except Refused as e:
+            raise _in_own_class(e) from None
+        self.id = int(response["id"])
+        return {**response, "value": response.get("answer")}
+
+    async def download(self, step: Json) -> None:
+        """Fetches a large value, unless it is gone."""
+        await blobs.fill(self._masters, self.id, step, "result")
+
+    async def find_keys(self, end: float | None = None) -> None:
+        """Sets keys if this process defines the task's kind with keys. It is called before anything is sent to the task."""
+        if self.keys is None and self.start is None and keyring.by_kind and self.is_anonymous:
+            with _limited(end):
+                self.keys = keyring.by_kind.get(self._scope.kind or await self._find_kind())
+
+    async def _find_kind(self) -> str:
+        """GetValue comes first, because a record can be large."""
+        try:
+            return str((await copy.copy(self).get_value("kind", None)).get("kind", ""))
+        except Refused as e:
+            if e.reason in ("TASK_NOT_FOUND", "KEY_AMBIGUOUS") or isinstance(e, TooOld):  # the signal would fail too
+                raise
+        try:
+            if self.id:
+                record = await self._masters.read(f"/v1/tasks/{self.id}")
+            else:
+                path = f"/v1/tasks:find?{query(unique_key=self.unique_key)}"
+                record = await self._scope.send(lambda scope: self._masters.read(f"{path}&{query(**scope)}"))
+        except Refused as e:
+            advice = "nothing was sent, because the task may be encrypted: if this token may not read it, pass its definition or its kind"
+            raise Refused(e.status, {"reason": e.reason, "detail": f"{e.detail}; {advice}"}) from None
+        return str(record["spec"].get("kind", ""))
+
+    def encode(self, name: str, value: Any, request_id: str) -> Json:
+        """Returns the fields of a request."""
+        return check_inline({**_encode_signal(name, value, self.keys), "request_id": request_id}, "a request")
+
+    def decode(self, response: Json, want: Any) -> Any:
+        """Returns the value or the answer in a response, as want."""
+        step = response["value"]
+        if blobs.absent(step, "result"):
+            detail = f"{self._describe(step)} is gone: it was large, and retention has removed it"
+            raise Refused(404, {"reason": "BLOB_GONE", "detail": detail})
+        data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
+        if self.keys is None and content_type == SEALED:
+            self.keys = keyring.by_kind.get(response.get("kind", ""))
+        if self.keys is not None:
+            data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
+        elif content_type == SEALED:
+            advice = "pass the task's definition, which has its keys, as of="
+            if request_id := step.get("request_id"):  # a new ID would have its effect a second time
+                advice += f", and repeat it with request_id={request_id!r}"
+            raise ValueError(f"{self._describe(step)} is encrypted: {advice}")
+        return values.read_value(data, content_type, values.reader(want), encrypted=self.keys is not None)
+
+    def _describe(self, step: Json) -> str:
+        """Returns the subject of an error about a value or an answer that cannot be read."""
+        if step.get("request_id"):
+            return f"the request {step['name']!r} was carried out, but the answer of task {self.id}"
+        return f"the value {step['name']!r} of task {self.id}"
+
+
+def _in_own_class(refusal: Refused) -> Refused:
+    """Returns a rejection as the subclass for its reason, if there is one."""
+    if own := _OWN_CLASSES.get(refusal.reason):
+        return own(refusal.status, {"reason": refusal.reason, "detail": refusal.detail, "metadata": refusal.metadata})
+    return refusal
+
+
+def keys_of(read: object) -> Sealing | None:
+    """Returns the keys with which the reader of a task's result opens it, if the task is sealed."""
+    return getattr(read, "keys", None)
+
+
+def signal_body(name: str, value: Any, request_id: str, keys: Sealing | None = None) -> dict[str, str]:
+    """Returns the request that sends a signal. keys are those of an encrypted task."""
+    body = _encode_signal(name, value, keys)
+    check_inline(body, "a signal")
+    return {**body, "request_id": request_id} if request_id else body
+
+
+def _encode_signal(name: str, value: Any, keys: Sealing | None) -> dict[str, str]:
+    data, content_type = values.encode_parameter(value), values.CONTENT_TYPE
+    if keys is not None:
+        data, content_type = keys.seal_signal(to_text(name, "name"), data, content_type)
+    return {"name": name, "payload": base64.b64encode(data).decode(), "content_type": content_type}
+
+
+def _wait_time(end: float, most: float) -> float:
+    return round(min(max(end - time.monotonic(), 0.0), most), 3)
+
+
+def _limited(end: float | None) -> contextlib.AbstractContextManager[None]:
+    return timeouts.until(math.inf if end is None else end + _GRACE)
+
+
+def _patience(end: float | None) -> float | None:
+    """A caller that has a timeout outlasts any outage within it."""
+    return None if end is None or end == math.inf else math.inf

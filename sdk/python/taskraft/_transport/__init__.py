@@ -1,0 +1,1 @@
+"""The connections to the masters: TLS, authentication, HTTP and WebSockets, failover, and the batching of submits."""

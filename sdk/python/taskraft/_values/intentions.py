@@ -1,0 +1,47 @@
+"""Finding a handler's intention, such as Snooze or Permanent, in the exception that it has raised."""
+
+from __future__ import annotations
+
+from ..errors import CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell
+
+Intention = Permanent | CannotRun | Unwell | Snooze | RetryAfter
+
+_BY_STRENGTH = (RetryAfter, Snooze, Unwell, CannotRun, Permanent)  # the weakest first
+_HOLDS = ("", "key", "queue")  # the narrowest first
+
+
+def intention_in(error: BaseException | None) -> Intention | None:
+    """Returns the error if it is an intention, or else the strongest one among its members and causes, at any depth.
+
+    An implicit __context__ does not count, because the handler has dealt with that exception. Neither does
+    the cause of a TaskraftError, such as the exception of another task behind a TaskDead.
+    """
+    found: list[Intention] = []
+    seen: set[int] = set()
+    pending = [error]
+    while pending:
+        one = pending.pop()
+        if one is None or id(one) in seen:
+            continue
+        seen.add(id(one))
+        if isinstance(one, _BY_STRENGTH):
+            found.append(one)
+        elif not isinstance(one, TaskraftError):
+            pending.append(one.__cause__)
+            pending.extend(reversed(members(one)))
+    if len(found) == 1:
+        return found[0]
+    return max(found, key=_strength, default=None)
+
+
+def members(error: BaseException) -> tuple[BaseException, ...]:
+    """Returns the members of an exception group, and nothing for any other error."""
+    return error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+
+
+def _strength(intention: Intention) -> tuple[int, int, float]:
+    """Orders intentions by their class, then by the width of their hold, and then by their delay."""
+    rank = max(i for i, kind in enumerate(_BY_STRENGTH) if isinstance(intention, kind))
+    hold = _HOLDS.index(intention._hold) if isinstance(intention, Snooze) else 0
+    delay = intention.seconds if isinstance(intention, (Snooze, RetryAfter)) else None
+    return rank, hold, delay or 0.0

@@ -1,0 +1,144 @@
+"""An exception as the error of a task: with its causes, notes and group members, in 4 KiB."""
+
+from __future__ import annotations
+
+import os
+import re
+import traceback
+from collections.abc import Iterator
+
+from ..errors import Permanent, TaskFailed, WaitTimeout
+from .intentions import intention_in, members
+
+MAX_ERROR = 4 << 10  # bytes that masters keep
+MAX_EXCEPTIONS = 16  # in one error
+
+_SDK = os.path.dirname(os.path.dirname(__file__)) + os.sep
+_LIBRARY = re.compile(r'  File "(<|[^"]*(-packages[/\\]|/lib(64)?/python3|\\Lib\\))')
+_GAP = "\n    [frames omitted]"  # indented as a source line, so that masters read the frames around it as one stack
+
+
+def describe(error: BaseException, plain: bool = False, size: int = MAX_ERROR) -> str:
+    """Returns an exception and those behind it, each with its traceback, in size bytes.
+
+    The first line is the exception itself, because dead letters are grouped by it. plain is for
+    Permanent and its like: their message stands alone, and only `raise … from` adds a cause.
+    """
+    found = []
+    for one in _related(error, "", {id(error)}, plain):
+        found.append(one)
+        if len(found) > MAX_EXCEPTIONS:
+            break
+    tail = "\n\nMore exceptions are in the worker's log." if found[MAX_EXCEPTIONS:] else ""
+    del found[MAX_EXCEPTIONS:]
+    heads = [title + _summary(e, plain and e is error) for title, e in found]
+    traces = ["" if plain and e is error else _frames(e) for _, e in found]
+    room = size - len(tail) - 4 * len(found)
+    # Messages come first, but a huge one leaves room for the frames.
+    for_heads = room - min(sum(map(_size, traces)), room // 3)
+    heads = [cut(text, most) for text, most in zip(heads, _shares(heads, for_heads), strict=True)]
+    shares = _shares(traces, room - sum(map(_size, heads)))
+    parts = []
+    for head, trace, most in zip(heads, traces, shares, strict=True):
+        parts += [head, _shortened(trace, most)]
+    return "\n\n".join(part for part in parts if part) + tail
+
+
+def headline(error: BaseException) -> str:
+    """Returns the type and the first line of the message."""
+    return _summary(error, False).partition("\n")[0]
+
+
+def final_in(error: BaseException) -> BaseException | None:
+    """Returns the error if retrying cannot help a workflow, or such a member of an exception group, or a permanent cause."""
+    if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
+        return error
+    return next(filter(None, map(final_in, members(error))), None) or permanent_in(error)
+
+
+def permanent_in(error: BaseException) -> Permanent | None:
+    """Returns the intention in an error if that is a Permanent."""
+    intention = intention_in(error)
+    return intention if isinstance(intention, Permanent) else None
+
+
+def is_permanent(error: BaseException) -> bool:
+    """Reports whether an error rules out a retry."""
+    return permanent_in(error) is not None
+
+
+def cut(text: str, most: int) -> str:
+    """Returns at most so many bytes of a text."""
+    return text.encode(errors="replace")[:most].decode(errors="ignore")
+
+
+def _related(
+    error: BaseException, title: str, seen: set[int], plain: bool = False
+) -> Iterator[tuple[str, BaseException]]:
+    yield title, error
+    group = members(error)
+    behind = [(f"Member {i + 1} of {len(group)}: ", e) for i, e in enumerate(group)]
+    if error.__cause__ is not None:
+        behind.append(("Caused by ", error.__cause__))
+    elif error.__context__ is not None and not error.__suppress_context__ and not plain:
+        behind.append(("While handling ", error.__context__))
+    for why, other in behind:
+        if id(other) not in seen:
+            seen.add(id(other))
+            yield from _related(other, why, seen)
+
+
+def _summary(error: BaseException, plain: bool) -> str:
+    name, text = type(error).__name__, text_of(error)
+    notes = getattr(error, "__notes__", ())
+    first = text if plain else f"{name}: {text}" if text else name
+    return "\n".join([first, *map(text_of, notes if isinstance(notes, (list, tuple)) else ())])
+
+
+def text_of(value: object) -> str:
+    """Returns str(value), or a placeholder if that raises."""
+    try:
+        return str(value)
+    except BaseException:
+        return "<str() failed>"
+
+
+def _frames(error: BaseException) -> str:
+    frames = [f for f in traceback.extract_tb(error.__traceback__) if not _ours(f.filename)]
+    return "".join(traceback.format_list(frames)).rstrip()
+
+
+def _ours(file: str) -> bool:
+    return file.startswith(_SDK)
+
+
+def _size(text: str) -> int:
+    return len(text.encode(errors="replace"))
+
+
+def _shares(texts: list[str], room: int) -> list[int]:
+    """Divides room evenly, and gives what short texts leave to the longer ones."""
+    sizes = [_size(text) for text in texts]
+    for done, i in enumerate(sorted(range(len(texts)), key=sizes.__getitem__)):
+        sizes[i] = min(sizes[i], room // (len(texts) - done))
+        room -= sizes[i]
+    return sizes
+
+
+def _shortened(trace: str, most: int) -> str:
+    """Drops whole frames to fit a traceback into so many bytes.
+
+    The application's innermost frame goes last, because errors are grouped by it.
+    """
+    if _size(trace) <= most:
+        return trace
+    frames = re.split(r'\n(?=  File ")', trace)
+    outwards = range(len(frames) - 1, -1, -1)
+    own = [i for i in outwards if not _LIBRARY.match(frames[i])]
+    kept = []
+    for i in dict.fromkeys([*own[:1], outwards[0], *own, *outwards]):
+        most -= _size(frames[i]) + len(_GAP) + 1
+        if most < 0:
+            break
+        kept.append(i)
+    return "\n".join(frames[i] + _GAP * (i + 1 < len(frames) and i + 1 not in kept) for i in sorted(kept))

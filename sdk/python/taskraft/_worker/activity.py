@@ -1,0 +1,138 @@
+"""Telling a handler that still runs code from a hung one, and ending the hung one when its call returns."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextvars import Context
+from types import FrameType, TracebackType
+from typing import Any
+
+from .._transport.numbers import retire_all
+from ..errors import Stopped
+from .awaited_subprocesses import AwaitedPrograms
+from .awaited_threads import AwaitedThreads, with_helpers
+
+HUNG = 10.0  # seconds without running any code
+
+_interrupting = threading.Lock()  # keeps an interrupt from reaching a thread whose handler has ended
+
+
+class Activity:
+    """Watches one call of a handler. The handler's thread creates it, with its asyncio task if it has one."""
+
+    __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited", "programs", "reports")
+
+    def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
+        self._thread = threading.current_thread()
+        self._task = task
+        self._running = True
+        self._watched = False
+        self._interrupted = False
+        self._idle = 0.0
+        self._state: object = None
+        self.awaited: AwaitedThreads | None = None  # set when a coroutine is cancelled
+        self.programs: AwaitedPrograms | None = None  # likewise
+        self.reports = 0  # of progress and output, which count as running code whichever thread makes them
+
+    def watch_awaited(self, is_own: Callable[[Context], bool]) -> None:
+        """Counts the threads and programs that a coroutine awaits as part of it. Call it on the event loop, before cancelling it."""
+        if self._task is not None:
+            self.awaited = AwaitedThreads(self._task, is_own)
+            self.programs = AwaitedPrograms(self._task)
+
+    def end(self) -> None:
+        """Notes that the handler has returned or raised. No interrupt arrives after this call."""
+        self._running = False
+        if self._watched:
+            with _interrupting:
+                self._state = None  # its frames would keep the handler's variables alive
+                if self._interrupted:
+                    _set_pending_exception(self._thread, None)
+        self._task = None  # the task refers to the attempt, and so to this object
+
+    def idle_time(self, elapsed: float) -> float:
+        """Returns for how many seconds the handler has run no code. elapsed is the time since the previous call."""
+        self._watched = True
+        state = [self.reports, *map(_state_of, self._threads())]
+        if not self._occupies_thread():
+            state.append(getattr(self._task, "_fut_waiter", None))  # each await of a coroutine has a new future
+        self._idle = self._idle + elapsed if state == self._state else 0.0
+        self._state = state
+        return self._idle
+
+    def traceback(self) -> TracebackType | None:
+        """Returns where the handler's thread is, or None for a coroutine that awaits no thread."""
+        threads = self._threads()
+        frame = sys._current_frames().get(threads[0].ident or 0) if threads else None
+        found = None
+        while frame is not None:
+            found = TracebackType(found, frame, frame.f_lasti, frame.f_lineno or 0)
+            frame = frame.f_back
+        return found
+
+    def interrupt(self, why: str, process_exits: bool = False) -> None:
+        """Makes the handler's thread raise Stopped, once, when it next runs Python code.
+
+        A thread that is running code may get the exception between any two instructions, and leak a
+        lock. So the caller interrupts only a hung handler, or one whose worker is shutting down.
+
+        Awaited threads are interrupted only if the process exits: the exception could arrive after the
+        job, and end a thread of the application's executor.
+        """
+
+        class Interrupted(Stopped):  # the interpreter takes a class, and instantiates it in the thread
+            def __init__(self) -> None:
+                super().__init__(why)
+                retire_all()
+
+        self._watched = True
+        with _interrupting:
+            if self._occupies_thread() and not self._interrupted:
+                self._interrupted = True
+                _set_pending_exception(self._thread, Interrupted)
+        if process_exits:
+            for thread in self._threads():
+                if thread is not self._thread:
+                    _set_pending_exception(thread, Interrupted)
+
+    def _threads(self) -> list[threading.Thread]:
+        """Returns the threads that are in the handler's code, followed by those that they wait for."""
+        if self._occupies_thread():
+            return with_helpers([self._thread])
+        return [] if self.awaited is None else with_helpers(self.awaited.running())
+
+    def _occupies_thread(self) -> bool:
+        """Reports whether the thread is inside the handler. A coroutine is only if it blocks its event loop."""
+        task = self._task
+        return self._running and (task is None or getattr(task.get_coro(), "cr_running", False))
+
+
+def _state_of(thread: threading.Thread) -> object:
+    """Returns a value that changes whenever a thread runs."""
+    frame: FrameType | None = sys._current_frames().get(thread.ident or 0)
+    if frame is None:  # a greenlet
+        return None
+    if sys.platform == "linux" and thread.native_id is not None:
+        # The thread's CPU clock counts nanoseconds, so it also shows a loop of short sleeps. Unlike
+        # pthread_getcpuclockid, the kernel's formula for its id is safe for a thread that has exited.
+        with contextlib.suppress(OSError):
+            return time.clock_gettime_ns((~thread.native_id << 3) | 6)
+    positions = []
+    while frame is not None:
+        positions.append((frame, frame.f_lasti, [id(value) for value in list(frame.f_locals.values())]))
+        frame = frame.f_back
+    return positions
+
+
+def _set_pending_exception(thread: threading.Thread, error: type[BaseException] | None) -> None:
+    """Sets or clears the exception that a thread raises next. It does nothing without CPython's C API."""
+    with contextlib.suppress(ImportError, AttributeError):
+        import ctypes  # only now, because few workers ever need it
+
+        argument = ctypes.py_object() if error is None else ctypes.py_object(error)
+        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), argument)

@@ -1,0 +1,202 @@
+"""The class Collector, and a handler's wait for its item."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import logging
+import math
+import threading
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import Any, overload
+
+from ..._core.convert import to_function, to_number
+from ..._core.durations import Duration, to_seconds
+from ..._core.io_waits import settle
+from ..._core.per_process import this_process
+from ..._transport.background import may_block
+from ..attempt import Attempt, current
+from ..link import Link
+from .errors import own_error
+from .function import Function
+from .queue import Item, Limits, Queue
+
+log = logging.getLogger("taskraft")
+
+
+class Collector[T, R]:
+    """Passes the items of many tasks to one call of a function, such as a bulk insert.
+
+    An `async def` handler gets its item's result from `await collector(item)`, and a `def` handler from
+    `collector.add_sync(item)`. A call has at most `size` items, whose first waits `wait` for the others. At most `calls`
+    calls run at once. Each waiting task occupies a slot, so the worker needs size * (calls + 1) slots, and logs a
+    warning if it has fewer.
+
+    The function returns a result or an exception for each item, in order, or None or a row count if all items have
+    succeeded. An exception that it raises fails every item, but not permanently if there are several. A task on its last
+    retry gets such an exception only from a call of its own, and is snoozed before it would time out in a shared call.
+    An `async def` function runs on the worker's event loop, and a `def` function on a thread. The function has no attempt.
+
+    A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
+    call waits for the function to return. After a timeout, the task's retry waits too, for an hour or the queue's stop grace,
+    and an item that succeeds meanwhile still completes its task. When all tasks of a call are stopped, an `async def`
+    function is cancelled, and the call no longer counts towards `calls`.
+    """
+
+    @overload
+    def __init__(
+        self: Collector[T, None],
+        function: Callable[[list[T]], Awaitable[int | None] | int | None],
+        *, size: int = 100, wait: Duration = 0.01, calls: int = 1,
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        function: Callable[[list[T]], Awaitable[Iterable[R | Exception] | None] | Iterable[R | Exception] | None],
+        *, size: int = 100, wait: Duration = 0.01, calls: int = 1,
+    ) -> None: ...
+
+    def __init__(self, function: Callable[[list[T]], Any], *, size: int = 100, wait: Duration = 0.01, calls: int = 1) -> None:
+        self._function = Function(to_function(function, "function"))
+        seconds = to_seconds(wait, "wait")
+        if not 0 <= seconds < math.inf:
+            raise ValueError(f"wait: got {wait!r}, want a duration, 0 or more")
+        self._limits = Limits(_to_count(size, "size"), seconds, _to_count(calls, "calls"))
+        self._needed_slots = self._limits.size * (self._limits.calls + 1)
+        # Each loop has its own calls, because connections belong to a loop. A fork has new loops, and so inherits no call.
+        self._queues: dict[asyncio.AbstractEventLoop, Queue] = {}
+        self._last_retry_size = 1  # outlives the queues, which are dropped when they are idle
+        self._may_warn = threading.Lock()  # the thread that warns keeps it
+
+    def __repr__(self) -> str:
+        return f"<collector {self._function.name}>"
+
+    async def add(self, item: T) -> R:
+        """Adds an item, and returns its result or raises its exception. Calling the collector does the same."""
+        attempt = current.get(None)
+        link = self._admit(attempt)
+        loop = asyncio.get_running_loop()
+        ended: asyncio.Future[None] = loop.create_future()
+
+        def wake() -> None:
+            settle(ended, None)
+
+        sending: contextlib.AbstractContextManager[None]
+        if link is None or link.event_loop is loop:
+            home = loop
+            waiting = Item(item, attempt, wake)
+            self._enqueue(waiting)
+            sending = contextlib.nullcontext()
+        else:  # a `def` handler runs a loop of its own
+            home = link.event_loop
+            waiting = Item(item, attempt, functools.partial(_call_on, loop, wake))
+            sending = self._sent_to(home, waiting)
+        with sending:
+            try:
+                await ended
+            except asyncio.CancelledError:
+                # The task keeps its slot and its keys for as long as the function may work on its item.
+                ended = loop.create_future()
+                if home is loop:
+                    self._withdraw(waiting)
+                else:
+                    _call_on(home, self._withdraw, waiting)
+                if not waiting.done:
+                    await ended
+                if not (attempt is not None and waiting.is_late_success and attempt._put_off_cancellation()):
+                    raise
+        result: R = _result_of(waiting)
+        return result
+
+    __call__ = add
+
+    def add_sync(self, item: T) -> R:
+        """The blocking form of add. Outside a handler and in a pool process, it calls the function with this item alone."""
+        attempt = current.get(None)
+        link = self._admit(attempt)
+        ended = threading.Lock()
+        ended.acquire()
+        waiting = Item(item, attempt, ended.release)
+        if link is None:  # on this thread, which may have a test's database transaction
+            waiting.settle(self._function.call_directly(item))
+        else:
+            may_block("await collector(item)")
+            with self._sent_to(link.event_loop, waiting):
+                ended.acquire()
+        result: R = _result_of(waiting)
+        return result
+
+    def _admit(self, attempt: Attempt | None) -> Link | None:
+        """Returns the link of the worker whose loop collects an attempt's items. It raises Stopped for a stopped attempt."""
+        if attempt is None:
+            return None
+        attempt.check()
+        link = attempt.link
+        if not isinstance(link, Link):
+            if not attempt.inline and self._limits.size > 1:
+                self._warn_once("cannot fill its calls, because its task runs alone in a process: remove process=True")
+            return None
+        if link.closed or link.process != this_process():
+            return None
+        slots = link.table.slots
+        if slots < self._needed_slots:
+            self._warn_once(f"needs {self._needed_slots} slots to fill its calls, and the worker has {slots}: add slots, or lower its size")
+        return link
+
+    def _warn_once(self, problem: str) -> None:
+        if self._may_warn.acquire(blocking=False):
+            log.warning("collector %s %s", self._function.name, problem)
+
+    @contextlib.contextmanager
+    def _sent_to(self, loop: asyncio.AbstractEventLoop, item: Item) -> Iterator[None]:
+        """Surrounds the wait of a `def` handler, which no cancellation reaches, for an item on the worker's loop."""
+        attempt = item.attempt
+        assert attempt is not None  # it has led to the worker
+        withdraw = functools.partial(_call_on, loop, self._withdraw, item)
+        loop.call_soon_threadsafe(self._enqueue, item, context=contextvars.Context())
+        attempt._stop_listeners.append(withdraw)
+        try:
+            if attempt._stopping:
+                withdraw()
+            yield
+        finally:
+            attempt._stop_listeners.remove(withdraw)
+
+    def _enqueue(self, item: Item) -> None:
+        loop = asyncio.get_running_loop()
+        queue = self._queues.get(loop)
+        if queue is None:
+            queue = Queue(self._function, self._limits, self._last_retry_size, functools.partial(self._drop_queue, loop))
+            self._queues[loop] = queue
+        queue.add(item)
+
+    def _drop_queue(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._last_retry_size = self._queues.pop(loop).last_retry_size
+
+    def _withdraw(self, item: Item) -> None:
+        if not item.done:
+            self._queues[asyncio.get_running_loop()].withdraw(item)
+
+
+def _to_count(value: Any, name: str) -> int:
+    count = to_number(value, name)
+    if not isinstance(count, int) or count < 1:
+        raise ValueError(f"{name}: got {value!r}, want a whole number, 1 or more")
+    return count
+
+
+def _call_on(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:
+    with contextlib.suppress(RuntimeError):  # the loop is closed
+        loop.call_soon_threadsafe(function, *args, context=contextvars.Context())
+
+
+def _result_of(item: Item) -> Any:
+    if item.withdrawn and item.attempt is not None and not item.is_late_success:
+        item.attempt.check()
+    if isinstance(item.outcome, Exception):
+        # An exception that cannot be copied at least loses the frames of the tasks that have raised it before.
+        raise own_error(item.outcome).with_traceback(item.traceback)
+    return item.outcome

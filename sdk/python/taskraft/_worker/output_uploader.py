@@ -1,0 +1,149 @@
+"""Sending the output of attempts, ahead of their reports."""
+
+from __future__ import annotations
+
+import base64
+import logging
+import random
+import threading
+import time
+from typing import Any
+
+from .._transport.masters import Interrupted
+from .._transport.wire import Interrupt
+from ..errors import Refused, TaskraftError
+from .attempt import Attempt
+from .identity import Identity
+from .output_buffer import CHUNK, OVERHEAD, WINDOW, OutputBuffer, Piece
+from .report import Report, failed, released
+from .supervision import SupervisedThread
+from .table import Table
+
+log = logging.getLogger("taskraft")
+
+REQUEST = 512 << 10  # bytes of output; with one more chunk and in base64, a request stays below 1 MiB
+ALL_WINDOWS = 64 << 20  # bytes, of all slots together
+PATIENCE = 10.0  # seconds for which a report waits for output that need not be complete
+PAUSE = 0.25  # seconds after a request that has failed
+
+Batch = list[tuple[Attempt, OutputBuffer, list[Piece]]]
+
+
+class Uploader(SupervisedThread):
+    """Sends either complete output, which waits for the masters' disks, or all other output.
+
+    An attempt keeps its slot until its output is sent, so the slots bound the memory.
+    """
+
+    def __init__(self, me: Identity, table: Table, complete: bool) -> None:
+        super().__init__(name="taskraft-output", daemon=True)
+        self._me, self._table, self._complete = me, table, complete
+        self._interrupt = Interrupt()
+        self._wake = threading.Event()
+        self._reports: dict[Attempt, tuple[Report, float]] = {}  # with the time of each
+        self._refusal = ""  # that was logged
+
+    def open(self, attempt: Attempt) -> OutputBuffer:
+        """Returns a buffer for the output of an attempt."""
+        window = max(CHUNK, min(WINDOW, ALL_WINDOWS // self._table.slots))
+
+        def stopped() -> bool:  # also for a thread that the handler has left behind
+            return bool(attempt._stopping) or not self._table.runs(attempt)
+
+        return OutputBuffer(self._complete, window, self._wake.set, stopped)
+
+    def finish(self, attempt: Attempt, report: Report) -> None:
+        """Gives the table a report once the attempt's output is sent."""
+        if attempt.output is None:
+            self._table.finish(attempt, report)
+            return
+        attempt.output.close()
+        self._reports[attempt] = report, time.monotonic()
+        self._wake.set()
+
+    def close(self) -> None:
+        """Ends the thread, and gives up the output that reports are waiting for."""
+        self._interrupt.set()
+        self._wake.set()
+        self.join()
+        self._release_reports(failing=True)
+
+    def _serve(self) -> None:
+        while not self._interrupt.event.is_set():
+            if not any(output.urgent for _, output in self._outputs()):
+                self._wake.wait()
+            self._wake.clear()
+            batch = self._next()
+            try:
+                failing = bool(batch) and not self._send(batch)
+            except Interrupted:
+                return
+            self._release_reports(failing)
+            if failing:
+                self._interrupt.event.wait(PAUSE)
+
+    def _outputs(self) -> list[tuple[Attempt, OutputBuffer]]:
+        running = self._table.running()
+        return [(a, a.output) for a in running if a.output and a.output.complete == self._complete]
+
+    def _next(self) -> Batch:
+        batch: Batch = []
+        room, outputs = REQUEST, self._outputs()
+        random.shuffle(outputs)  # no attempt can fill every request
+        for attempt, output in outputs:
+            if room > 0 and output.unsent and (pieces := output.take(room)):
+                room -= sum(len(piece.data) + OVERHEAD for piece in pieces)
+                batch.append((attempt, output, pieces))
+        return batch
+
+    def _send(self, batch: Batch) -> bool:
+        """Makes one request, and reports whether it has succeeded."""
+        chunks = [_chunk(attempt, p) for attempt, _, pieces in batch for p in pieces]
+        try:
+            answer = self._me.ask("output", {"output": chunks}, interrupt=self._interrupt)
+        except TaskraftError as e:
+            if not isinstance(e, Refused):
+                self._me.silence(e)
+            elif str(e) != self._refusal:
+                self._refusal = str(e)
+                log.warning("the masters refuse output: %s", e)
+            for _, output, pieces in batch:
+                if isinstance(e, Refused) and e.reason and e.status in (400, 413, 422):  # a retry cannot succeed
+                    output.holed = True
+                    output.discard()
+                else:
+                    output.put_back(pieces)
+            return False
+        limits = {int(x["fence"]): int(x.get("offset", 0)) for x in answer.get("limits", ())}
+        for attempt, output, pieces in batch:
+            if attempt.fence in limits:
+                output.sent(pieces, limits[attempt.fence], int(answer.get("position", {}).get("term", 0)))
+            else:  # the task has moved on, so the masters will reject the report too
+                output.discard()
+        return True
+
+    def _release_reports(self, failing: bool) -> None:
+        for attempt, (report, since) in self._reports.copy().items():
+            output = attempt.output
+            assert output is not None
+            overdue = not self._complete and time.monotonic() - since > PATIENCE
+            if not (output.done or overdue or (failing and attempt._stopping)):
+                continue
+            if self._complete and report.to == "completions" and (output.holed or not output.done):
+                why = f"the masters refused the output: {self._refusal}"
+                report = released(attempt) if attempt._stopping else failed(attempt, why)
+            output.discard()
+            del self._reports[attempt]
+            self._table.finish(attempt, report)
+
+
+def _chunk(attempt: Attempt, piece: Piece) -> dict[str, Any]:
+    return {
+        "task": attempt.assignment["task"],
+        "fence": attempt.assignment["fence"],
+        "attempt": attempt.number,
+        "offset": str(piece.offset),
+        "stream": "STDERR" if piece.stderr else "STDOUT",
+        "data": base64.b64encode(piece.data).decode(),
+        "end": piece.last,
+    }

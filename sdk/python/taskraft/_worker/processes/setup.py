@@ -1,0 +1,98 @@
+"""What a pool process takes over from the worker: modules, hooks, middleware and log levels."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import logging
+import pickle
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from ..._client import frameworks
+from ..._handler import hooks
+from .. import middleware
+from . import forward
+
+log = logging.getLogger("taskraft")
+
+
+@dataclass
+class _Copy:
+    """A hook or a middleware of the worker. Importing may install it, or else pickle brings it."""
+
+    module: str
+    name: str
+    pickled: bytes | None
+    loaded: Any = None
+    warned: bool = False
+
+    @classmethod
+    def of(cls, original: Any) -> _Copy:
+        try:
+            return cls(*_name(original), pickle.dumps(original))
+        except Exception:
+            return cls(*_name(original), None)
+
+    def among(self, installed: list[Any]) -> Any:
+        """Removes its counterpart from a list and returns it, or else a copy, or else None."""
+        for i, one in enumerate(installed):
+            if _name(one) == (self.module, self.name):
+                return installed.pop(i)
+        if self.loaded is None and self.pickled is not None:
+            self.loaded = pickle.loads(self.pickled)
+        return self.loaded
+
+    def import_module(self) -> None:
+        with contextlib.suppress(ModuleNotFoundError):
+            importlib.import_module(self.module)
+
+
+def _name(thing: Any) -> tuple[str, str]:
+    named = thing if hasattr(thing, "__qualname__") else type(thing)
+    return str(named.__module__).replace("__mp_main__", "__main__"), named.__qualname__
+
+
+class Setup:
+    """The worker's set-up, as it is when a pool process starts."""
+
+    def __init__(self, modules: Sequence[str]) -> None:
+        self.levels = forward.levels()
+        self._modules = list(modules)
+        self._hooks = [_Copy.of(hook) for hook in hooks.process_start]
+        self._middleware = [_Copy.of(one) for one in middleware.installed]
+        self._called: list[Any] = []
+
+    def begin(self) -> None:
+        """Imports the set-up modules and calls the hooks, before any other task module."""
+        for module in self._modules:
+            frameworks.import_module(module)
+        for copy in self._hooks:
+            copy.import_module()
+        self._call_hooks()
+
+    def complete(self) -> None:
+        """Brings hooks and middleware in line with the worker's, after a module was imported."""
+        self._call_hooks()
+        for copy in self._middleware:
+            copy.import_module()
+        copies = [id(copy.loaded) for copy in self._middleware]
+        own = [one for one in middleware.installed if id(one) not in copies]
+        found = [copy.among(own) for copy in self._middleware]
+        middleware.replace_all([one for one in found if one is not None] + own)
+        for copy, one in zip(self._hooks + self._middleware, self._hooks_here() + found, strict=True):
+            if one is None and not copy.warned:
+                copy.warned = True
+                text = "%s.%s is missing in the pool process: it cannot be pickled, so install it in a set-up module"
+                log.warning(text, copy.module, copy.name)
+
+    def _hooks_here(self) -> list[Any]:
+        own = list(hooks.process_start)
+        return [copy.among(own) for copy in self._hooks]
+
+    def _call_hooks(self) -> None:
+        for hook in [*self._hooks_here(), *hooks.process_start]:
+            if hook is not None and hook not in self._called:
+                self._called.append(hook)
+                hook()

@@ -1,0 +1,177 @@
+"""Heartbeats from a second process, for while a handler holds the GIL.
+
+One long call into a C extension stops every thread of the worker, the heart too, and the masters
+would give its tasks to others. So a small process waits beside the worker, and sends heartbeats
+when the worker has missed one. It also tells the masters to give the blocked worker no tasks, and
+to requeue those that have not begun. standby_main.py is that process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import logging
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+import httptools
+
+from .._core.durations import seconds
+from .._core.feature import SUPERVISION
+from .._core.per_process import interpreter
+from . import shared_state
+from .attempt import Attempt
+from .identity import Identity
+
+log = logging.getLogger("taskraft")
+
+_MAIN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "standby_main.py")
+_SLACK = 1.0  # seconds added to a deadline, so that not every attempt needs a message
+_RESTART = 10.0  # seconds between two starts of the process
+
+
+def _end_of_grace(attempt: Attempt) -> float:
+    """Returns the attempt's deadline, plus the stop grace if its queue sets one."""
+    grace = attempt.assignment.get("stop_grace")
+    return attempt.deadline + (seconds(grace) if grace else 0.0)
+
+
+class Standby:
+    """The worker's end. The process starts with the first handler that could hold the GIL."""
+
+    def __init__(self, me: Identity, begun: Callable[[], list[int]]) -> None:
+        self._me = me
+        self._begun = begun
+        self._shared: shared_state.SharedState | None = None
+        self._descriptor = -1  # of the shared memory
+        self._compact_at = 0  # the number of fences at which those of finished attempts are removed
+        self._lock = threading.Lock()
+        self._process: subprocess.Popen[bytes] | None = None
+        self._next_start = 0.0
+        self._until = 0.0  # the standby knows that handlers may run until then
+        self._beat = time.monotonic()  # the worker's last heartbeat
+        self._contact = 0.0
+
+    def cover(self, attempts: list[Attempt]) -> None:
+        """Has the session kept until the stop grace of these attempts ends. Call it before they begin."""
+        until = max(map(_end_of_grace, attempts))
+        with self._lock:
+            if self._process is None:
+                self._start()
+            if until > self._until:
+                self._tell(until)
+
+    @property
+    def pid(self) -> int | None:
+        """The pid of the process, if it runs."""
+        process = self._process
+        return None if process is None else process.pid
+
+    @property
+    def epoch(self) -> int:
+        """Changes when the standby reports that the worker is blocked. Read it before asking for tasks."""
+        return 0 if self._shared is None else self._shared.epoch
+
+    def claim(self, attempt: Attempt) -> bool:
+        """Notes that an attempt begins. False: the masters may have requeued it while the worker was blocked."""
+        with self._lock:
+            asked_in, attempt._epoch = attempt._epoch, None
+            shared = self._shared
+            if shared is None or asked_in is None:
+                return True
+            if shared.count < self._compact_at:
+                shared.add_fence(attempt.fence)
+            else:
+                self._compact(shared)
+            return shared.epoch == asked_in and asked_in % 2 == 0
+
+    def _compact(self, shared: shared_state.SharedState) -> None:
+        shared.set_fences(self._begun()[: shared_state.MAX_FENCES])
+        self._compact_at = min(2 * shared.count + 256, shared_state.MAX_FENCES)
+
+    def tick(self) -> None:
+        """Shows the standby that the worker is not blocked."""
+        if self._shared is not None:
+            self._shared.tick()
+
+    def rest(self, running: Callable[[], list[Attempt]]) -> None:
+        """Tells the standby that the worker is sending a heartbeat itself."""
+        with self._lock:
+            self._beat = time.monotonic()
+            self._tell(max(map(_end_of_grace, running()), default=0.0))
+
+    def contact(self) -> float:
+        """Returns when the standby sent its last heartbeat that was answered."""
+        with self._lock, contextlib.suppress(OSError, ValueError):
+            if self._process is not None and self._process.stdout is not None:
+                for line in os.read(self._process.stdout.fileno(), 1 << 16).split():
+                    self._contact = float(line)
+        return self._contact
+
+    def close(self) -> None:
+        """Ends the process."""
+        with self._lock:
+            self._next_start = float("inf")
+            self._end()
+            if self._descriptor >= 0:
+                os.close(self._descriptor)
+                self._descriptor = -1
+
+    def _start(self) -> None:
+        if sys.platform == "win32" or time.monotonic() < self._next_start:
+            return
+        self._next_start, self._until = time.monotonic() + _RESTART, 0.0
+        try:
+            if not (python := interpreter()) or not os.path.isfile(_MAIN):
+                self._next_start = float("inf")
+                raise FileNotFoundError("there is no Python to start")
+            if self._shared is None:
+                self._descriptor = shared_state.create_file()
+                self._shared = shared_state.SharedState(self._descriptor)
+                self._shared.tick()
+                self._compact(self._shared)
+            self._process = process = subprocess.Popen(
+                [python, "-I", "-S", _MAIN, str(os.getpid())],
+                pass_fds=[self._descriptor],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                bufsize=0,
+                start_new_session=True,
+            )
+        except OSError as e:
+            log.warning("a handler that holds the GIL can cost this worker its session: %s", e)
+            return
+        for pipe in (process.stdin, process.stdout):
+            assert pipe is not None
+            os.set_blocking(pipe.fileno(), False)
+        # The standby starts without site-packages, and needs these two packages for a heartbeat.
+        packages = os.path.dirname(os.path.dirname(_MAIN)), os.path.dirname(httptools.__file__)
+        path = [os.path.dirname(package) for package in packages]
+        # Through the pipe, because other users can read the arguments, and it may have a token.
+        self._send({"settings": dataclasses.asdict(self._me.masters.settings), "path": path, "shared": self._descriptor})
+
+    def _tell(self, until: float) -> None:
+        me, self._until = self._me, until + _SLACK
+        session = {"id": me.id, "boot": me.boot, "ttl": me.ttl, "roster": me.masters.pool.roster, "supervises": me.level >= SUPERVISION}
+        self._send({**session, "beat": self._beat, "until": self._until})
+
+    def _send(self, message: dict[str, object]) -> None:
+        if self._process is not None and self._process.stdin is not None:
+            try:
+                line = json.dumps(message, default=os.fspath).encode() + b"\n"
+                os.write(self._process.stdin.fileno(), line)
+            except OSError:  # it has died or hangs: the next handler starts another
+                self._end()
+
+    def _end(self) -> None:
+        process, self._process = self._process, None
+        if process is not None:
+            with process:
+                process.kill()
+            if self._shared is not None and self._shared.epoch % 2:  # it has died during a report
+                self._shared.raise_epoch()

@@ -1,0 +1,164 @@
+"""Child tasks as steps, and their results, which a long history omits."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from .. import _values as values
+from .._core.convert import to_step_name
+from .._core.sync_bridge import finish
+from .._transport import blobs
+from .._transport.background import may_block
+from .._transport.size_limits import decoded_size
+from ..errors import Permanent, TaskCancelled, TaskDead, TaskFailed
+from . import step_runner, waits
+from .digests import input_digest
+from .history import CALL, SIGNAL, Json
+from .postponement import postpone_cancellation
+from .protocols import Child
+from .state import Steps, current
+
+PAGE = 1000
+
+
+def read_step(step: Json, read: Callable[[Any], Any] | None) -> Any:
+    return values.read_result(step.get("result", ""), step.get("content_type", ""), read)
+
+
+async def call_step[R](name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
+    """Submits a child task, and waits for its result without occupying a slot."""
+    name = to_step_name(name)
+    (done,) = await call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=False)
+    return called(done, call)
+
+
+def call_step_sync[R](name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
+    """Calls a child task, as call_step does, in a handler that is a plain function."""
+    may_block("await step(…)")
+    name = to_step_name(name)
+    (done,) = finish(call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=True))
+    return called(done, call)
+
+
+def call_options(inherit: bool, cancel_signal: str) -> Json:
+    """Returns the fields of a call's wait that differ from their defaults."""
+    cancel_signal = to_step_name(cancel_signal or "", "cancel_signal")
+    return {field: value for field, value in (("no_inherit", not inherit), ("cancel_signal", cancel_signal)) if value}
+
+
+async def call_all[R](name: str, calls: Mapping[str, Child[R]], options: Json, blocking: bool) -> Sequence[Json]:
+    """Submits child tasks by their step names, and returns their steps when all have finished."""
+    steps = current()
+    if steps.returned and not blocking:
+        steps.abandon_calls([each for each in calls if steps.history.find((CALL, each, 0)) is None])
+        raise asyncio.CancelledError
+    if "cancel_signal" in options:
+        steps.check(SIGNAL, options["cancel_signal"])
+    digests = [input_digest(call.kind, call.payload) for call in calls.values()]
+    names = _claim_calls(steps, list(calls), digests, options.get("group"))
+    parks = []
+    for each, call, digest in zip(names, calls.values(), digests, strict=True):
+        await _check_input(steps, each, digest, call.payload, blocking)
+        park: Json = {"kind": CALL, "name": each}
+        if not steps.history.has((CALL, each, 0)):
+            park |= {"call": call.spec(), "input_digest": str(digest), **options}
+        parks.append(park)
+    with steps.requests.operation(has_effect=True):
+        done = await waits.wait(steps, name, parks, blocking)
+    for one in done:
+        if one.get("omitted"):
+            await fetch_omitted(steps, one, blocking)
+        if one.get("result_blob") and not one.get("error"):
+            found = await fetch_blob(steps, one["task"], one, "result", blocking)
+            steps.history.fetched_size += decoded_size(one.get("result", ""))
+            if not found:
+                one["error"] = "its result is not available: the task is deleted"
+    return done
+
+
+def _claim_calls(steps: Steps, names: list[str], digests: list[int], group: str | None) -> list[str]:
+    """Claims and returns the names in the history for a single call, or for the calls of a fan-out."""
+    if not names:
+        return []
+    for name in names:
+        steps.check(CALL, name)
+    matcher = steps.call_matcher
+    with steps.lock:
+        if group is None:
+            matcher.match_sibling(names[0], digests[0])
+        else:
+            matcher.match_fan_out(group, digests)
+        recorded = [matcher.recorded_name(name) for name in names]
+        for name in recorded:
+            steps.claim(CALL, name)
+    return recorded
+
+
+async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blocking: bool) -> None:
+    """Fails the task, whatever the handler catches, before a numbered loop starts an item again."""
+    with steps.lock:
+        warned = steps.call_matcher.has_changed_input
+        other = steps.call_matcher.find_repeated(name, digest, payload)
+    if other is not None:
+        problem = f"in this replay, call {name!r} has the input that is recorded for call {other!r}, so their results would be mixed up"
+        remedy = "name calls after their items instead of their positions, or fix the order in a step"
+        await steps.fail(Permanent(f"{problem}: {remedy}"), blocking)
+    if steps.call_matcher.has_changed_input and not warned:
+        steps.warn(f"call {name!r} has another input in this replay, and gets the result of its recorded input")
+
+
+def called[R](done: Json, call: Child[R]) -> R:
+    """Returns the result of a child task, or raises why it has none."""
+    if done.get("error"):
+        state, _, error = done["error"].partition(": ")
+        kinds = {"DEAD": TaskDead, "CANCELLED": TaskCancelled}
+        if state not in kinds:  # it has succeeded, but its result is not available
+            state, error = "SUCCEEDED", done["error"]
+        raise kinds.get(state, TaskFailed)({"id": done["task"], "state": state, "error": error})
+    try:
+        result: R = read_step(done, call.read)
+    except ValueError as e:
+        raise step_runner.unreadable(done, e) from None
+    return result
+
+
+async def _read(steps: Steps, request: Json, blocking: bool) -> Json:
+    return await postpone_cancellation(steps, steps.ask(request, blocking), blocking)
+
+
+async def list_inputs(steps: Steps, children: Sequence[str], token: str, blocking: bool) -> tuple[list[Json], str]:
+    said = await _read(steps, {"ask": "inputs", "children": children, "page_token": token}, blocking)
+    return said.get("inputs", []), said.get("next_page_token", "")
+
+
+async def fetch_blob(steps: Steps, of_input: str, holder: Json, field: str, blocking: bool) -> bool:
+    """Downloads a value of an input or a child, if it is a blob. False: it is gone."""
+    if blob := blobs.absent(holder, field):
+        holder[field] = (await _read(steps, {"ask": "blob", "result_blob": blob, "input": of_input}, blocking)).get("result", "")
+    return not blobs.absent(holder, field)
+
+
+async def fetch_omitted(steps: Steps, done: Json, blocking: bool) -> None:
+    """Completes the step of a call whose result did not fit, and the next such steps with it."""
+    with steps.lock:
+        batch = {done["task"]: done, **dict(itertools.islice(steps.history.omitted.items(), PAGE - 1))}
+    token = None
+    while token != "":
+        children, token = await list_inputs(steps, list(batch), token or "", blocking)
+        for child in children:
+            error = f"{child.get('state')}: {child.get('error') or child.get('reason', '')}"
+            if child.get("unavailable"):
+                error = f"its result is not available: the task is {child['unavailable']}"
+            with steps.lock:
+                steps.history.omitted.pop(child["id"], None)
+                steps.history.fetched_size += decoded_size(child.get("result", ""))
+            batch[child["id"]].update(
+                omitted=False,
+                error="" if child.get("state") == "SUCCEEDED" else error,
+                result=child.get("result", ""),
+                result_blob=child.get("result_blob", ""),
+                content_type=child.get("result_content_type", ""),
+            )

@@ -1,0 +1,98 @@
+"""Ending a run with a restart, unless that would lose work or repeat it."""
+
+from __future__ import annotations
+
+from typing import NoReturn
+
+from ..errors import Parked
+from . import replay_errors
+from .history import CALL, FAILURE, RUN, Json, count_received, is_replayed, key_of
+from .matching import stem
+from .state import Steps
+
+
+async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
+    """Ends the attempt with the API's Restart. Its input is fixed, so no other branch is waited for."""
+    history, requests = steps.history, steps.requests
+    if history.cancellation is not None:
+        await steps.sagas.meet_cancellation(blocking)
+    await steps.check_awaited(blocking)
+    with steps.lock:
+        cut_off = requests.cut_off()
+    steps.keepable = False
+    await steps.awake(blocking)
+    with steps.lock:
+        disagreement = _find_disagreement(steps)
+    if disagreement is not None:
+        await steps.fail(disagreement, blocking)
+    if cut_off is not None:
+        await steps.fail(replay_errors.of_cut_off(cut_off), blocking)
+    if steps.sagas:
+        await _finish_sagas(steps, blocking)
+    if (failed := steps.sagas.find_failed_compensation()) is not None:
+        await steps.fail(failed, blocking)
+    warning = replay_errors.describe_abandoned(list(requests.unreplied.values()))
+    if warning:
+        steps.warn(warning)
+    steps.failure = {"restart": {**fields, "received": history.received()}}
+    steps.park = {"kind": "STEP_RESTART", "name": "restart"}
+    raise Parked(steps.park)
+
+
+async def _finish_sagas(steps: Steps, blocking: bool) -> None:
+    """Compensates the sagas that the handler has left. A saga around the restart completes with it."""
+    sagas = steps.sagas
+    if sagas.is_any_leaving:
+        await steps.come_to_rest(blocking)
+    if (compensation := sagas.find_other_branch()) is not None:
+        await steps.fail(replay_errors.of_open_saga(compensation), blocking)
+    await sagas.compensate_interrupted(blocking)
+    if steps.undo_error is not None:
+        await steps.fail(steps.undo_error, blocking)
+
+
+def _find_disagreement(steps: Steps) -> replay_errors.Disagreement | None:
+    """Returns the first sign that an earlier run has gone further."""
+    requests, left = steps.requests, steps.history.left_behind()
+    if requests.owed:
+        return steps.owed_error()
+    for request in (*requests.unreplied.values(), *left):
+        if request.get("outcome_binding"):
+            return replay_errors.of_restart(request)
+    return _find_handled_signal(steps, left) if left else None
+
+
+def _find_handled_signal(steps: Steps, left: list[Json]) -> replay_errors.Disagreement | None:
+    """Looks for a signal that would be carried over, although work that this run has not reached follows it."""
+    history = steps.history
+    reached, unreached = _work(steps)
+    end = max(unreached.values(), default=-1)
+    suspects = [signal for signal in left if history.positions[key_of(signal)] < end]
+    if not suspects:
+        return None
+    received = count_received(history.steps, history.open.values())
+    for signal in suspects:
+        if signal.get("index", 0) < received[signal["name"]]:
+            return replay_errors.of_restart(signal) if signal.get("answered") else replay_errors.of_signal(signal, is_certain=True)
+    # Nothing shows whether an early signal was received. A step that new code has removed lies between those that the
+    # handler has reached, and has a name unlike theirs.
+    is_beyond = end > max(reached.values(), default=-1)
+    if is_beyond or not set(map(stem, reached)).isdisjoint(map(stem, unreached)):
+        return replay_errors.of_signal(suspects[0], is_certain=False)
+    return None
+
+
+def _work(steps: Steps) -> tuple[dict[str, int], dict[str, int]]:
+    """Returns the positions, by name, of the steps and child tasks that this run has asked for, and of the others."""
+    history = steps.history
+    reached: dict[str, int] = {}
+    unreached = {key[1]: len(history.steps) for key in history.open if key[0] == CALL and key not in history.asked}
+    for position, step in enumerate(history.steps):
+        key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
+        if key[0] not in (RUN, CALL) or not is_replayed(step):
+            continue
+        if key in history.asked:
+            reached[key[1]] = position
+        elif not steps.is_sealed_nested(step):
+            unreached[key[1]] = position
+    return reached, unreached

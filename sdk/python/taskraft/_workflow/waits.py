@@ -1,0 +1,233 @@
+"""Waiting for sleeps, child tasks and signals, on an event loop or on a thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Collection
+
+from ..errors import Parked
+from . import admission
+from .context import inside
+from .history import (
+    BACKOFF,
+    CALL,
+    CANCELLATION,
+    RUN,
+    SIGNAL,
+    SLEEP,
+    Json,
+    Key,
+    Match,
+    SignalWait,
+    is_marker,
+    is_replayed,
+    key_of,
+    marker_name,
+    moved,
+    park_of,
+)
+from .idle import Activity
+from .replay import MOVED
+from .saga_block import Compensating, awaiting_result, block_of
+from .state import Steps
+
+
+async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> list[Json]:
+    """Starts sleeps, backoffs or calls, and returns their steps once all of them have ended."""
+    history, keys = steps.history, [key_of(p) for p in parks]
+    missing = {k: p for k, p in zip(keys, parks, strict=True) if k not in history.positions}
+    try:
+        if missing:
+            await _start(steps, name, missing, blocking)
+        if not blocking:
+            with contextlib.nullcontext() if missing else awaiting_result():
+                await steps.replay().ends(keys)
+        while key := next((k for k in missing if k not in history.positions), None):
+            await _suspend_thread(steps, key, [])
+    except asyncio.CancelledError:
+        if blocking or not await _awaits_results_anyway(steps, keys):
+            if not steps.park and not steps.attempt.stopping:
+                _give_up(steps, missing)
+            raise
+    done = [history.steps[history.positions[k]] for k in keys]
+    for step in done:
+        history.see(step)
+        if history.cancellation is not None and _was_cancelled_with_task(steps, key_of(step)):
+            steps.sagas.has_got_cancelled_child = True
+        if is_replayed(step):
+            steps.consume(step["name"])
+    return done
+
+
+def _give_up(steps: Steps, keys: Collection[Key]) -> None:
+    """Cancels the waits of a cancelled branch. A saga that is ending needs the outcomes of its running child tasks."""
+    here, is_saga_ending = block_of.get(), False
+    with steps.lock:
+        for block in () if here is None else here.outwards():
+            if block.surrounds_lost_race():
+                block.waits.difference_update(keys)  # the loser is interrupted, even if the saga fails next
+            else:
+                is_saga_ending |= block.stopped or block.is_leaving
+        for key in keys:
+            steps.history.cancel(key, lets_finish=is_saga_ending and steps.sagas.reports_to_masters)
+
+
+def _was_cancelled_with_task(steps: Steps, key: Key) -> bool:
+    call = steps.history.find(key) if key[0] == CALL and steps.history.follows_cancellation(key) else None
+    return call is not None and call.get("error", "").startswith("CANCELLED")
+
+
+async def _awaits_results_anyway(steps: Steps, keys: list[Key]) -> bool:
+    """Gives a cancelled branch the results of its child tasks, if its saga may have to compensate them. False: it does not."""
+    calls = [steps.history.find(key) if key[0] == CALL else None for key in keys]
+    if not all(calls) or all(call.get("error") for call in filter(None, calls)):
+        return False
+    with awaiting_result():
+        if not await steps.sagas.lets_branch_take_result(is_replayed=True):
+            return False
+        await steps.replay().turn_despite_cancellation(max(steps.history.positions[key] for key in keys))
+    return True
+
+
+async def deliver(steps: Steps, step: Json, position: int, blocking: bool) -> Json:
+    """Returns the result of an earlier attempt's step at its turn, even to a cancelled branch whose saga has to compensate it."""
+    try:
+        if not blocking:
+            await steps.replay().turn(position)
+    except asyncio.CancelledError:
+        if not await steps.sagas.lets_branch_take_result(is_replayed=True):
+            raise
+        await steps.replay().turn_despite_cancellation(position)
+    steps.history.see(step)
+    return step
+
+
+async def _start(steps: Steps, name: str, parks: dict[Key, Json], blocking: bool) -> None:
+    history = steps.history
+    if any(key[0] == CALL and not history.has(key) for key in parks):
+        await steps.await_rejections(blocking)
+    await _admit(steps, name, parks, blocking)
+    with steps.lock:
+        new = {k: p for k, p in parks.items() if not history.has(k)}
+    for key in new:
+        await check_moved(steps, key, blocking)
+    steps.reserve(name, len(new))
+    with steps.lock:
+        history.starts.update(new)
+
+
+async def signal(steps: Steps, wait: SignalWait, blocking: bool) -> Json:
+    """Returns the step of the next signal that can be decoded, or of the timeout."""
+    history = steps.history
+    wait.made = history.seen
+    try:
+        while True:
+            if (block := block_of.get()) is not None and block.takes_no_signals:
+                raise Compensating
+            with steps.lock:
+                (match,) = history.match([wait])
+                if match.position is not None and (blocking or steps.replay().is_next(match.position)):
+                    return steps.receive(match)
+            if match.position is None:
+                await _admit(steps, wait.name, [(SIGNAL, wait.name, 0)], blocking)
+            if not blocking:
+                return await steps.replay().signal(wait)
+            await _suspend_thread(steps, None, [match])
+    except asyncio.CancelledError:
+        if not steps.park:
+            history.cancel((SIGNAL, wait.name, 0))
+        raise
+
+
+async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool) -> None:
+    """Notes the waits of a saga, and ends a branch that must not continue, for example because its saga has failed."""
+    block = block_of.get()
+    if block is not None and not inside.get():
+        with steps.lock:
+            for each in block.outwards():
+                each.waits.update(keys)
+        if steps.history.compensates and not blocking:  # the replay first has to find all compensations
+            await steps.replay().caught_up()
+        if block.closed:
+            raise Compensating
+    is_own = all(kind in (RUN, BACKOFF) or is_marker(each) for kind, each, _ in keys)  # the SDK waits, not the handler
+    if steps.sagas and not is_own and not blocking:
+        await steps.sagas.await_ending()
+    is_closed_backoff = steps.history.cancellation is not None and any(kind == BACKOFF for kind, _, _ in keys)
+    if not is_own or (is_closed_backoff and name not in steps.sagas.repeats):
+        await admission.check(steps, f"the wait for {name!r}", blocking)
+
+
+async def check_moved(steps: Steps, key: Key, blocking: bool) -> None:
+    """Fails the task before a step or a call starts that earlier code has made as the other type."""
+    history = steps.history
+    if (other := history.unclaimed_twin(key)) is None:
+        return
+    if not blocking:
+        await steps.replay().claimed(other)
+        return
+    with steps.lock:
+        alone = threading.get_ident() == steps.thread
+        if not steps.lock.wait_for(lambda: other in history.asked, 0 if alone else MOVED):
+            steps.abort(moved(other))
+            raise Parked(steps.park or {})
+
+
+async def catch_up(steps: Steps, name: str, note: str, blocking: bool) -> None:
+    """Suspends the task for a moment: the masters get its cancels, and it gets the waits that have ended."""
+    with steps.lock:
+        key = steps.history.fresh_marker(SLEEP, name, note)
+    with steps.suspending_promptly():
+        await wait(steps, name, [park_of(key) | {"patience": "0s"}], blocking)
+
+
+async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
+    """Catches up if the handler has cancelled a child task, and reports whether it has.
+
+    The child must not run on beside a step that undoes its work, and it may have succeeded meanwhile.
+    """
+    with steps.lock:
+        cancelled = any(key[0] == CALL for key in steps.history.cancels) and not inside.get()
+    if cancelled:
+        await catch_up(steps, name, "after cancelling", blocking)
+    return cancelled
+
+
+async def report_closed_sagas(steps: Steps, name: str, blocking: bool) -> bool:
+    """Catches up before a step of a child task whose last saga has closed, and reports whether it has.
+
+    The masters would otherwise interrupt the step for a compensating run that has nothing to undo. Another
+    branch may open a saga before each such suspension, so a step gets only one.
+    """
+    history = steps.history
+    if CANCELLATION not in history.cancels or not steps.attempt.assignment.get("is_child") or inside.get() or steps.is_interrupted:
+        return False
+    if history.find((SLEEP, marker_name(name, "checking waits"), 0)) is not None:
+        return False
+    await catch_up(steps, name, "checking waits", blocking)
+    return True
+
+
+async def _suspend_thread(steps: Steps, key: Key | None, signals: list[Match]) -> None:
+    """Raises Parked, or returns when a new attempt has continued the handler."""
+    suspension = steps.suspension
+    is_skipped_step = key is not None and key[0] == RUN  # in a replay test. A rejection may depend on its error.
+    if not is_skipped_step:
+        await steps.await_rejections(blocking=True)
+    with steps.lock:
+        steps.keepable &= threading.get_ident() == steps.thread  # waits on several threads have no order
+        if suspension.kept:
+            await steps.awake(blocking=True)
+            return
+    if steps.running:
+        await suspension.flush(blocking=True)
+    prepared = suspension.advice and not inside.get() and await suspension.prepare(blocking=True)
+    with steps.lock:
+        steps.lock.wait_for(lambda: not steps.running or bool(inside.get()))
+        if prepared and suspension.keep(signals, Activity.IDLE):
+            suspension.block()
+            return
+        suspension.unwind(key, signals)
+    raise Parked(steps.park or {})
