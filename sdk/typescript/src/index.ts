@@ -61,4 +61,5 @@ export { Worker, type WorkerOptions } from "./worker/worker.js";
 export type { Input } from "./workflow/inputs.js";
 export type { StepPolicy } from "./workflow/step.js";
 export type { Wait } from "./workflow/wait.js";
-export type { ChildOptions, FanOutOptions, IncomingRequest, OnFailure, Signal, SignalOptions } from "./workflow/workflow.js";
+export type { OnFailure } from "./workflow/saga.js";
+export type { ChildOptions, FanOutOptions, IncomingRequest, Signal, SignalOptions } from "./workflow/workflow.js";

@@ -10,12 +10,6 @@ import { PACKAGE } from "./places.js";
 /** The imports, all of types, that close a circle inside a layer. */
 const BACKWARDS: Record<string, string> = {
   "tasks/options.ts": "tasks/call.ts", // the options onSuccess and onDead
-  "handler/task.ts": "handler/attempt.ts", // a handler gets an Attempt, whose `inputs` takes a Task
-  // Parts that refer to their owner.
-  "handler/execute.ts": "handler/attempt.ts",
-  "workflow/markers.ts": "workflow/workflow.ts",
-  "workflow/saga.ts": "workflow/workflow.ts",
-  "workflow/step.ts": "workflow/workflow.ts",
 };
 
 const SOURCE = join(PACKAGE, "src");

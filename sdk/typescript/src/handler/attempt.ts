@@ -5,23 +5,22 @@ import { Stopped, type StopReason } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import type { Json, Sent } from "../core/values.js";
 import type { Content, Keys } from "../sealed/keys.js";
-import type { Call } from "../tasks/call.js";
+import type { Call, TypedDefinition } from "../tasks/call.js";
 import { type Duration, seconds } from "../tasks/options.js";
 import { FailedSteps, type Try } from "../workflow/failed-steps.js";
 import { isSagaWait } from "../workflow/history.js";
 import type { Input } from "../workflow/inputs.js";
-import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
+import type { LateRequest, Run, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { waitOptions } from "../workflow/options.js";
 import { openStep, Sealer } from "../workflow/sealer.js";
 import type { Act, StepPolicy } from "../workflow/step.js";
 import type { Wait } from "../workflow/wait.js";
-import { type ChildOptions, type FanOutOptions, type IncomingRequest, type OnFailure, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
+import type { OnFailure } from "../workflow/saga.js";
+import { type ChildOptions, type FanOutOptions, type IncomingRequest, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
 import type { OutputBuffer } from "./buffer.js";
 import { Deferral } from "./deferral.js";
-import type { Execution } from "./execute.js";
 import { Live } from "./live.js";
 import { toBytes, toCounts, toFraction, toMessage } from "./reporting.js";
-import type { Task } from "./task.js";
 
 const OVERDUE = 10; // seconds
 
@@ -129,7 +128,7 @@ export class Attempt {
   /** @internal The `signals` of its completion. */
   signals: Json[] | undefined;
   /** @internal Set while the handler runs. */
-  running: Execution | undefined;
+  running: Run | undefined;
   /** @internal Set from a suspension that keeps the handler alive until the handler is resumed. */
   kept: Suspended | undefined;
   /** @internal The thread or process of an isolated handler. */
@@ -386,7 +385,7 @@ export class Attempt {
    * Yields the tasks that came before this one, in the order of their ids: its dependencies, the task whose callback it
    * is, or the tasks of the batch whose callback it is. With a task, it yields only those of that kind, with types.
    */
-  get inputs(): <Payload = unknown, Result = unknown>(task?: Task<Payload, Result>) => AsyncGenerator<Input<Sent<Payload>, Sent<Result>>, void, void> {
+  get inputs(): <Payload = unknown, Result = unknown>(task?: TypedDefinition<Payload, Result>) => AsyncGenerator<Input<Sent<Payload>, Sent<Result>>, void, void> {
     return (task) => this.flow.inputs(task);
   }
 

@@ -21,6 +21,11 @@ export interface Definition<Result> {
   readonly handling: { keys?: Keys | undefined };
 }
 
+/** A Task, with the one method from which the compiler can infer the type of its input. */
+export interface TypedDefinition<Input, Result> extends Definition<Result> {
+  signalWithStart(input: Input, name: string): unknown;
+}
+
 /** A kind of task with its payload and options, to be submitted alone or with others. */
 export class Call<Result> {
   /** What the handler returns; it exists for types alone. */

@@ -6,8 +6,7 @@ import type { Json } from "../core/values.js";
 import { AFTER_ERRORS, keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { runningStep } from "./place.js";
-import { record } from "./step.js";
-import type { Workflow } from "./workflow.js";
+import { record, type StepHost } from "./step.js";
 
 const AGAIN = "runs again";
 
@@ -31,7 +30,7 @@ export class Markers {
   #followed = 0;
   #marking: Promise<void> | undefined;
 
-  constructor(readonly flow: Workflow) {}
+  constructor(readonly flow: StepHost) {}
 
   /** Claims a name that the task has not used. */
   fresh(kind: string, step: string, note: string): string {

@@ -46,6 +46,9 @@ export interface Run {
   suspend(name: string, failure: Json): void;
   fail(error: unknown): void;
   endCompensated(): void;
+  expectStep(): void;
+  expectWaits(): void;
+  leave(): boolean;
 }
 
 /** @internal The attempt in which a workflow runs. */

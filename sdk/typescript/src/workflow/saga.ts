@@ -13,15 +13,25 @@ import { markerName } from "./marker-name.js";
 import { insideBlock, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
 import { CANCELLED, LOST, type OpenSaga } from "./sagas.js";
-import { read, record } from "./step.js";
+import { type Act, read, record, type StepHost, type StepPolicy } from "./step.js";
 import { TIMES } from "./times.js";
 import { type Durable, never } from "./wait.js";
-import type { OnFailure, Workflow } from "./workflow.js";
 
 const LOST_ADVICE = "it has compensated, and cannot be awaited again: to let a saga continue beside the winner, call it in an async function";
 
 /** How the function of a saga has ended. */
 type Ending = { value: unknown } | { error: unknown };
+
+/** Adds a compensation to a saga. It runs as a step with this name. Throws Permanent if the attempt has used the name. */
+export type OnFailure = (name: string, undo: () => unknown) => void;
+
+/** @internal The parts of Workflow that a saga uses. Workflow documents the members. */
+export interface SagaHost extends StepHost {
+  hasSaga: boolean;
+  applyCancels(name: string): Promise<unknown>;
+  claimCompensation(name: string): number;
+  step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation?: boolean): Durable<any>;
+}
 
 type Body = (onFailure: OnFailure) => unknown;
 
@@ -48,7 +58,7 @@ export class Saga implements OpenSaga {
   #markerPosition: number | undefined;
 
   constructor(
-    readonly flow: Workflow,
+    readonly flow: SagaHost,
     readonly promise: Durable<unknown>,
   ) {
     promise.changed = () => {

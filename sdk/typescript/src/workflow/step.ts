@@ -9,14 +9,20 @@ import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
+import type { Admission } from "./admission.js";
+import type { Cancellation } from "./cancellation.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
+import type { Leftovers } from "./leftovers.js";
 import { markerName } from "./marker-name.js";
+import type { Owner } from "./needs.js";
 import { insideStep, runningStep } from "./place.js";
+import type { Replay } from "./replay.js";
 import { RERUN } from "./reruns.js";
+import type { Sagas } from "./sagas.js";
+import type { Session } from "./session.js";
 import { type Durable, never } from "./wait.js";
-import type { Workflow } from "./workflow.js";
 
 
 /**
@@ -35,6 +41,33 @@ export interface StepPolicy {
 
 /** The function of a step. With a policy, it gets a signal for the timeout and for the end of the attempt. */
 export type Act<Result> = (context: { signal: AbortSignal }) => Result | Promise<Result>;
+
+/** @internal The parts of Workflow that a step uses. Workflow documents the members. */
+export interface StepHost {
+  readonly attempt: Owner;
+  readonly session: Session;
+  readonly replay: Replay;
+  readonly admission: Admission;
+  readonly cancellation: Cancellation;
+  readonly leftovers: Leftovers;
+  readonly sagas: Sagas;
+  readonly markers: {
+    failedAt(step: string): number | undefined;
+    ofOwed(): string[];
+    record(marker: Json): Promise<void>;
+    start(name: string): Promise<void>;
+  };
+  readonly tries: Map<string, number>;
+  readonly permanent: Map<string, Json>;
+  readonly cancelling: boolean;
+  readonly draining: boolean;
+  readonly stale: boolean;
+  failed: number;
+  catchUp(promise: Durable<any>, name: string, note: string): Promise<unknown>;
+  checkType(kind: "STEP_RUN" | "STEP_CALL", names: string[]): Promise<void>;
+  deliver(position: number): Promise<Json>;
+  wait(promise: Durable<any>, name: string, parks: Json[], checked?: Promise<void>): Promise<Json[]>;
+}
 
 /** @internal One call of a step. */
 export class Step {
@@ -57,7 +90,7 @@ export class Step {
   #lacksRecord = true;
 
   constructor(
-    readonly flow: Workflow,
+    readonly flow: StepHost,
     readonly promise: Durable<any>,
     readonly name: string,
     readonly act: Act<unknown>,
@@ -545,7 +578,7 @@ export class Step {
  * The masters record the step of a cancelled task, but answer as if its attempt were lost. That must not stop the running
  * steps of sagas. `endDeferral` takes the calling step out of those.
  */
-export async function record(flow: Workflow, step: Json, endDeferral?: () => void): Promise<{ turn: Promise<void> }> {
+export async function record(flow: StepHost, step: Json, endDeferral?: () => void): Promise<{ turn: Promise<void> }> {
   const { session, replay } = flow;
   const announcing = replay.over ? undefined : session.announceSaga();
   if (announcing) {

@@ -24,7 +24,7 @@ import { noteDurableTurn, unobserved } from "./promises.js";
 import { Publisher, VALIDATOR } from "./published.js";
 import { Replay } from "./replay.js";
 import { checkRestart } from "./restarts.js";
-import { Saga } from "./saga.js";
+import { type OnFailure, Saga } from "./saga.js";
 import { Sagas } from "./sagas.js";
 import { Session } from "./session.js";
 import type { Decoded } from "./signals.js";
@@ -91,9 +91,6 @@ export interface FanOutOptions extends ChildOptions {
   /** Return what Promise.allSettled does, instead of throwing for a child that did not succeed. */
   settled?: boolean | undefined;
 }
-
-/** Adds a compensation to a saga. It runs as a step with this name. Throws Permanent if the attempt has used the name. */
-export type OnFailure = (name: string, undo: () => unknown) => void;
 
 /** @internal */
 export class Workflow {
