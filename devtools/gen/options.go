@@ -72,7 +72,7 @@ func generateOptions(p *protogen.Plugin) error {
 		writeSection(p, "sdk/python/taskraft/_tasks/spec_checks.py", pythonLimits(options)),
 		writeSection(p, "sdk/typescript/src/core/spec-checks.ts", typeScriptLimits(options)),
 		writeSection(p, "sdk/python/taskraft/_tasks/call.py", pythonOptions(inSDKs)),
-		writeSection(p, "sdk/typescript/src/tasks/options.ts", typeScriptOptions(inSDKs)),
+		writeSection(p, "sdk/typescript/src/tasks/call.ts", typeScriptOptions(inSDKs)),
 	)
 }
 

@@ -13,8 +13,8 @@ import { fileURLToPath } from "node:url";
 const here = fileURLToPath(new URL(".", import.meta.url));
 const dist = join(here, "dist");
 
-/** The modules that other threads and processes start with. See src/worker/embedded.ts. */
-const EMBEDDED_ROOTS = ["worker/keeper-thread.js", "worker/isolated.js", "worker/tree.js"];
+/** The modules that other threads and processes start with. See src/core/embedded.ts. */
+const EMBEDDED_ROOTS = ["worker/standby-thread.js", "isolation/isolated.js", "isolation/process-tree.js"];
 
 /** Returns the files of the ES modules and their declarations by their paths in dist, or exits on a type error. */
 function compile(ts, api, modules) {
@@ -75,8 +75,8 @@ function build(modules) {
   const files = compile(ts, api, modules);
   const commonJs = new Map([...files].map(([name, text]) => [name, name.endsWith(".js") ? toCommonJs(ts, api, text) : text]));
   const embedded = JSON.stringify(embed(commonJs));
-  files.set("worker/embedded.js", `export const EMBEDDED = ${embedded};\n`);
-  commonJs.set("worker/embedded.js", `exports.EMBEDDED = ${embedded};\n`);
+  files.set("core/embedded.js", `export const EMBEDDED = ${embedded};\n`);
+  commonJs.set("core/embedded.js", `exports.EMBEDDED = ${embedded};\n`);
   commonJs.set("package.json", '{ "type": "commonjs" }\n');
   files.forEach((text, name) => write(join(dist, name), text));
   commonJs.forEach((text, name) => write(join(dist, "cjs", name), text));

@@ -12,6 +12,7 @@
  *   client/     the client, its clusters, the outbox and tracing
  *   workflow/   durable steps and waits
  *   handler/    task definitions, and the attempt that a handler gets
+ *   isolation/  the threads and processes that run isolated handlers
  *   worker/     taking tasks, running them and reporting
  *   testing/    the entry point taskraft/testing
  */
@@ -26,7 +27,7 @@ export type { BulkChange, Cancellation, Tasks } from "./admin/tasks.js";
 export type { Workers } from "./admin/workers.js";
 export { type BatchOptions, Client, client, connect, signal, type WithDefinition } from "./client/client.js";
 export { type Dialect, outboxInsert, type Statement } from "./client/outbox.js";
-export type { ClustersFile } from "./client/places.js";
+export type { ClustersFile } from "./client/reachable-clusters.js";
 export { type OpenTelemetryApi, traceWith } from "./client/tracing.js";
 export * from "./core/errors.js";
 export type * from "./core/records.js";
@@ -44,13 +45,13 @@ export type { Changes } from "./tasks/changes.js";
 export type { FollowOptions, Update } from "./tasks/follow.js";
 export type { TaskInfo } from "./tasks/info.js";
 export type { ByKey, KeyScope } from "./tasks/key-scope.js";
-export type { Amounts, Duration, Options, StoredOptions } from "./tasks/options.js";
+export type { Amounts, Duration, Options, StoredOptions } from "./tasks/call.js";
 export type { Output, OutputLine, OutputOptions } from "./tasks/output.js";
 export type { AskOptions, ValueOptions } from "./tasks/recipient.js";
-export type { ScheduleOptions, SchedulePolicies } from "./tasks/schedule.js";
+export type { ScheduleOptions, SchedulePolicies } from "./tasks/schedules.js";
 export { type ParkedFor, type RetryOptions, type SendSignalOptions, Submitted, type Waiting } from "./tasks/submitted.js";
 export type { ListOptions } from "./transport/api.js";
-export type { RequestOptions } from "./transport/limit.js";
+export type { RequestOptions } from "./transport/timeouts.js";
 export { fromEnvironment, type Settings } from "./transport/settings.js";
 export type { WorkerEvents } from "./worker/events.js";
 export type { Health } from "./worker/health.js";
@@ -59,7 +60,7 @@ export { applySchedules, periodic, type PeriodicOptions } from "./worker/periodi
 export { work } from "./worker/work.js";
 export { Worker, type WorkerOptions } from "./worker/worker.js";
 export type { Input } from "./workflow/inputs.js";
-export type { StepPolicy } from "./workflow/step.js";
+export type { StepPolicy } from "./workflow/step-runner.js";
 export type { Wait } from "./workflow/wait.js";
 export type { OnFailure } from "./workflow/saga.js";
 export type { ChildOptions, FanOutOptions, IncomingRequest, Signal, SignalOptions } from "./workflow/workflow.js";

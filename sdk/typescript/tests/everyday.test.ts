@@ -8,7 +8,7 @@ import { after, before, test, type TestContext } from "node:test";
 import { applySchedules, call, type Client, connect, type Json, outboxInsert, periodic, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
 import { inline, Master } from "taskraft/testing";
 import { warned } from "../dist/core/log.js";
-import { flatten, revive } from "../dist/worker/flat-error.js";
+import { flatten, revive } from "../dist/isolation/flat-error.js";
 import { declarations } from "../dist/worker/periodic.js";
 import { Table } from "../dist/worker/table.js";
 import { until } from "./mocks.js";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, task, TaskraftError, Unwell } from "taskraft";
 import { inline } from "taskraft/testing";
-import { flatten, revive } from "../dist/worker/flat-error.js";
+import { flatten, revive } from "../dist/isolation/flat-error.js";
 import { threw } from "../dist/worker/report.js";
 
 const group = (...errors: unknown[]): Error => new AggregateError(errors, "several");

@@ -7,11 +7,6 @@ import { test } from "node:test";
 
 import { PACKAGE } from "./places.js";
 
-/** The imports, all of types, that close a circle inside a layer. */
-const BACKWARDS: Record<string, string> = {
-  "tasks/options.ts": "tasks/call.ts", // the options onSuccess and onDead
-};
-
 const SOURCE = join(PACKAGE, "src");
 const find = (file: string, pattern: RegExp): string[] => [...readFileSync(join(SOURCE, file), "utf8").matchAll(pattern)].map((match) => match[1]!);
 const files = readdirSync(SOURCE, { recursive: true, encoding: "utf8" }).filter((file) => /\.c?ts$/.test(file));
@@ -33,12 +28,12 @@ test("no file imports from a higher layer", () => {
   }
 });
 
-test("imports form no other circles", () => {
+test("imports form no circles", () => {
   const done = new Set<string>();
   const visit = (file: string, path: string[]): void => {
     assert.ok(!path.includes(file), `a circle: ${[...path.slice(path.indexOf(file)), file].join(" → ")}`);
     if (!done.has(file)) {
-      imports(file).filter((other) => other !== BACKWARDS[file]).forEach((other) => visit(other, [...path, file]));
+      imports(file).forEach((other) => visit(other, [...path, file]));
       done.add(file);
     }
   };

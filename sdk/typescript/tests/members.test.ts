@@ -5,7 +5,7 @@ import type { ServerOptions } from "node:https";
 import { test, type TestContext } from "node:test";
 
 import { Masters } from "../dist/transport/masters.js";
-import { memberAddresses } from "../dist/transport/roster.js";
+import { memberAddresses } from "../dist/transport/members.js";
 import { Authority, tokenFor } from "./authority.js";
 import { Mock, until } from "./mocks.js";
 

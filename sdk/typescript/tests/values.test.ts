@@ -16,7 +16,7 @@ import { addressesOf, pinOf, withToken } from "../dist/transport/settings.js";
 import { crc32c, pinOfToken, PREFIX, toBase32 } from "../dist/transport/token.js";
 import { decode, encode } from "../dist/core/values.js";
 import { Attempt } from "../dist/handler/attempt.js";
-import { OutputBuffer } from "../dist/handler/buffer.js";
+import { OutputBuffer } from "../dist/handler/output-buffer.js";
 import { Live } from "../dist/handler/live.js";
 import { Slots } from "../dist/worker/slots.js";
 import { Table } from "../dist/worker/table.js";

@@ -5,8 +5,8 @@ import type { BatchRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { Batch } from "../tasks/batch.js";
 import { checked, list, type ListOptions, toId } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 const convert = (json: Json): BatchRecord => toRecord("Batch", json);
 

@@ -7,8 +7,8 @@ import { withWarnings } from "../core/log.js";
 import type { LeaderInfoRecord, MemberRecord, StatusRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, named, query } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 /** The effect of a limit on finished records. */
 export interface Retention {

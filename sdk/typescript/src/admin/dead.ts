@@ -6,8 +6,8 @@ import type { DeadGroupRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { type TaskInfo, toInfo } from "../tasks/info.js";
 import { checked, list, type ListOptions } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 /** Selects DEAD tasks. A field that is left out matches all. `retry` and `count` reject one that is undefined. */
 export interface DeadFilter {

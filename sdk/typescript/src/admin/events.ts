@@ -7,8 +7,8 @@ import { Refused } from "../core/errors.js";
 import type { EventRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, query } from "../transport/api.js";
-import { Limit, REQUEST, type RequestOptions } from "../transport/limit.js";
 import { LONG_WAIT, type Masters } from "../transport/masters.js";
+import { Limit, REQUEST, type RequestOptions } from "../transport/timeouts.js";
 
 
 /** Which events to read. `timeout` bounds each search for a master, and `signal` the whole iteration. */

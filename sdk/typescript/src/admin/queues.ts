@@ -6,8 +6,8 @@ import { type Duration, duration } from "../core/durations.js";
 import type { KindReportRecord, QueueRecord, QueueSettingsRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, list, type ListOptions, named, query } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 import type { Cancellation } from "./tasks.js";
 
 const PAUSE = { until: anyDate };

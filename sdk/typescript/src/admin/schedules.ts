@@ -6,8 +6,8 @@ import type { ScheduleRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { Submitted } from "../tasks/submitted.js";
 import { checked, list, type ListOptions, named, query } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 const PERIOD = { start: anyDate, end: anyDate };
 

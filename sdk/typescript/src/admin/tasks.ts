@@ -9,8 +9,8 @@ import { type TaskInfo, toInfo } from "../tasks/info.js";
 import { type OutputLine, toLine } from "../tasks/output.js";
 import { checked, list, type ListOptions, toId } from "../transport/api.js";
 import { fillTask } from "../transport/blobs.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 /** A bulk cancellation that has begun. None of its tasks starts any more. */
 export interface Cancellation {

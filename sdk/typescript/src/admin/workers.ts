@@ -5,8 +5,8 @@ import { toRecord } from "../core/convert.js";
 import type { WorkerRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, list, type ListOptions, named } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 const convert = (json: Json): WorkerRecord => toRecord("Worker", json);
 

@@ -3,7 +3,7 @@
 import { NoMaster, Refused, TaskraftError } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Submitted } from "../tasks/submitted.js";
-import { MAX_BYTES, MAX_TASKS } from "../transport/submitter.js";
+import { MAX_BYTES, MAX_TASKS } from "../transport/submit-batcher.js";
 
 const ID_BYTES = 20; // of an id that replaces a position
 

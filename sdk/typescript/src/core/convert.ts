@@ -8,7 +8,7 @@
 import { isObject, show } from "./checks.js";
 import { type Duration, duration, seconds } from "./durations.js";
 import { FIELDS } from "./records.js";
-import { guard } from "./sizes.js";
+import { guard } from "./size-limits.js";
 import type { Json } from "./values.js";
 
 const READERS: Record<string, (value: any) => unknown> = {

@@ -4,7 +4,7 @@ import { show } from "./checks.js";
 import { parseSeconds } from "./durations.js";
 import { Refused } from "./errors.js";
 import { FIELDS } from "./records.js";
-import { decodedSize, largest } from "./sizes.js";
+import { decodedSize, largest } from "./size-limits.js";
 import type { Json } from "./values.js";
 
 const MAX_AHEAD = 100 * 365 * 86400; // seconds

@@ -5,21 +5,20 @@ import { Stopped, type StopReason } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import type { Json, Sent } from "../core/values.js";
 import type { Content, Keys } from "../sealed/keys.js";
-import type { Call, TypedDefinition } from "../tasks/call.js";
-import { type Duration, seconds } from "../tasks/options.js";
+import { type Call, type Duration, seconds, type TypedDefinition } from "../tasks/call.js";
 import { FailedSteps, type Try } from "../workflow/failed-steps.js";
 import { isSagaWait } from "../workflow/history.js";
 import type { Input } from "../workflow/inputs.js";
-import type { LateRequest, Run, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { waitOptions } from "../workflow/options.js";
-import { openStep, Sealer } from "../workflow/sealer.js";
-import type { Act, StepPolicy } from "../workflow/step.js";
-import type { Wait } from "../workflow/wait.js";
+import type { LateRequest, Run, SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
 import type { OnFailure } from "../workflow/saga.js";
+import { openStep, Sealer } from "../workflow/sealer.js";
+import type { Act, StepPolicy } from "../workflow/step-runner.js";
+import type { Wait } from "../workflow/wait.js";
 import { type ChildOptions, type FanOutOptions, type IncomingRequest, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
-import type { OutputBuffer } from "./buffer.js";
 import { Deferral } from "./deferral.js";
 import { Live } from "./live.js";
+import type { OutputBuffer } from "./output-buffer.js";
 import { toBytes, toCounts, toFraction, toMessage } from "./reporting.js";
 
 const OVERDUE = 10; // seconds

@@ -10,11 +10,10 @@ import { shared } from "../core/shared.js";
 import type { Sent } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { defineKeys } from "../sealed/registry.js";
-import { Call } from "../tasks/call.js";
-import { checkTaskOptions, KEYS, mergeOptions, OPTIONS, type Options, SCHEMA, type StoredOptions } from "../tasks/options.js";
+import { Call, checkTaskOptions, KEYS, mergeOptions, type Options, OPTIONS, SCHEMA, type StoredOptions } from "../tasks/call.js";
 import type { AskOptions } from "../tasks/recipient.js";
 import type { SendSignalOptions, Submitted } from "../tasks/submitted.js";
-import type { RequestOptions } from "../transport/limit.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 import type { Attempt } from "./attempt.js";
 
 /** What runs a task. Its second argument tells about this execution, and takes progress and output. */

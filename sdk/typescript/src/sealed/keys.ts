@@ -4,7 +4,7 @@ import { createHmac } from "node:crypto";
 import { resolve } from "node:path";
 
 import { CannotDecrypt } from "../core/errors.js";
-import { SEALED } from "../core/sizes.js";
+import { SEALED } from "../core/size-limits.js";
 import { type Keyring, readKeyring } from "./keyfile.js";
 import type { Siv } from "./siv.js";
 

@@ -6,8 +6,8 @@ import { CannotDecrypt, NotYet, Refused, TaskFailed } from "../core/errors.js";
 import { after, onAbort } from "../core/pause.js";
 import { waitingForTask } from "../core/tracking.js";
 import type { Json } from "../core/values.js";
-import { bounds, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import { bounds, type RequestOptions } from "../transport/timeouts.js";
 import { Submitted, type Waiting } from "./submitted.js";
 
 const WINDOW = 50_000; // tasks of a batch that are watched together

@@ -1,13 +1,13 @@
 /** One task for every worker that matches. */
 
 import * as is from "../core/checks.js";
-import { inline } from "../core/sizes.js";
+import { inline } from "../core/size-limits.js";
 import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill } from "../transport/blobs.js";
-import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
-import { type Duration, duration } from "./options.js";
+import { bounds, REQUEST, type RequestOptions } from "../transport/timeouts.js";
+import { type Duration, duration } from "./call.js";
 import { Submitted, type Waiting } from "./submitted.js";
 
 /** Which workers a broadcast goes to, and when it has succeeded. */

@@ -10,8 +10,8 @@ import type { ProgressRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill } from "../transport/blobs.js";
-import { REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import { REQUEST, type RequestOptions } from "../transport/timeouts.js";
 import { type TaskInfo, toInfo } from "./info.js";
 import { type Output, Place } from "./output.js";
 

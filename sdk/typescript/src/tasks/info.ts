@@ -3,7 +3,7 @@
 import { toRecord } from "../core/convert.js";
 import { Refused, TaskCancelled, TaskDead } from "../core/errors.js";
 import type { TaskRecord, TaskSpecRecord } from "../core/records.js";
-import { guard, inline } from "../core/sizes.js";
+import { guard, inline } from "../core/size-limits.js";
 import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 

@@ -4,8 +4,8 @@ import { boolean, integer } from "../core/checks.js";
 import { OutputIncomplete } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import { checked, query } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 /** A piece of an attempt's output. */
 export interface Output {

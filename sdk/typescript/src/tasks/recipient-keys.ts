@@ -1,13 +1,13 @@
 /** Finding the keys for a signal or a request whose sender has not named the task's definition. */
 
 import { Refused } from "../core/errors.js";
-import { SEALED } from "../core/sizes.js";
+import { SEALED } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { hasDefinedKeys, keysOfEncrypted } from "../sealed/registry.js";
 import { query } from "../transport/api.js";
-import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 import { type ByKey, inScope } from "./key-scope.js";
 
 /**

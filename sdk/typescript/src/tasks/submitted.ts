@@ -4,22 +4,22 @@ import { hintAtMethods } from "../core/bullmq.js";
 import { boolean, reasonOf, requireOptions, rule, type Shape, text } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
-import { SEALED } from "../core/sizes.js";
+import { SEALED } from "../core/size-limits.js";
 import { waitingForTask } from "../core/tracking.js";
 import type { Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { keysOfEncrypted } from "../sealed/registry.js";
 import { fill, fillTask } from "../transport/blobs.js";
-import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { Payloads } from "../transport/payloads.js";
+import { bounds, REQUEST, type RequestOptions } from "../transport/timeouts.js";
 import { type Call, checkInputs } from "./call.js";
 import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.js";
 import { follow, type FollowOptions, type Update } from "./follow.js";
 import { resultOf, type TaskInfo, toInfo } from "./info.js";
 import { type Output, type OutputOptions, readOutput } from "./output.js";
-import { findKeys } from "./recipient-keys.js";
 import { ASK, type AskOptions, Recipient, signalFields, type ValueOptions } from "./recipient.js";
+import { findKeys } from "./recipient-keys.js";
 
 declare module "../core/errors.js" {
   interface TaskraftError {

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 
 import { isObject } from "../core/checks.js";
 import { CannotReplay } from "../core/errors.js";
-import { absent } from "../core/sizes.js";
+import { absent } from "../core/size-limits.js";
 import { decodeText } from "../core/textfile.js";
 import type { Json } from "../core/values.js";
 import { countReceived, isMarker, isSagaWait, isSignal } from "../workflow/history.js";

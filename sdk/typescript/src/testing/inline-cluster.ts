@@ -10,13 +10,13 @@ import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import type { ByKey } from "../tasks/key-scope.js";
-import { hasEnded } from "../transport/watcher.js";
+import { hasEnded } from "../transport/result-stream.js";
 import type { InlineWorker } from "../worker/inline-host.js";
 import { KeptHandler } from "../worker/kept.js";
 import { parked, type Report } from "../worker/report.js";
 import type { Runner } from "../worker/runner.js";
-import type { SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { hasHooks } from "../workflow/promises.js";
+import type { SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
 import { TIMES } from "../workflow/times.js";
 import { Clock, InlineTask } from "./inline-task.js";
 

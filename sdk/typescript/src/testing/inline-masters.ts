@@ -5,8 +5,8 @@ import { OLDEST_LEVEL } from "../core/feature.js";
 import { after, onAbort, pause } from "../core/pause.js";
 import { checkSpecs } from "../core/spec-checks.js";
 import type { Json } from "../core/values.js";
-import { Limit, type RequestOptions } from "../transport/limit.js";
-import { hasEnded } from "../transport/watcher.js";
+import { hasEnded } from "../transport/result-stream.js";
+import { Limit, type RequestOptions } from "../transport/timeouts.js";
 import type { InlineHost, InlineWorker } from "../worker/inline-host.js";
 import type { InlineCluster } from "./inline-cluster.js";
 

@@ -7,7 +7,7 @@ import type { Attempt } from "../handler/attempt.js";
 import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import type { Report } from "../worker/report.js";
 import { isSagaWait, isSignal, SAGA_WAIT, SIGNAL } from "../workflow/history.js";
-import { ANSWERED, REJECTED } from "../workflow/outcomes.js";
+import { ANSWERED, REJECTED } from "../workflow/replay-errors.js";
 import { Lineage } from "./lineage.js";
 
 const MAX_ATTEMPTS = 3; // the masters' default

@@ -1,7 +1,7 @@
 /** Running tasks in the test's own process, without a master. */
 
 import { Client } from "../client/client.js";
-import type { Places } from "../client/places.js";
+import type { Places } from "../client/reachable-clusters.js";
 import { callable, integer, listOf, requireOptions } from "../core/checks.js";
 import { shared } from "../core/shared.js";
 import type { Task } from "../handler/task.js";

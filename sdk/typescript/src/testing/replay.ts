@@ -5,7 +5,7 @@ import { callable, listOf, requireOptions, rule } from "../core/checks.js";
 import { CannotReplay } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { log } from "../core/log.js";
-import { SEALED } from "../core/sizes.js";
+import { SEALED } from "../core/size-limits.js";
 import { decode, type Json, type Sent } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
@@ -14,8 +14,8 @@ import { fill, fillTask } from "../transport/blobs.js";
 import { Emitter } from "../worker/events.js";
 import type { Middleware } from "../worker/middleware.js";
 import type { Report } from "../worker/report.js";
-import { readInput } from "../worker/requests.js";
 import { Runner } from "../worker/runner.js";
+import { readInput } from "../worker/workflow-requests.js";
 import { isMarker, isSagaWait, keyOf } from "../workflow/history.js";
 import { hasHooks } from "../workflow/promises.js";
 import { checkLargeValues, checkWhole, readExport, receivedSignals } from "./exports.js";
@@ -163,7 +163,7 @@ class DryRun {
     };
   }
 
-  /** Answers a request of worker/requests.ts. */
+  /** Answers a request of worker/workflow-requests.ts. */
   async #answer(request: Json): Promise<Json> {
     if (request.ask === "level") {
       return { level: COMPENSATIONS };

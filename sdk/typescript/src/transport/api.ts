@@ -4,8 +4,8 @@ import { boolean, integer, requireOptions, type Rule, type Shape } from "../core
 import { asText } from "../core/coerce.js";
 import { warn } from "../core/log.js";
 import type { Json } from "../core/values.js";
-import { REQUEST, type RequestOptions } from "./limit.js";
 import type { Masters } from "./masters.js";
+import { REQUEST, type RequestOptions } from "./timeouts.js";
 
 /** How to read a list. `timeout` bounds the request for each page, and `signal` the whole iteration. */
 export interface ListOptions extends RequestOptions {

@@ -3,9 +3,9 @@
 import { NoMaster, Refused } from "../core/errors.js";
 import { onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { UNAVAILABLE } from "./answers.js";
-import type { Limit } from "./limit.js";
 import type { Masters } from "./masters.js";
+import { UNAVAILABLE } from "./proxy-responses.js";
+import type { Limit } from "./timeouts.js";
 import type { WebSocket } from "./websocket.js";
 
 const TRIES = 5; // of a WebSocket that breaks

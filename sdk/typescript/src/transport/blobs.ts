@@ -8,11 +8,11 @@
 import { webcrypto } from "node:crypto";
 
 import { Refused, TaskraftError } from "../core/errors.js";
-import { absent, decodedSize, DEFAULT_SIZE, largest, SEALED, tooLarge } from "../core/sizes.js";
+import { absent, decodedSize, DEFAULT_SIZE, largest, SEALED, tooLarge } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import { query } from "./api.js";
-import type { CallOptions } from "./limit.js";
 import type { Masters } from "./masters.js";
+import type { CallOptions } from "./timeouts.js";
 
 const PREPARE_ABOVE = 768 << 10; // bytes; a proxy may reject a much larger request
 const TRIES = 4; // of an upload in parts

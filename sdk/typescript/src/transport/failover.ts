@@ -2,8 +2,8 @@
 
 import { NotTrusted, Refused } from "../core/errors.js";
 import { now, pause, type Signal } from "../core/pause.js";
-import { BUSY, isBackendFailure, proxyError, TOO_LARGE, UNAVAILABLE } from "./answers.js";
-import type { Local } from "./local.js";
+import type { Local } from "./connection-pool.js";
+import { BUSY, isBackendFailure, proxyError, TOO_LARGE, UNAVAILABLE } from "./proxy-responses.js";
 import type { Answer, Lost } from "./wire.js";
 
 const MAX_PAUSE = 1; // seconds between two rounds of all masters

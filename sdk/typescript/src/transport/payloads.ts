@@ -1,11 +1,11 @@
 /** Submitting large payloads. The call comes before the upload, so a rejection or a duplicate costs no transfer. */
 
 import { Refused } from "../core/errors.js";
-import { isLarge } from "../core/sizes.js";
+import { isLarge } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import { type Blob, toBlob, upload } from "./blobs.js";
-import type { CallOptions, Limit } from "./limit.js";
 import type { Masters } from "./masters.js";
+import type { CallOptions, Limit } from "./timeouts.js";
 
 const MIN_BLOB_BYTES = 32 << 20; // the lowest limit that a cluster can have for all large values
 

@@ -1,5 +1,5 @@
 import { now } from "../core/pause.js";
-import type { Limit } from "./limit.js";
+import type { Limit } from "./timeouts.js";
 
 /** Keeps a program that starts thousands of calls from opening as many connections. */
 export class Turns {

@@ -12,7 +12,7 @@ import { http } from "../core/http.js";
 import { after, now, onAbort, type Signal } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import loadWs from "./load-ws.cjs";
-import { openSocket, Pool, type PoolRequestArgs } from "./pool.js";
+import { openSocket, Pool, type PoolRequestArgs } from "./master-connections.js";
 import type { Proof } from "./proof.js";
 import type { Address } from "./settings.js";
 import { WebSocket } from "./websocket.js";

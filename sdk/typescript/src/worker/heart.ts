@@ -5,13 +5,13 @@ import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Live } from "../handler/live.js";
-import { seconds } from "../tasks/options.js";
+import { seconds } from "../tasks/call.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
-import { Keeper } from "./keeper.js";
-import { RunningSteps } from "./running.js";
+import { RunningSteps } from "./running-steps.js";
+import { MAX_FENCES } from "./shared-state.js";
+import { Keeper } from "./standby.js";
 import { MAX_BYTES, type Table } from "./table.js";
-import { MAX_FENCES } from "./vitals.js";
 
 const FIRST = 0.02; // seconds until the first one, by when a poll has told the masters of the worker
 const HUNG = 6; // TTLs for which the event loop may be blocked, unless the timeout of a task allows more

@@ -6,12 +6,12 @@ import { NoMaster, type TaskraftError } from "../core/errors.js";
 import { COMPENSATIONS, DECLARATIONS, OLDEST_LEVEL, SUPERVISION } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { type Amounts, seconds } from "../tasks/options.js";
-import type { CallOptions } from "../transport/limit.js";
+import { type Amounts, seconds } from "../tasks/call.js";
 import type { Masters } from "../transport/masters.js";
 import { uniqueHex } from "../transport/numbers.js";
-import type { Declarer } from "./declarer.js";
+import type { CallOptions } from "../transport/timeouts.js";
 import type { Emitter } from "./events.js";
+import type { Declarer } from "./schedules.js";
 
 export const GONE = new Set(["NO_SESSION", "BOOT_REPLACED"]); // the tasks are others' by now
 export const BAD = new Set(["INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"]); // it is a report's own fault

@@ -2,8 +2,8 @@
 
 import type { Json } from "../core/values.js";
 import type { Attempt, Suspended, Teller } from "../handler/attempt.js";
-import { WINDOW } from "../handler/buffer.js";
-import type { SuspendAnswer } from "../workflow/needs.js";
+import { WINDOW } from "../handler/output-buffer.js";
+import type { SuspendAnswer } from "../workflow/protocols.js";
 
 /** @internal The keeper of a handler. */
 export interface KeptOwner {

@@ -4,15 +4,17 @@ import { describe } from "../core/describe.js";
 import { Refused, TaskraftError } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Attempt, Host } from "../handler/attempt.js";
-import type { OutputBuffer } from "../handler/buffer.js";
+import type { OutputBuffer } from "../handler/output-buffer.js";
 import { isTooOld } from "../transport/version-check.js";
 import { isCompensatingRun, mayHaveRetryGaps } from "../workflow/history.js";
-import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
+import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
+import { Transfers } from "./blob-transfers.js";
 import { Clock } from "./clock.js";
 import { Heart } from "./heart.js";
 import { GONE, type Identity } from "./identity.js";
 import { Intake } from "./intake.js";
 import { linger } from "./lingering.js";
+import { Uploader } from "./output-uploader.js";
 import { Poller } from "./poller.js";
 import { Recorder } from "./recorder.js";
 import { Reporter } from "./reporter.js";
@@ -21,8 +23,6 @@ import { Stream } from "./stream.js";
 import { killSubprocesses } from "./subprocesses.js";
 import type { Suspensions } from "./suspensions.js";
 import { Table } from "./table.js";
-import { Transfers } from "./transfers.js";
-import { Uploader } from "./uploader.js";
 
 const SETTLE = 5; // seconds for the masters to confirm the last reports
 

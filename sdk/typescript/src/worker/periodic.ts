@@ -9,9 +9,9 @@ import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
 import type { Task } from "../handler/task.js";
 import { type Call, checkInputs } from "../tasks/call.js";
-import { createSchedule, POLICIES, type SchedulePolicies, scheduleSpec } from "../tasks/schedule.js";
-import type { RequestOptions } from "../transport/limit.js";
+import { createSchedule, POLICIES, type SchedulePolicies, scheduleSpec } from "../tasks/schedules.js";
 import type { Masters } from "../transport/masters.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 
 declare module "../core/shared.js" {
   interface Shared {

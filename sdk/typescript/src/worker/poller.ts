@@ -4,13 +4,13 @@ import { NoMaster, Refused } from "../core/errors.js";
 import { SUPERVISION } from "../core/feature.js";
 import { onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { duration } from "../tasks/options.js";
+import { duration } from "../tasks/call.js";
 import { LONG_WAIT } from "../transport/masters.js";
 import type { Heart } from "./heart.js";
 import type { Identity } from "./identity.js";
 import type { Intake } from "./intake.js";
-import type { Requests } from "./requests.js";
 import type { Table } from "./table.js";
+import type { Requests } from "./workflow-requests.js";
 
 const ANSWER_TIME = 3; // seconds behind the wait after which another master is asked
 const ACKNOWLEDGE_TIME = 1; // seconds for which handlers wait for the answer to an acknowledgement

@@ -5,8 +5,8 @@ import { pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Bell } from "./bell.js";
 import { BAD, GONE, type Identity } from "./identity.js";
-import { Requests } from "./requests.js";
 import { MAX_BYTES, MAX_REPORTS } from "./table.js";
+import { Requests } from "./workflow-requests.js";
 
 interface Recording {
   step: Json;

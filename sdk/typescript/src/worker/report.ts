@@ -6,10 +6,10 @@ import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../co
 import { intentionIn } from "../core/intentions.js";
 import { now } from "../core/pause.js";
 import { HOLD, retrySeconds, snoozeSeconds } from "../core/retry-delay.js";
-import { decodedSize, largest } from "../core/sizes.js";
+import { decodedSize, largest } from "../core/size-limits.js";
 import { CONTENT_TYPE, encodeResult, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
-import { Disagreement } from "../workflow/outcomes.js";
+import { Disagreement } from "../workflow/replay-errors.js";
 
 const MAX_ERROR = 4 << 10; // bytes that masters keep
 const YEAR = 364 * 86400; // seconds; masters take no longer pauses

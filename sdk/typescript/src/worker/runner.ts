@@ -10,12 +10,12 @@ import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import { type AnyTask, execute, inputOf } from "../handler/execute.js";
+import type { Isolates } from "../isolation/isolates.js";
+import type { Transfers } from "./blob-transfers.js";
 import type { Emitter } from "./events.js";
-import type { Isolates } from "./isolates.js";
 import type { KeptLimits } from "./kept-limits.js";
 import { type Middleware, wrap } from "./middleware.js";
 import { compensated, parked, released, type Report, returned, threw } from "./report.js";
-import type { Transfers } from "./transfers.js";
 
 /** @internal Runs the attempts of a worker. */
 export class Runner {

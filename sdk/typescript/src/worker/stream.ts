@@ -11,8 +11,8 @@ import type { WebSocket } from "../transport/websocket.js";
 import type { Heart } from "./heart.js";
 import type { Identity } from "./identity.js";
 import type { Intake } from "./intake.js";
-import type { Requests } from "./requests.js";
 import { type Ended, type Table, toBody } from "./table.js";
+import type { Requests } from "./workflow-requests.js";
 
 const ATTACH_TIME = 15; // seconds
 const GOODBYE_TIME = 2; // seconds

@@ -5,7 +5,7 @@ import { subscribe } from "node:diagnostics_channel";
 
 import { runningTask } from "../core/tracking.js";
 import type { Attempt } from "../handler/attempt.js";
-import { Tree } from "./tree.js";
+import { Tree } from "../isolation/process-tree.js";
 
 const owners = new Map<ChildProcess, WeakRef<object>>(); // the attempt that has started each running subprocess
 let isTracking = false;

@@ -11,13 +11,13 @@ import { duration, seconds } from "../core/durations.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
-import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
+import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
 import { TIMES } from "../workflow/times.js";
 import { ExpiringNotes } from "./expiring.js";
 import { HandlerReports } from "./handler-reports.js";
 import type { Identity } from "./identity.js";
-import type { Claim, KeptLimits } from "./kept-limits.js";
 import { KeptHandler } from "./kept.js";
+import type { Claim, KeptLimits } from "./kept-limits.js";
 import { parked, type Report } from "./report.js";
 
 /** @internal How suspensions reach the masters. */

@@ -2,7 +2,7 @@
 
 import { now } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
-import { seconds } from "../tasks/options.js";
+import { seconds } from "../tasks/call.js";
 import { hasHooks } from "../workflow/promises.js";
 import { watchActivity } from "./activity.js";
 

@@ -12,24 +12,24 @@ import { now, onAbort } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
-import type { Amounts } from "../tasks/options.js";
-import { Declarer } from "./declarer.js";
+import { Isolates } from "../isolation/isolates.js";
+import type { Amounts } from "../tasks/call.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
 import { type Health, HealthServer } from "./health.js";
 import { Identity } from "./identity.js";
 import { isInlineHost } from "./inline-host.js";
-import { Isolates } from "./isolates.js";
 import { KeptLimits } from "./kept-limits.js";
 import { Link } from "./link.js";
 import type { Middleware } from "./middleware.js";
 import { failed, released, type Report } from "./report.js";
 import { Runner } from "./runner.js";
+import { Declarer } from "./schedules.js";
 import { Slots } from "./slots.js";
-import { WaitingSlots } from "./waiting-slots.js";
 import { SnoozeLoops } from "./snooze-loops.js";
 import { Starter } from "./starter.js";
 import { Suspensions } from "./suspensions.js";
 import { isStuck } from "./table.js";
+import { WaitingSlots } from "./waiting-slots.js";
 
 const STOP_GRACE = 5; // seconds for handlers that were told to stop
 

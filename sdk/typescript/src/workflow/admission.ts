@@ -1,14 +1,14 @@
 /** The rules that a handler has to pass before it starts a step, a wait or a reply that its history does not have. */
 
 import { Permanent, Stopped } from "../core/errors.js";
-import type { Block } from "./block.js";
 import type { Cancellation } from "./cancellation.js";
-import { runningBlock, runningStep } from "./place.js";
+import { runningBlock, runningStep } from "./context.js";
 import type { Replay } from "./replay.js";
-import type { Sagas } from "./sagas.js";
+import type { Block } from "./saga-block.js";
 import type { Session } from "./session.js";
 import { TIMES } from "./times.js";
-import { explainUnrecorded, UnrecordedErrors } from "./unrecorded.js";
+import type { Sagas } from "./unfinished-sagas.js";
+import { explainUnrecorded, UnrecordedErrors } from "./unrecorded-errors.js";
 import { type Durable, never } from "./wait.js";
 
 /** @internal Decides whether one run of a handler may do something new. */

@@ -10,11 +10,11 @@ import { Permanent, Stopped } from "../core/errors.js";
 import { permanentIn } from "../core/intentions.js";
 import { isFinal } from "./failure.js";
 import { isMarker, isSignal } from "./history.js";
-import { unreachedDisagreement } from "./outcomes.js";
 import type { Replay } from "./replay.js";
-import type { Sagas } from "./sagas.js";
+import { unreachedDisagreement } from "./replay-errors.js";
 import type { Session } from "./session.js";
 import { TIMES } from "./times.js";
+import type { Sagas } from "./unfinished-sagas.js";
 import type { Durable } from "./wait.js";
 
 /** @internal Ends one compensating run. */

@@ -3,9 +3,9 @@
  * the first run did.
  */
 
-import { decodedSize, DEFAULT_SIZE } from "../core/sizes.js";
+import { decodedSize, DEFAULT_SIZE } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
-import { HistorySize } from "./size.js";
+import { HistorySize } from "./history-limits.js";
 
 export const SIGNAL = "STEP_SIGNAL";
 export const MAX_NAME = 128; // bytes

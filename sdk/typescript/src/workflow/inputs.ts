@@ -1,7 +1,7 @@
 /** Reading the tasks that came before the running one, and child results that its history omits. */
 
 import { Permanent, TaskCancelled, TaskDead } from "../core/errors.js";
-import { absent, decodedSize, inline } from "../core/sizes.js";
+import { absent, decodedSize, inline } from "../core/size-limits.js";
 import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { keyOf } from "./history.js";

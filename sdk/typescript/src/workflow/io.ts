@@ -7,9 +7,9 @@
 
 import * as v8 from "node:v8";
 
-import type { Block } from "./block.js";
-import { runningBlock } from "./place.js";
+import { runningBlock } from "./context.js";
 import { hasHooks, isInternal, isOwn, observed, sharedHooks } from "./promises.js";
+import type { Block } from "./saga-block.js";
 
 /** Libraries whose promises may only wait for other branches of the handler. */
 const LIMITERS = /[\\/](p-(limit|map|queue|all)|async-(mutex|sema))[\\/]/;

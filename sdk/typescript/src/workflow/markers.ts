@@ -3,10 +3,10 @@
 import * as zlib from "node:zlib";
 
 import type { Json } from "../core/values.js";
+import { runningStep } from "./context.js";
 import { AFTER_ERRORS, keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
-import { runningStep } from "./place.js";
-import { record, type StepHost } from "./step.js";
+import { record, type StepHost } from "./step-runner.js";
 
 const AGAIN = "runs again";
 

@@ -1,7 +1,7 @@
 /** Run-time checks of the options of a workflow's waits. */
 
 import * as is from "../core/checks.js";
-import { SCHEMA } from "../tasks/options.js";
+import { SCHEMA } from "../tasks/call.js";
 
 const SIGNAL = { timeout: is.duration, input: SCHEMA };
 const CHILD = { inherit: is.boolean, cancelSignal: is.text };

@@ -2,12 +2,12 @@
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped } from "../core/errors.js";
-import { decodedSize, isLarge, largest } from "../core/sizes.js";
+import { decodedSize, isLarge, largest } from "../core/size-limits.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Admission } from "./admission.js";
-import { ANSWERED, REJECTED, replyDisagreement } from "./outcomes.js";
-import { insideStep, runningBlock, runningStep } from "./place.js";
+import { insideStep, runningBlock, runningStep } from "./context.js";
 import type { Replay } from "./replay.js";
+import { ANSWERED, REJECTED, replyDisagreement } from "./replay-errors.js";
 import type { Session } from "./session.js";
 import { never } from "./wait.js";
 

@@ -11,12 +11,12 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { Stopped } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
+import { runningStep } from "./context.js";
 import { isSignal } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
-import { runningStep } from "./place.js";
 import type { Session } from "./session.js";
 import { type Match, Signals } from "./signals.js";
-import { Suspender } from "./suspender.js";
+import { Suspender } from "./suspension.js";
 import { TIMES } from "./times.js";
 
 interface Result {

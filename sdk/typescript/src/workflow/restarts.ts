@@ -2,8 +2,8 @@
 
 import type { Json } from "../core/values.js";
 import { countReceived, type History, isSignal, keyOf } from "./history.js";
-import { cutOffError, describeAbandoned, type Disagreement, owedDisagreement, restartDisagreement, signalDisagreement } from "./outcomes.js";
 import type { Replay } from "./replay.js";
+import { cutOffError, describeAbandoned, type Disagreement, owedDisagreement, restartDisagreement, signalDisagreement } from "./replay-errors.js";
 import type { Session } from "./session.js";
 import { never } from "./wait.js";
 

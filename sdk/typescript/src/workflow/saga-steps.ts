@@ -1,6 +1,6 @@
 /** The running steps of sagas, which a cancellation does not interrupt. */
 
-import type { Owner } from "./needs.js";
+import type { Owner } from "./protocols.js";
 
 /** @internal The steps of one handler that make its attempt defer a cancellation. */
 export class SagaSteps {

@@ -2,19 +2,19 @@
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped, type StopReason } from "../core/errors.js";
-import { permanentIn } from "../core/intentions.js";
 import { COMPENSATIONS } from "../core/feature.js";
+import { permanentIn } from "../core/intentions.js";
 import { CONTENT_TYPE, encode } from "../core/values.js";
-import { Block } from "./block.js";
+import { insideBlock, runningBlock, runningStep } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { isSignal, keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
-import { insideBlock, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
-import { CANCELLED, LOST, type OpenSaga } from "./sagas.js";
-import { type Act, read, record, type StepHost, type StepPolicy } from "./step.js";
+import { Block } from "./saga-block.js";
+import { type Act, read, record, type StepHost, type StepPolicy } from "./step-runner.js";
 import { TIMES } from "./times.js";
+import { CANCELLED, LOST, type OpenSaga } from "./unfinished-sagas.js";
 import { type Durable, never } from "./wait.js";
 
 const LOST_ADVICE = "it has compensated, and cannot be awaited again: to let a saga continue beside the winner, call it in an async function";

@@ -2,17 +2,17 @@
 
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
 import { now } from "../core/pause.js";
-import { decodedSize } from "../core/sizes.js";
+import { decodedSize } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
-import { Consumed, NEARLY_FULL } from "./consumed.js";
 import { History, keyOf, SAGA_WAIT } from "./history.js";
-import { RequestsInHand } from "./in-hand.js";
-import type { Owner } from "./needs.js";
-import { type Disagreement, owedDisagreement } from "./outcomes.js";
+import { Consumed, NEARLY_FULL } from "./history-usage.js";
+import { RequestsInHand } from "./pending-requests.js";
+import type { Owner } from "./protocols.js";
+import { type Disagreement, owedDisagreement } from "./replay-errors.js";
 import { Reruns } from "./reruns.js";
 import { SagaSteps } from "./saga-steps.js";
+import { isNewWarning } from "./task-warnings.js";
 import { never } from "./wait.js";
-import { isNewWarning } from "./warned.js";
 
 const MAX_STARTS = 1000; // waits in one request
 const MAX_START_BYTES = 768 << 10;
@@ -101,7 +101,7 @@ export class Session {
     this.attempt.host.log(`task ${this.attempt.task}: ${text}`);
   }
 
-  /** Makes one of the requests in worker/requests.ts. */
+  /** Makes one of the requests in worker/workflow-requests.ts. */
   async ask(request: Json): Promise<Json> {
     const said: Json = JSON.parse(await this.attempt.request(request));
     if (said.refused) {

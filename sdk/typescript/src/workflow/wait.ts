@@ -1,9 +1,9 @@
 /** The promise of a step or a durable wait, which knows whether the handler still awaits it. */
 
-import type { Block } from "./block.js";
 import { Combined, isResolver } from "./combined.js";
 import { combinator, noteDurableTurn, own, unobserved } from "./promises.js";
 import { expectRejection } from "./rejections.js";
+import type { Block } from "./saga-block.js";
 
 /** A durable wait. It is an ordinary promise that can also be given up. */
 export interface Wait<T> extends Promise<T> {

@@ -7,31 +7,31 @@ import { CannotDecrypt, NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, 
 import { COMPENSATIONS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
-import { decodedSize, SEALED } from "../core/sizes.js";
+import { decodedSize, SEALED } from "../core/size-limits.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { Admission } from "./admission.js";
 import { Branches } from "./branches.js";
 import { Cancellation } from "./cancellation.js";
+import { runningBlock, runningStep } from "./context.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
-import type { Owner } from "./needs.js";
-import { runningBlock, runningStep } from "./place.js";
 import { noteDurableTurn, unobserved } from "./promises.js";
+import type { Owner } from "./protocols.js";
 import { Publisher, VALIDATOR } from "./published.js";
 import { Replay } from "./replay.js";
 import { checkRestart } from "./restarts.js";
 import { type OnFailure, Saga } from "./saga.js";
-import { Sagas } from "./sagas.js";
 import { Session } from "./session.js";
 import type { Decoded } from "./signals.js";
-import { type Act, read, Step, type StepPolicy } from "./step.js";
+import { type Act, read, Step, type StepPolicy } from "./step-runner.js";
+import { isNewWarning } from "./task-warnings.js";
 import { TIMES } from "./times.js";
+import { Sagas } from "./unfinished-sagas.js";
 import { Durable, never } from "./wait.js";
-import { isNewWarning } from "./warned.js";
 
 /** In seconds. Each look at the waits costs a suspension, so quick steps share one. */
 const STALE = 1;

@@ -3,12 +3,11 @@
 import * as is from "../core/checks.js";
 import { asText, asTimeZone } from "../core/coerce.js";
 import { notice } from "../core/log.js";
-import { checkInline } from "../core/sizes.js";
+import { checkInline } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
-import { REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
-import type { Call } from "./call.js";
-import { type Duration, duration } from "./options.js";
+import { REQUEST, type RequestOptions } from "../transport/timeouts.js";
+import { type Call, duration, type Duration } from "./call.js";
 
 /** When a schedule fires. docs/guides/schedules.md has the policies. */
 export interface SchedulePolicies {

@@ -10,7 +10,7 @@ import { now, onAbort } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { keyOf, SAGA_WAIT } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
-import type { Run, SuspendAnswer, SuspendRequest } from "./needs.js";
+import type { Run, SuspendAnswer, SuspendRequest } from "./protocols.js";
 import type { Session } from "./session.js";
 import type { Match, Signals } from "./signals.js";
 import { TIMES } from "./times.js";

@@ -7,21 +7,21 @@ import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell }
 import { intentionIn, permanentIn } from "../core/intentions.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
-import { decodedSize, largest } from "../core/sizes.js";
+import { decodedSize, largest } from "../core/size-limits.js";
 import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import type { Admission } from "./admission.js";
 import type { Cancellation } from "./cancellation.js";
+import { insideStep, runningStep } from "./context.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
 import { markerName } from "./marker-name.js";
-import type { Owner } from "./needs.js";
-import { insideStep, runningStep } from "./place.js";
+import type { Owner } from "./protocols.js";
 import type { Replay } from "./replay.js";
 import { RERUN } from "./reruns.js";
-import type { Sagas } from "./sagas.js";
 import type { Session } from "./session.js";
+import type { Sagas } from "./unfinished-sagas.js";
 import { type Durable, never } from "./wait.js";
 
 

@@ -1,6 +1,6 @@
 /** The size of a history, and its limits. */
 
-import { decodedSize } from "../core/sizes.js";
+import { decodedSize } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 
 export const LIMITS = { steps: 20_000, bytes: 2 << 20 };

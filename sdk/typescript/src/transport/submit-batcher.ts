@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers";
 import { Refused } from "../core/errors.js";
 import { after, now, Trigger } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { type CallOptions, Limit } from "./limit.js";
+import { type CallOptions, Limit } from "./timeouts.js";
 import { isTooOld } from "./version-check.js";
 
 export const MAX_TASKS = 1000; // in one request

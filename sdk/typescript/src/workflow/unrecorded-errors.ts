@@ -4,7 +4,7 @@ import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from 
 import { intentionIn } from "../core/intentions.js";
 import { printed } from "./failure.js";
 import type { Frontier } from "./frontier.js";
-import type { Sagas } from "./sagas.js";
+import type { Sagas } from "./unfinished-sagas.js";
 import type { Durable } from "./wait.js";
 
 /** @internal A call of a step that has failed without a record. */

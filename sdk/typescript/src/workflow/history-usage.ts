@@ -1,6 +1,6 @@
 /** The part of its history that a run of a handler has consumed, which decides when it should restart. */
 
-import { LIMITS, MAX_RESULT_BYTES } from "./size.js";
+import { LIMITS, MAX_RESULT_BYTES } from "./history-limits.js";
 
 export const NEARLY_FULL =
   "the history has passed three quarters of a limit, and a full history takes no more steps or signals: " +

@@ -7,7 +7,7 @@
 
 import { Permanent, Refused, Stopped } from "../core/errors.js";
 import { pause } from "../core/pause.js";
-import { absent, isLarge } from "../core/sizes.js";
+import { absent, isLarge } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import { type Blob, download, stepBlobs, toBlob, unbundle, upload } from "../transport/blobs.js";

@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import type { Block } from "./block.js";
+import type { Block } from "./saga-block.js";
 
 const places = new AsyncLocalStorage<{ step?: string; block?: Block | undefined }>();
 

@@ -4,19 +4,19 @@ import { spawn } from "node:child_process";
 import * as threads from "node:worker_threads";
 
 import { describe } from "../core/describe.js";
+import { EMBEDDED } from "../core/embedded.js";
 import { Stopped } from "../core/errors.js";
 import { after, now, onAbort } from "../core/pause.js";
 import { decode, type Json } from "../core/values.js";
 import type { Attempt, Host } from "../handler/attempt.js";
 import { TIMES } from "../workflow/times.js";
-import { EMBEDDED } from "./embedded.js";
 import { revive } from "./flat-error.js";
 import type { Finished, FromIsolate, ToIsolate } from "./isolated.js";
-import { Tree } from "./tree.js";
+import { Tree } from "./process-tree.js";
 
 const GRACE = 1; // seconds for a handler to obey its signal, and for an idle isolate to exit
 
-const SERVE = `({ source, module }) => new Function("require", source)(require)("worker/isolated.js").serve(port, module, (url) => import(url))`;
+const SERVE = `({ source, module }) => new Function("require", source)(require)("isolation/isolated.js").serve(port, module, (url) => import(url))`;
 
 const BOOT_THREAD = `{
 const { parentPort } = require("node:worker_threads");
@@ -29,7 +29,7 @@ const ORPHAN = `
 const { parent, source } = require("node:worker_threads").workerData;
 setInterval(() => {
   if (process.ppid !== parent) {
-    const { Tree } = new Function("require", source)(require)("worker/tree.js");
+    const { Tree } = new Function("require", source)(require)("isolation/process-tree.js");
     new Tree(process.pid).kill();
   }
 }, 500);`;

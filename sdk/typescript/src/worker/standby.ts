@@ -6,17 +6,17 @@
 
 import * as threads from "node:worker_threads";
 
+import { EMBEDDED } from "../core/embedded.js";
 import { SUPERVISION } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { EMBEDDED } from "./embedded.js";
 import type { Identity } from "./identity.js";
-import type { Order, Session } from "./keeper-thread.js";
-import { Vitals } from "./vitals.js";
+import { Vitals } from "./shared-state.js";
+import type { Order, Session } from "./standby-thread.js";
 
 const BOOT = `
 const { parentPort, workerData } = require("node:worker_threads");
-new Function("require", workerData.source)(require)("worker/keeper-thread.js").keep(parentPort, workerData.clock);`;
+new Function("require", workerData.source)(require)("worker/standby-thread.js").keep(parentPort, workerData.clock);`;
 
 /** The thread, and how many keepers use it. */
 let running: { thread: threads.Worker; users: number } | undefined;

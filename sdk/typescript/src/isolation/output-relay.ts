@@ -1,7 +1,7 @@
 /** Passing the output of an isolated handler to its worker. */
 
-import { OutputBuffer, WINDOW } from "../handler/buffer.js";
-import { base64, OVERHEAD } from "../handler/pieces.js";
+import { OutputBuffer, WINDOW } from "../handler/output-buffer.js";
+import { base64, OVERHEAD } from "../handler/output-queue.js";
 
 /** Output on its way to the worker. */
 export interface Relayed {

@@ -2,7 +2,7 @@
 
 import { Permanent } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
-import type { Block } from "./block.js";
+import type { Block } from "./saga-block.js";
 import type { Session } from "./session.js";
 
 const NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation";

@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers";
 import { NoMaster, NotYet, Refused } from "../core/errors.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import type { CallOptions } from "./limit.js";
+import type { CallOptions } from "./timeouts.js";
 import type { WebSocket } from "./websocket.js";
 
 const FINISHED = new Set(["SUCCEEDED", "DEAD", "CANCELLED"]);

@@ -1,7 +1,7 @@
 /** The requests that a run of a handler has received, and has not replied to yet. */
 
 import type { Json } from "../core/values.js";
-import { REJECTED } from "./outcomes.js";
+import { REJECTED } from "./replay-errors.js";
 import type { Durable } from "./wait.js";
 
 /** What the handler does for one request. */

@@ -5,7 +5,7 @@ import { InvalidInput, NoMaster, Refused, TaskraftError } from "../core/errors.j
 import { DECLARATIONS } from "../core/feature.js";
 import { onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import type { RequestOptions } from "../transport/limit.js";
+import type { RequestOptions } from "../transport/timeouts.js";
 import { ANY_APP, type Declaration, declarations, featureLevel, storableApp, store } from "./periodic.js";
 
 const REDECLARE = 30; // seconds between tries while the masters keep another definition

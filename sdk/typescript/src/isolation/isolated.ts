@@ -9,9 +9,9 @@ import { shared } from "../core/shared.js";
 import { encodeResult, type Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import { type AnyTask, execute, inputOf } from "../handler/execute.js";
-import type { LateRequest } from "../workflow/needs.js";
+import type { LateRequest } from "../workflow/protocols.js";
 import { flatten, type FlatError } from "./flat-error.js";
-import { Relay, type Relayed } from "./relay.js";
+import { Relay, type Relayed } from "./output-relay.js";
 
 /** A message from the worker. */
 export type ToIsolate =

@@ -1,13 +1,13 @@
-/** The thread of keeper.ts. */
+/** The thread of standby.ts. */
 
 import type { MessagePort } from "node:worker_threads";
 
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Masters } from "../transport/masters.js";
-import type { Roster } from "../transport/roster.js";
+import type { Roster } from "../transport/members.js";
 import type { Settings } from "../transport/settings.js";
-import { Vitals } from "./vitals.js";
+import { Vitals } from "./shared-state.js";
 
 const OVERDUE = 0.4; // of the TTL; the worker's own heartbeat is due after a third
 const BLOCKED = 2; // seconds without a tick of the worker's clock

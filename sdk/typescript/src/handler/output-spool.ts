@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 import { uniqueHex } from "../transport/numbers.js";
-import type { Piece } from "./pieces.js";
+import type { Piece } from "./output-queue.js";
 
 const HEADER = 11; // bytes: 6 for the offset, 4 for the length and 1 for the stream
 

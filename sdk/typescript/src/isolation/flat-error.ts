@@ -6,7 +6,7 @@ import { parseSeconds } from "../core/durations.js";
 import { CannotRun, Parked, Permanent, RetryAfter, Snooze, type SnoozeOptions, Stopped, type StopReason, Unwell } from "../core/errors.js";
 import { INTENTION, intentionIn } from "../core/intentions.js";
 import { HOLD } from "../core/retry-delay.js";
-import { Disagreement } from "../workflow/outcomes.js";
+import { Disagreement } from "../workflow/replay-errors.js";
 
 /** What is left of an error in JSON. */
 export interface FlatError {

@@ -1,7 +1,7 @@
 /** The output of one attempt, between its handler and the masters. */
 
-import { CHUNK, OVERHEAD, type Piece, Pieces } from "./pieces.js";
-import { Spool } from "./spool.js";
+import { CHUNK, OVERHEAD, type Piece, Pieces } from "./output-queue.js";
+import { Spool } from "./output-spool.js";
 
 export const WINDOW = 1 << 20; // bytes of one attempt that may wait to be sent
 

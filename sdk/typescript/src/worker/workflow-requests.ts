@@ -8,8 +8,8 @@ import { OLDEST_LEVEL } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { fill } from "../transport/blobs.js";
-import type { CallOptions, RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import type { CallOptions, RequestOptions } from "../transport/timeouts.js";
 import { isTooOld, STATUS_PATH, tooOld } from "../transport/version-check.js";
 import { GONE, type Identity } from "./identity.js";
 
