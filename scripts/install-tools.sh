@@ -3,7 +3,7 @@
 #
 #   gotestsum   the runner of Go tests
 #   generate    protoc, the Go tools pinned in tools/go.mod, and a virtual environment with tzdata
-#   docs        a virtual environment with tools/docs/requirements.txt (MkDocs)
+#   docs        a virtual environment with tools/docs/requirements.txt (MkDocs), and TypeDoc
 #   lint        generate and docs, plus ruff, mypy, griffe, oxlint, buf, tsc and shellcheck
 #   unit        a C compiler for the race detector, promtool, and the languages of the webhook examples
 #   e2e         Chromium, axe-core, tmux, strace, ip, and the programs that the manual's examples call;
@@ -132,6 +132,7 @@ npm_packages() {
 	workflows) echo @restatedev/restate-server@1.8.1 @restatedev/restate-sdk{,-clients}@1.18.4 @dbos-inc/dbos-sdk@5.3.0 ;;
 	pg) echo pg@8.23.1 ;;
 	faktory) echo faktory-worker@4.7.1 ;;
+	typedoc) echo typedoc@0.28.20 typescript@6.0.3 ;; # TypeDoc needs the API of TypeScript 6
 	linters) echo oxlint@1.101.0 @bufbuild/buf@1.76.0 ;;
 	recipes) # what the TypeScript SDK's recipes are tested with. OpenTelemetry's SDK rejects its API 1.10.
 		echo express@5.3.0 next@16.5.3 react@19.3.1 react-dom@19.3.1 @nestjs/{core,common,platform-express}@12.9.0 \
@@ -258,7 +259,11 @@ plan() {
 		venv frameworks
 		postgresql
 		;;
-	docs | openapi) venv "$1" ;;
+	docs)
+		venv docs
+		npm_set typedoc sdk-typescript
+		;;
+	openapi) venv openapi ;;
 	typescript)
 		npm_set sdk-typescript
 		program ps procps

@@ -61,18 +61,24 @@ func (w *pythonRecordWriter) emitClass(m *protogen.Message) string {
 	}
 	w.seen[m.Desc.FullName()] = true
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n\nclass %s(Record):\n    \"\"\"The API's message %s.\"\"\"\n\n", name, m.Desc.Name())
+	fmt.Fprintf(&b, "\n\nclass %s(Record):\n%s\n", name, docstring(renameSubject(m, name)))
 	for _, f := range m.Fields {
 		annotation, field := w.fieldDecl(f)
 		fmt.Fprintf(&b, "    %s: Field[%s] = %s\n", f.Desc.Name(), annotation, field)
-		// The fields of TaskSpec are documented in Options.
-		if doc := wrap(string(f.Comments.Leading+f.Comments.Trailing), 90); len(doc) > 0 && m.Desc.Name() != "TaskSpec" {
-			text := strings.NewReplacer(`\`, `\\`, `"`, "`").Replace(strings.Join(doc, "\n    "))
-			fmt.Fprintf(&b, "    \"\"\"%s\"\"\"\n", text)
-		}
+		b.WriteString(docstring(f.Comments))
 	}
 	w.classes.WriteString(b.String())
 	return name
+}
+
+// docstring returns the comments as the docstring of a class or an attribute, or "" if there are none.
+func docstring(c protogen.CommentSet) string {
+	lines := wrap(string(c.Leading+c.Trailing), 90)
+	if len(lines) == 0 {
+		return ""
+	}
+	text := strings.NewReplacer(`\`, `\\`, `"`, "`").Replace(strings.Join(lines, "\n    "))
+	return `    """` + text + `"""` + "\n"
 }
 
 // fieldDecl returns the type of a field and the expression for its descriptor.

@@ -5,7 +5,7 @@ docs_dir: ../../docs
 site_dir: ../../.data/site
 use_directory_urls: false
 strict: true
-hooks: [hooks.py]
+hooks: [hooks.py, typescript_api.py]
 watch: [../../README.md, ../../ARCHITECTURE.md, ../../CONTRIBUTING.md, ../../CHANGELOG.md]
 
 # The site loads nothing from other hosts: no web fonts, and no repo_url, whose widget calls GitHub.
@@ -35,6 +35,21 @@ plugins:
       separator: '[\s\-,:=/()\[\]"]+|\.(?!\d)'
       fields:
         title: {boost: 2}
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [../../sdk/python]
+          options:
+            allow_inspection: false
+            extensions: [../lint/blocking_twins.py]
+            filters: ["!^_"]
+            inherited_members: true
+            merge_init_into_class: true
+            separate_signature: true
+            show_bases: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
 
 markdown_extensions:
   - pymdownx.highlight

@@ -4,19 +4,19 @@ The public API is what taskraft exports, and the modules in PUBLIC_MODULES. The 
 inside taskraft.testing, are implementation details, so an exported name may move between them.
 """
 
-import re
 import sys
 from typing import cast
 
 import griffe
+from blocking_twins import BlockingTwins
 
 PUBLIC_MODULES = ("sealed", "testing", "pytest_plugin")
-TWIN = re.compile(r"(?:awaitable|blocking|blocking_iterator)\((\w+)\)")
 
 
 def load(directory: str) -> griffe.Module:
     """Reads the package without importing it."""
-    package = griffe.load("taskraft", search_paths=[directory], allow_inspection=False, try_relative_path=False)
+    extensions = griffe.load_extensions(BlockingTwins())
+    package = griffe.load("taskraft", search_paths=[directory], extensions=extensions, allow_inspection=False, try_relative_path=False)
     assert isinstance(package, griffe.Module)
     for name, member in list(package.members.items()):
         member.public = name in PUBLIC_MODULES
@@ -34,16 +34,12 @@ def load(directory: str) -> griffe.Module:
 
 
 def normalize(parent: griffe.Module | griffe.Class) -> None:
-    """Replaces `a_sync = blocking(a)` and its like by a method with the parameters of a, and adds the implicit base of `class A[T]`."""
+    """Adds the implicit base of `class A[T]`."""
     if isinstance(parent, griffe.Class) and parent.type_parameters:
         parent.bases.append("typing.Generic")
-    for name, member in list(parent.members.items()):
+    for member in parent.members.values():
         if isinstance(member, (griffe.Module, griffe.Class)):
             normalize(member)
-        elif isinstance(member, griffe.Attribute) and (twin := TWIN.fullmatch(str(member.value))):
-            method = parent.members[twin[1]]
-            assert isinstance(method, griffe.Function)
-            parent.set_member(name, griffe.Function(name, parameters=method.parameters, returns=method.returns))
 
 
 def is_breaking(breakage: griffe.Breakage) -> bool:

@@ -57,7 +57,7 @@ TaskRelation = Literal[
 
 
 class Backoff(Record):
-    """The API's message Backoff."""
+    """Backoff configures the exponential backoff between attempts."""
 
     base: Field[timedelta | None] = optional(read_duration)
     """The delay after the first failure."""
@@ -66,7 +66,7 @@ class Backoff(Record):
 
 
 class BroadcastSpec(Record):
-    """The API's message BroadcastSpec."""
+    """BroadcastSpec makes a task run once on every matching worker."""
 
     selector: Field[dict[str, str]] = mapping(str)
     """Labels that a worker must have; empty selects every worker."""
@@ -79,47 +79,144 @@ class BroadcastSpec(Record):
 
 
 class TaskSpec(Record):
-    """The API's message TaskSpec."""
+    """TaskSpec is a task with its options, as a producer submits it."""
 
     queue: Field[str] = Field(str, "")
+    """The queue's name: 1 to 64 of the characters `a-z 0-9 _ . -`. A queue is FIFO within a
+    priority. Default: `default`."""
     kind: Field[str] = Field(str, "")
+    """Selects the worker's handler. At most 128 bytes. The kind `command` runs a command.
+    Default: empty. See docs/guides/submitting.md."""
     payload: Field[bytes] = Field(b64decode, "")
+    """The handler's input, as opaque bytes. Above 64 KiB (`master --max-payload`) and up to 16
+    MiB, the SDKs and the CLI send it as a blob. Default: empty."""
     content_type: Field[str] = Field(str, "")
+    """The media type of the payload, such as `application/json`. At most 128 bytes. Default:
+    empty."""
     priority: Field[int | None] = optional(int)
+    """From -100 to 100. Tasks with a higher priority start first. Default: the queue's setting,
+    or 0. See docs/guides/priorities.md."""
     delay: Field[timedelta | None] = optional(read_duration)
+    """The task does not start until this long after it was submitted. At most 100 years. A
+    negative delay means now. Cannot be combined with `run_at`. Default: none. See
+    docs/guides/schedules.md."""
     run_at: Field[datetime | None] = optional(read_time)
+    """The task does not start before this time. At most 100 years ahead. A time in the past
+    means now. Cannot be combined with `delay`. Default: now. See docs/guides/schedules.md."""
     timeout: Field[timedelta | None] = optional(read_duration)
+    """The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 1
+    hour (5 minutes for a broadcast). See docs/guides/retries.md."""
     max_attempts: Field[int | None] = optional(int)
+    """How many attempts may fail or time out before the task is DEAD, from 1 to 100. An attempt
+    that is lost with its worker does not count. In a workflow, the count starts again after
+    each step. Default: the queue's setting when each attempt starts, or 3. See
+    docs/guides/retries.md."""
     backoff: Field[Backoff | None] = optional(Backoff)
+    """Exponential backoff between attempts: the first delay and the longest delay. The delay
+    doubles after each failure, with up to 20 % jitter. Both are from 1 ms to 30 days.
+    Default: the queue's setting when each attempt starts, or 1 second and 10 minutes. See
+    docs/guides/retries.md."""
     expires_in: Field[timedelta | None] = optional(read_duration)
+    """The task is CANCELLED with the reason `expired` if it has not started this long after it
+    was submitted. That includes its delay, so it must be longer. From 1 ms to 100 years.
+    Default: never."""
     request_id: Field[str] = Field(str, "")
+    """An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id
+    with the same content returns the existing task. At most 128 bytes. Default: none. See
+    docs/guides/idempotency.md."""
     retain: Field[timedelta | None] = optional(read_duration)
+    """How long the task record is kept after the task has finished, from 1 second to a year. The
+    queue also limits the number and size of records. A dead letter stays for at least its
+    queue's period for dead letters. Default: the queue's setting, or 24 hours (14 days in the
+    dead-letter queue)."""
     require: Field[dict[str, str]] = mapping(str)
+    """Routing: up to 16 labels that a worker must have to run the task. Default: none. See
+    docs/guides/routing.md."""
     concurrency_key: Field[str] = Field(str, "")
+    """Groups tasks, for example by tenant, for the queue's per-key concurrency limit
+    (`max_running_per_key`), for fair scheduling and for ordered queues. At most 128 bytes. A
+    key such as `limit=8:import` carries its own concurrency limit. Default: none. See
+    docs/guides/rate-limits.md."""
     unique_key: Field[str] = Field(str, "")
+    """Deduplication: at most one unfinished task of a queue and kind holds this key. Submitting
+    another returns the id of the existing task, and a batch that contains one is rejected. At
+    most 128 bytes. Default: none. See docs/guides/idempotency.md."""
     unique_until: Field[UniqueUntil] = Field(unchanged, "UNIQUE_UNTIL_UNSPECIFIED")
+    """When `unique_key` is released: `terminal` when the task has finished, `start` as soon as
+    its first attempt starts, or `resolved` when it has succeeded, is cancelled or is deleted,
+    so that a DEAD task keeps the key. Requires `unique_key`. Default: `terminal`. See
+    docs/guides/idempotency.md."""
     labels: Field[dict[str, str]] = mapping(str)
+    """Up to 16 labels to search by. A key has at most 64 bytes and a value at most 256. Default:
+    none. See docs/guides/search.md."""
     after: Field[list[int]] = repeated(int)
+    """Dependencies, by task id. The task stays SCHEDULED until all of them have succeeded. At
+    most 10,000, together with `after_items`. Default: none. See docs/guides/batches.md."""
     after_items: Field[list[int]] = repeated(int)
+    """Dependencies, by their position in the same call or batch, counted from 0. Default: none.
+    See docs/guides/batches.md."""
     after_policy: Field[AfterPolicy] = Field(unchanged, "AFTER_POLICY_UNSPECIFIED")
+    """What happens if a dependency is DEAD or CANCELLED: `cancel` cancels this task with the
+    reason `parent`, and `run` runs it anyway. Default: `cancel`. See docs/guides/batches.md."""
     on_success: Field[list[TaskSpec]] = repeated(lambda value: TaskSpec(value))
+    """Callbacks: tasks that are submitted atomically when this task succeeds. At most 100 tasks
+    and 128 KiB. A callback cannot have a `request_id`, a `unique_key`, dependencies or
+    callbacks. Default: none. See docs/guides/batches.md."""
     on_dead: Field[list[TaskSpec]] = repeated(lambda value: TaskSpec(value))
+    """Callbacks that are submitted when this task becomes DEAD, with the limits of `on_success`.
+    A task submits callbacks only once, even if you retry it later. Default: none. See
+    docs/guides/batches.md."""
     broadcast: Field[BroadcastSpec | None] = optional(BroadcastSpec)
+    """Runs the task once on every worker that matches a selector, instead of on one worker.
+    Default: none. See docs/guides/broadcast.md."""
     cmd: Field[str] = Field(str, "")
+    """A command line such as `touch `my file``, instead of `kind` and `payload`. It is split
+    into words by shell quoting rules, but no shell runs. The task is stored as kind `command`
+    with those words. Default: none. See docs/guides/commands.md."""
     traceparent: Field[str] = Field(str, "")
+    """The W3C Trace Context `traceparent` of the trace that the task belongs to. An invalid
+    value is ignored. It is not part of the content that `request_id` compares. Default: the
+    trace of the submit call. See docs/operate/tracing.md."""
     tracestate: Field[str] = Field(str, "")
+    """The W3C Trace Context `tracestate` that goes with `traceparent`. Default: none."""
     on_existing: Field[OnExisting] = Field(unchanged, "ON_EXISTING_UNSPECIFIED")
+    """What a submit does if an unfinished task has the same `unique_key`. `keep` returns that
+    task. `replace` debounces: a task that has never started gets this payload, options and
+    start time, and a task that has started is succeeded by a new one. Default: `keep`. See
+    docs/guides/idempotency.md."""
     at_latest: Field[timedelta | None] = optional(read_duration)
+    """Limits a debounce: however often the task is replaced, it may start this long after it was
+    first submitted. From 1 ms to 100 years, and at least `delay`. Requires `on_existing` to
+    be `replace`. Default: no limit. See docs/guides/idempotency.md."""
     needs: Field[dict[str, int]] = mapping(int)
+    """Resource requests: up to 8 named amounts, such as GPUs or bytes of memory, that the task
+    occupies while it runs. It starts on a worker that has this much free. Default: none. See
+    docs/guides/routing.md."""
     deadline: Field[timedelta | None] = optional(read_duration)
+    """The time limit of the whole task, with all its attempts and waits, counted from the submit
+    or a manual retry. When it passes, the task is DEAD with the reason `deadline`. From 1 ms
+    to 100 years. Default: none. See docs/guides/retries.md."""
     complete_output: Field[bool] = Field(bool, False)
+    """Keeps all of the task's output, up to 1 GiB for each attempt. The worker slows the task
+    down instead of dropping bytes, and reports the result only when a majority of the masters
+    has the output. It is not part of the content that `request_id` compares. Default: false.
+    See docs/guides/output.md."""
     payload_blob: Field[str] = Field(str, "")
+    """The reference of an uploaded blob, instead of `payload`. Not allowed in a schedule,
+    broadcast or callback. Default: none. See docs/guides/large-values.md."""
     attachments: Field[list[str]] = repeated(str)
+    """The references of up to 256 more blobs that the task keeps, such as the files of a
+    command. Not allowed in a schedule, broadcast or callback. Default: none. See
+    docs/guides/large-values.md."""
     submitted_by: Field[int] = Field(int, 0)
+    """The id of the task whose handler makes this submit. If that task holds `unique_key`, the
+    new task is its successor: it takes the key, and starts when that task has finished. The
+    SDKs and the CLI set it by themselves. It is not part of the content that `request_id`
+    compares. Default: none. See docs/guides/idempotency.md."""
 
 
 class AttemptRecord(Record):
-    """The API's message Attempt."""
+    """AttemptRecord is a task's current execution."""
 
     number: Field[int] = Field(int, 0)
     fence: Field[int] = Field(int, 0)
@@ -132,7 +229,7 @@ class AttemptRecord(Record):
 
 
 class Progress(Record):
-    """The API's message Progress."""
+    """Progress is an attempt's progress, as reported by its handler."""
 
     task: Field[int] = Field(int, 0)
     fence: Field[int] = Field(int, 0)
@@ -148,7 +245,7 @@ class Progress(Record):
 
 
 class EndedAttempt(Record):
-    """The API's message EndedAttempt."""
+    """EndedAttempt is a past attempt, with its worker and the reason it finished."""
 
     fence: Field[int] = Field(int, 0)
     worker_id: Field[str] = Field(str, "")
@@ -169,7 +266,8 @@ class EndedAttempt(Record):
 
 
 class Superseded(Record):
-    """The API's message Superseded."""
+    """Superseded is a result that arrived too late to count. It is kept, truncated if it is
+    large."""
 
     fence: Field[int] = Field(int, 0)
     worker_id: Field[str] = Field(str, "")
@@ -180,7 +278,7 @@ class Superseded(Record):
 
 
 class BroadcastState(Record):
-    """The API's message BroadcastState."""
+    """BroadcastState counts a broadcast's targets."""
 
     targets: Field[int] = Field(int, 0)
     acked: Field[int] = Field(int, 0)
@@ -192,7 +290,7 @@ class BroadcastState(Record):
 
 
 class TargetOf(Record):
-    """The API's message TargetOf."""
+    """TargetOf identifies the broadcast and the worker that a target task belongs to."""
 
     broadcast: Field[int] = Field(int, 0)
     """The task id of the broadcast."""
@@ -201,7 +299,8 @@ class TargetOf(Record):
 
 
 class StepRecord(Record):
-    """The API's message Step."""
+    """StepRecord is a completed workflow step. Later attempts reuse its result instead of
+    repeating it."""
 
     kind: Field[StepKind] = Field(unchanged, "STEP_KIND_UNSPECIFIED")
     name: Field[str] = Field(str, "")
@@ -251,7 +350,7 @@ class StepRecord(Record):
 
 
 class StepWait(Record):
-    """The API's message StepWait."""
+    """StepWait is a step that a task is waiting for."""
 
     kind: Field[StepKind] = Field(unchanged, "STEP_KIND_UNSPECIFIED")
     name: Field[str] = Field(str, "")
@@ -266,14 +365,14 @@ class StepWait(Record):
 
 
 class RunningStep(Record):
-    """The API's message RunningStep."""
+    """RunningStep is a step whose function has been called and has not returned."""
 
     name: Field[str] = Field(str, "")
     start_time: Field[datetime | None] = optional(read_time)
 
 
 class TaskRecord(Record):
-    """The API's message Task."""
+    """TaskRecord is the record of a task."""
 
     id: Field[int] = Field(int, 0)
     generation: Field[int] = Field(int, 0)
@@ -385,7 +484,8 @@ class TaskRecord(Record):
 
 
 class SweepRecord(Record):
-    """The API's message Sweep."""
+    """SweepRecord is a bulk cancellation, update or retry. Its counters satisfy matched =
+    cancelled + changed + ended + left."""
 
     id: Field[int] = Field(int, 0)
     reason: Field[str] = Field(str, "")
@@ -408,7 +508,9 @@ class SweepRecord(Record):
 
 
 class BatchRecord(Record):
-    """The API's message Batch."""
+    """BatchRecord is a batch's progress. The record is kept for 24 h after the batch finishes,
+    or for its keep_results if that is longer. It is also kept while one of its tasks can be
+    retried."""
 
     id: Field[int] = Field(int, 0)
     name: Field[str] = Field(str, "")
@@ -433,7 +535,9 @@ class BatchRecord(Record):
 
 
 class DeadGroup(Record):
-    """The API's message DeadGroup."""
+    """DeadGroup is the set of tasks of one queue and kind whose errors have the same cause: the
+    same type and the same stack frame of the application or, without a stack, the same
+    message apart from ids, paths and quoted text."""
 
     id: Field[str] = Field(str, "")
     """16 hexadecimal digits, the same on every master."""
@@ -452,7 +556,8 @@ class DeadGroup(Record):
 
 
 class RateLimit(Record):
-    """The API's message RateLimit."""
+    """RateLimit is a token bucket. On average, tokens attempts start per period, and at most
+    burst attempts start together."""
 
     tokens: Field[int] = Field(int, 0)
     """1 to 1,000,000."""
@@ -463,7 +568,7 @@ class RateLimit(Record):
 
 
 class QueueSettings(Record):
-    """The API's message QueueSettings."""
+    """QueueSettings are a queue's options. An unset option uses the cluster's default."""
 
     priority: Field[int | None] = optional(int)
     """Default priority of the queue's tasks."""
@@ -548,7 +653,7 @@ class QueueSettings(Record):
 
 
 class Unserved(Record):
-    """The API's message Unserved."""
+    """Unserved is a group of READY tasks that no worker on their queue can run."""
 
     kind: Field[str] = Field(str, "")
     program: Field[str] = Field(str, "")
@@ -561,7 +666,7 @@ class Unserved(Record):
 
 
 class BlockedKey(Record):
-    """The API's message BlockedKey."""
+    """BlockedKey is a concurrency key of an ordered queue whose first task has failed."""
 
     key: Field[str] = Field(str, "")
     task: Field[int] = Field(int, 0)
@@ -577,7 +682,7 @@ class BlockedKey(Record):
 
 
 class BlobHolding(Record):
-    """The API's message BlobHolding."""
+    """BlobHolding is the large values of a queue's tasks in one state."""
 
     state: Field[TaskState] = Field(unchanged, "TASK_STATE_UNSPECIFIED")
     size: Field[int] = Field(int, 0)
@@ -585,7 +690,7 @@ class BlobHolding(Record):
 
 
 class ScheduledCounts(Record):
-    """The API's message ScheduledCounts."""
+    """ScheduledCounts has the number of SCHEDULED tasks for each value of Task.scheduled_for."""
 
     delay: Field[int] = Field(int, 0)
     """Their start time has not come."""
@@ -601,7 +706,7 @@ class ScheduledCounts(Record):
 
 
 class QueueRecord(Record):
-    """The API's message Queue."""
+    """QueueRecord is a queue with its settings and the number of its tasks in each state."""
 
     name: Field[str] = Field(str, "")
     paused: Field[bool] = Field(bool, False)
@@ -683,7 +788,7 @@ class QueueRecord(Record):
 
 
 class ScheduleSpec(Record):
-    """The API's message ScheduleSpec."""
+    """ScheduleSpec defines a schedule."""
 
     cron: Field[str] = Field(str, "")
     """A five-field cron expression, or @hourly, @daily, @weekly, @monthly, @yearly or @every
@@ -708,7 +813,7 @@ class ScheduleSpec(Record):
 
 
 class ScheduleRun(Record):
-    """The API's message ScheduleRun."""
+    """ScheduleRun is a task of a schedule, or consecutive fire times that created no task."""
 
     fire_time: Field[datetime | None] = optional(read_time)
     """Unset for a manual run without a time. For skipped fire times, the first one."""
@@ -727,7 +832,6 @@ class ScheduleRun(Record):
 
 
 class ScheduleRecord(Record):
-    """The API's message Schedule."""
 
     name: Field[str] = Field(str, "")
     spec: Field[ScheduleSpec] = Field(ScheduleSpec, {})
@@ -776,7 +880,7 @@ class ScheduleRecord(Record):
 
 
 class Event(Record):
-    """The API's message Event."""
+    """Event is one change. Fields that do not apply to it are empty."""
 
     cursor: Field[str] = Field(str, "")
     """The cursor just after this event."""
@@ -836,7 +940,7 @@ class Event(Record):
 
 
 class QueueWeight(Record):
-    """The API's message QueueWeight."""
+    """QueueWeight is a queue that a worker serves, with its weight."""
 
     queue: Field[str] = Field(str, "")
     weight: Field[int] = Field(int, 0)
@@ -844,7 +948,7 @@ class QueueWeight(Record):
 
 
 class HeldTask(Record):
-    """The API's message HeldTask."""
+    """HeldTask is an attempt that a worker is running or stopping."""
 
     task: Field[int] = Field(int, 0)
     fence: Field[int] = Field(int, 0)
@@ -857,7 +961,8 @@ class HeldTask(Record):
 
 
 class StuckHandler(Record):
-    """The API's message StuckHandler."""
+    """StuckHandler is a handler that keeps running, and occupying its slot, after a timeout or a
+    cancellation."""
 
     fence: Field[int] = Field(int, 0)
     task: Field[int] = Field(int, 0)
@@ -869,7 +974,7 @@ class StuckHandler(Record):
 
 
 class WorkerRecord(Record):
-    """The API's message Worker."""
+    """WorkerRecord is a worker id and its session, if it has one."""
 
     worker_id: Field[str] = Field(str, "")
     boot_id: Field[str] = Field(str, "")
@@ -931,7 +1036,7 @@ class WorkerRecord(Record):
 
 
 class LeaderInfo(Record):
-    """The API's message LeaderInfo."""
+    """LeaderInfo is the leader's name and addresses."""
 
     name: Field[str] = Field(str, "")
     """Empty if unknown."""
@@ -944,7 +1049,8 @@ class LeaderInfo(Record):
 
 
 class Position(Record):
-    """The API's message Position."""
+    """Position is the point in the replicated log that a response reflects. A client uses it to
+    make sure that it never goes back in (term, index) within one cluster."""
 
     cluster_id: Field[str] = Field(str, "")
     term: Field[int] = Field(int, 0)
@@ -954,7 +1060,8 @@ class Position(Record):
 
 
 class PlainCaller(Record):
-    """The API's message PlainCaller."""
+    """PlainCaller is a peer that used plaintext in the last day with a master that has a cluster
+    key."""
 
     host: Field[str] = Field(str, "")
     port: Field[str] = Field(str, "")
@@ -965,7 +1072,8 @@ class PlainCaller(Record):
 
 
 class HandshakeFailure(Record):
-    """The API's message HandshakeFailure."""
+    """HandshakeFailure is a cause for which connections to a master have failed in the last 10
+    minutes. The master's log has the peer's address."""
 
     port: Field[str] = Field(str, "")
     """The master's port: grpc, http or fwp."""
@@ -978,7 +1086,7 @@ class HandshakeFailure(Record):
 
 
 class ArchiveStatus(Record):
-    """The API's message ArchiveStatus."""
+    """ArchiveStatus describes one master's copy of the archive of finished tasks."""
 
     retain: Field[timedelta | None] = optional(read_duration)
     """How long after it finishes a task is kept. Unset if the archive is off."""
@@ -1007,7 +1115,8 @@ class ArchiveStatus(Record):
 
 
 class HistoryCopy(Record):
-    """The API's message HistoryCopy."""
+    """HistoryCopy is what a master is known to lack of the archive, the stored output and the
+    event log."""
 
     archived_tasks: Field[int] = Field(int, 0)
     output_bytes: Field[int] = Field(int, 0)
@@ -1020,7 +1129,8 @@ class HistoryCopy(Record):
 
 
 class BlobStatus(Record):
-    """The API's message BlobStatus."""
+    """BlobStatus says which values have to be blobs, and how much room blobs have. All sizes are
+    in bytes."""
 
     max_payload: Field[int] = Field(int, 0)
     """A larger payload has to be a blob."""
@@ -1036,7 +1146,6 @@ class BlobStatus(Record):
 
 
 class MasterStatus(Record):
-    """The API's message GetStatusResponse."""
 
     cluster_id: Field[str] = Field(str, "")
     name: Field[str] = Field(str, "")
@@ -1104,7 +1213,7 @@ class MasterStatus(Record):
 
 
 class Member(Record):
-    """The API's message Member."""
+    """Member is a master in the cluster."""
 
     name: Field[str] = Field(str, "")
     server_id: Field[str] = Field(str, "")
@@ -1125,7 +1234,6 @@ class Member(Record):
 
 
 class StateDigest(Record):
-    """The API's message GetStateDigestResponse."""
 
     index: Field[int] = Field(int, 0)
     sha256: Field[str] = Field(str, "")
@@ -1133,7 +1241,6 @@ class StateDigest(Record):
 
 
 class StateHash(Record):
-    """The API's message GetStateHashResponse."""
 
     index: Field[int] = Field(int, 0)
     hash: Field[str] = Field(str, "")
@@ -1142,7 +1249,8 @@ class StateHash(Record):
 
 
 class InputRecord(Record):
-    """The API's message Input."""
+    """InputRecord is a task that came before another one. Retention keeps it until that one has
+    succeeded or is removed itself."""
 
     id: Field[int] = Field(int, 0)
     unavailable: Field[str] = Field(str, "")
@@ -1166,7 +1274,8 @@ class InputRecord(Record):
 
 
 class Percentiles(Record):
-    """The API's message Percentiles."""
+    """Percentiles summarizes durations. The percentiles are approximate: they can be off by up
+    to a factor of two."""
 
     p50: Field[timedelta | None] = optional(read_duration)
     p95: Field[timedelta | None] = optional(read_duration)
@@ -1176,7 +1285,7 @@ class Percentiles(Record):
 
 
 class KindStats(Record):
-    """The API's message KindStats."""
+    """KindStats describes the attempts of one kind of task in one queue."""
 
     queue: Field[str] = Field(str, "")
     """Empty only if other is set, and the row adds up several queues."""
@@ -1215,7 +1324,7 @@ class KindStats(Record):
 
 
 class KindReport(Record):
-    """The API's message ListKindsResponse."""
+    """KindReport has the statistics of the kinds that were active in a window."""
 
     kinds: Field[list[KindStats]] = repeated(KindStats)
     """Sorted by run_time, the largest first."""
@@ -1232,7 +1341,8 @@ class KindReport(Record):
 
 
 class AffectedTasks(Record):
-    """The API's message AffectedTasks."""
+    """AffectedTasks counts the tasks of one queue and state that an action reaches in the same
+    way."""
 
     queue: Field[str] = Field(str, "")
     """Empty, like state, for tasks that the caller may not see."""
@@ -1243,7 +1353,6 @@ class AffectedTasks(Record):
 
 
 class SkippedTasks(Record):
-    """The API's message SkippedTasks."""
 
     reason: Field[str] = Field(str, "")
     """Text for people, such as `its queue is full`."""
@@ -1253,7 +1362,6 @@ class SkippedTasks(Record):
 
 
 class Preview(Record):
-    """The API's message PreviewTasksResponse."""
 
     count: Field[int] = Field(int, 0)
     """The selected tasks that the action would change."""

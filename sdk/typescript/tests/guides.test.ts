@@ -1,8 +1,8 @@
-/** The TypeScript of the guides and the JavaScript of the quick start run as they are written. */
+/** The TypeScript of the guides and the hover texts, and the JavaScript of the quick start run as they are written. */
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { globSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -27,6 +27,17 @@ function project(name: string, files: Record<string, string>): string {
   for (const [file, text] of Object.entries(files)) {
     writeFileSync(join(directory, file), text);
   }
+  return directory;
+}
+
+/** Compiles modules into the folder out of a new project, and returns the project's directory. */
+async function compile(name: string, modules: Record<string, string>): Promise<string> {
+  const options = { rootDir: ".", outDir: "out", declaration: false, noUnusedLocals: false, noUnusedParameters: false };
+  const tsconfig = JSON.stringify({ extends: "../../tsconfig.json", compilerOptions: options, include: ["*.mts"] });
+  const directory = project(name, { ...modules, "tsconfig.json": tsconfig });
+  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
+  const compiled = await run(process.execPath, [tsc, "--project", directory]).catch((e: { stdout: string }) => e);
+  assert.equal(compiled.stdout, "");
   return directory;
 }
 
@@ -57,20 +68,28 @@ test("each block of the guides and of the pages on workers and the client, as a 
     'if ((await derive.run("secret")).length !== 32) throw new Error("the isolated handler has another result");',
     "await Promise.all([worker.stop(), deriving.stop()]);",
   ];
-  const options = { rootDir: ".", outDir: "out", declaration: false, noUnusedLocals: false, noUnusedParameters: false };
-  const directory = project("guides", {
-    ...blocks,
-    "tasks.mts": TASKS,
-    "main.mts": main.join("\n"),
-    "tsconfig.json": JSON.stringify({ extends: "../../tsconfig.json", compilerOptions: options, include: ["*.mts"] }),
-  });
-  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
-  const compiled = await run(process.execPath, [tsc, "--project", directory]).catch((e: { stdout: string }) => e);
-  assert.equal(compiled.stdout, "");
+  const directory = await compile("guides", { ...blocks, "tasks.mts": TASKS, "main.mts": main.join("\n") });
   const cwd = mkdtempSync(join(tmpdir(), "taskraft-guides-"));
   await run(TASKRAFT, ["key", "sealing", "sealing.json"], { cwd });
   const { stderr } = await run(process.execPath, [join(directory, "out", "main.mjs")], { cwd, env: await environment(t), timeout: 60_000 });
   assert.doesNotMatch(stderr, /TaskraftWarning/);
+});
+
+test("each example of the hover texts, as a program of its own", async (t) => {
+  const examples: Record<string, string> = {};
+  for (const file of globSync("**/*.ts", { cwd: join(PACKAGE, "src") })) {
+    const found = readFileSync(join(PACKAGE, "src", file), "utf8").matchAll(/```ts\n([^]*?) *\* ```/g);
+    [...found].forEach(([, code], i) => (examples[`${file.replace(/\W/g, "-")}-${i}.mts`] = code!.replace(/^ *\* ?/gm, "")));
+  }
+  assert.ok(Object.keys(examples).length > 0);
+  const directory = await compile("examples", examples);
+  for (const name of Object.keys(examples)) {
+    await t.test(name, async (example) => {
+      const options = { cwd: mkdtempSync(join(tmpdir(), "taskraft-example-")), env: await environment(example), timeout: 60_000 };
+      const { stderr } = await run(process.execPath, [join(directory, "out", name.replace(".mts", ".mjs"))], options);
+      assert.doesNotMatch(stderr, /TaskraftWarning/);
+    });
+  }
 });
 
 test("the quick start", async (t) => {

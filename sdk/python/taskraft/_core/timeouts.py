@@ -19,9 +19,24 @@ _UNLIMITED = contextlib.nullcontext()
 
 
 def timeout(seconds: Duration | None) -> contextlib.AbstractContextManager[None]:
-    """Limits the total time of the calls in a `with` block, blocking or awaited.
+    """Sets one deadline for all Taskraft calls in a `with` block, blocking or awaited.
 
-    A call that has not finished by then raises CallTimeout. Your own code is not interrupted.
+    A call that passes the deadline raises `CallTimeout`. Your own code is not interrupted.
+    If blocks are nested, the earliest deadline applies.
+
+    Args:
+        seconds: The time from now, as a number or a `timedelta`. `None` adds no limit.
+
+    Raises:
+        ValueError: If `seconds` is not a duration.
+
+    Example:
+        ```python
+        import taskraft
+
+        with taskraft.timeout(30):
+            taskraft.client().submit_sync(taskraft.call("welcome", {"to": "ada@example.org"}))
+        ```
     """
     return _UNLIMITED if seconds is None else until(deadline(seconds))
 

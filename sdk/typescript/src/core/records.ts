@@ -2,7 +2,7 @@
 //
 // The records that the client returns. Durations are seconds.
 
-/** Task is the record of a task. */
+/** TaskRecord is the record of a task. */
 export interface TaskRecord {
   id: number;
   /** Increases each time the task is retried manually. */
@@ -134,7 +134,7 @@ export interface TaskRecord {
   successor: number;
 }
 
-/** TaskSpec is a task with its options, as a producer submits it. */
+/** TaskSpecRecord is a task with its options, as a producer submits it. */
 export interface TaskSpecRecord {
   /**
    * The queue's name: 1 to 64 of the characters `a-z 0-9 _ . -`. A queue is FIFO within a priority. Default:
@@ -320,7 +320,7 @@ export interface TaskSpecRecord {
   submittedBy: number;
 }
 
-/** Backoff configures the exponential backoff between attempts. */
+/** BackoffRecord configures the exponential backoff between attempts. */
 export interface BackoffRecord {
   /** The delay after the first failure. */
   base: number | undefined;
@@ -328,7 +328,7 @@ export interface BackoffRecord {
   max: number | undefined;
 }
 
-/** BroadcastSpec makes a task run once on every matching worker. */
+/** BroadcastSpecRecord makes a task run once on every matching worker. */
 export interface BroadcastSpecRecord {
   /** Labels that a worker must have; empty selects every worker. */
   selector: Record<string, string>;
@@ -340,7 +340,7 @@ export interface BroadcastSpecRecord {
   lateJoiners: boolean;
 }
 
-/** Attempt is a task's current execution. */
+/** AttemptRecord is a task's current execution. */
 export interface AttemptRecord {
   number: number;
   /** The fencing token, which is greater than all earlier ones. */
@@ -352,7 +352,7 @@ export interface AttemptRecord {
   gpus: Array<number>;
 }
 
-/** EndedAttempt is a past attempt, with its worker and the reason it finished. */
+/** EndedAttemptRecord is a past attempt, with its worker and the reason it finished. */
 export interface EndedAttemptRecord {
   fence: bigint;
   workerId: string;
@@ -372,7 +372,7 @@ export interface EndedAttemptRecord {
   stuck: boolean;
 }
 
-/** Progress is an attempt's progress, as reported by its handler. */
+/** ProgressRecord is an attempt's progress, as reported by its handler. */
 export interface ProgressRecord {
   task: number;
   fence: bigint;
@@ -387,7 +387,7 @@ export interface ProgressRecord {
   time: Date | undefined;
 }
 
-/** Superseded is a result that arrived too late to count. It is kept, truncated if it is large. */
+/** SupersededRecord is a result that arrived too late to count. It is kept, truncated if it is large. */
 export interface SupersededRecord {
   fence: bigint;
   workerId: string;
@@ -397,7 +397,7 @@ export interface SupersededRecord {
   time: Date | undefined;
 }
 
-/** BroadcastState counts a broadcast's targets. */
+/** BroadcastStateRecord counts a broadcast's targets. */
 export interface BroadcastStateRecord {
   targets: number;
   acked: number;
@@ -408,7 +408,7 @@ export interface BroadcastStateRecord {
   deadline: Date | undefined;
 }
 
-/** TargetOf identifies the broadcast and the worker that a target task belongs to. */
+/** TargetOfRecord identifies the broadcast and the worker that a target task belongs to. */
 export interface TargetOfRecord {
   /** The task id of the broadcast. */
   broadcast: number;
@@ -416,7 +416,7 @@ export interface TargetOfRecord {
   deadline: Date | undefined;
 }
 
-/** Step is a completed workflow step. Later attempts reuse its result instead of repeating it. */
+/** StepRecord is a completed workflow step. Later attempts reuse its result instead of repeating it. */
 export interface StepRecord {
   /** Later feature levels add "STEP_VALUE" and "STEP_ANSWER": compare it `as string` to find them. */
   kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | undefined;
@@ -472,7 +472,7 @@ export interface StepRecord {
   passesOn: boolean;
 }
 
-/** StepWait is a step that a task is waiting for. */
+/** StepWaitRecord is a step that a task is waiting for. */
 export interface StepWaitRecord {
   /** Later feature levels add "STEP_VALUE" and "STEP_ANSWER": compare it `as string` to find them. */
   kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | undefined;
@@ -487,15 +487,15 @@ export interface StepWaitRecord {
   inputDigest: number;
 }
 
-/** RunningStep is a step whose function has been called and has not returned. */
+/** RunningStepRecord is a step whose function has been called and has not returned. */
 export interface RunningStepRecord {
   name: string;
   startTime: Date | undefined;
 }
 
 /**
- * Batch is a batch's progress. The record is kept for 24 h after the batch finishes, or for its keep_results if
- * that is longer. It is also kept while one of its tasks can be retried.
+ * BatchRecord is a batch's progress. The record is kept for 24 h after the batch finishes, or for its
+ * keep_results if that is longer. It is also kept while one of its tasks can be retried.
  */
 export interface BatchRecord {
   id: number;
@@ -521,8 +521,8 @@ export interface BatchRecord {
 }
 
 /**
- * Sweep is a bulk cancellation, update or retry. Its counters satisfy matched = cancelled + changed + ended +
- * left.
+ * SweepRecord is a bulk cancellation, update or retry. Its counters satisfy matched = cancelled + changed +
+ * ended + left.
  */
 export interface SweepRecord {
   id: number;
@@ -545,8 +545,8 @@ export interface SweepRecord {
 }
 
 /**
- * DeadGroup is the set of tasks of one queue and kind whose errors have the same cause: the same type and the
- * same stack frame of the application or, without a stack, the same message apart from ids, paths and quoted
+ * DeadGroupRecord is the set of tasks of one queue and kind whose errors have the same cause: the same type and
+ * the same stack frame of the application or, without a stack, the same message apart from ids, paths and quoted
  * text.
  */
 export interface DeadGroupRecord {
@@ -566,7 +566,7 @@ export interface DeadGroupRecord {
   exampleError: string;
 }
 
-/** Queue is a queue with its settings and the number of its tasks in each state. */
+/** QueueRecord is a queue with its settings and the number of its tasks in each state. */
 export interface QueueRecord {
   name: string;
   paused: boolean;
@@ -648,7 +648,7 @@ export interface QueueRecord {
   pauseTime: Date | undefined;
 }
 
-/** QueueSettings are a queue's options. An unset option uses the cluster's default. */
+/** QueueSettingsRecord are a queue's options. An unset option uses the cluster's default. */
 export interface QueueSettingsRecord {
   /** Default priority of the queue's tasks. */
   priority: number | undefined;
@@ -757,8 +757,8 @@ export interface QueueSettingsRecord {
 }
 
 /**
- * RateLimit is a token bucket. On average, tokens attempts start per period, and at most burst attempts start
- * together.
+ * RateLimitRecord is a token bucket. On average, tokens attempts start per period, and at most burst attempts
+ * start together.
  */
 export interface RateLimitRecord {
   /** 1 to 1,000,000. */
@@ -769,7 +769,7 @@ export interface RateLimitRecord {
   burst: number;
 }
 
-/** Unserved is a group of READY tasks that no worker on their queue can run. */
+/** UnservedRecord is a group of READY tasks that no worker on their queue can run. */
 export interface UnservedRecord {
   kind: string;
   /** For the kind "command": the program, if known. */
@@ -781,7 +781,7 @@ export interface UnservedRecord {
   needs: Record<string, number>;
 }
 
-/** BlockedKey is a concurrency key of an ordered queue whose first task has failed. */
+/** BlockedKeyRecord is a concurrency key of an ordered queue whose first task has failed. */
 export interface BlockedKeyRecord {
   key: string;
   /** The key's first task. */
@@ -796,14 +796,14 @@ export interface BlockedKeyRecord {
   behind: number;
 }
 
-/** BlobHolding is the large values of a queue's tasks in one state. */
+/** BlobHoldingRecord is the large values of a queue's tasks in one state. */
 export interface BlobHoldingRecord {
   state: "SCHEDULED" | "READY" | "RUNNING" | "STOPPING" | "SUCCEEDED" | "DEAD" | "CANCELLED" | undefined;
   /** In bytes. A value that several tasks share counts for each. */
   size: number;
 }
 
-/** ScheduledCounts has the number of SCHEDULED tasks for each value of Task.scheduled_for. */
+/** ScheduledCountsRecord has the number of SCHEDULED tasks for each value of Task.scheduled_for. */
 export interface ScheduledCountsRecord {
   /** Their start time has not come. */
   delay: number;
@@ -866,9 +866,9 @@ export interface ScheduleRecord {
   dormantSince: Date | undefined;
 }
 
-/** ScheduleSpec defines a schedule. */
+/** ScheduleSpecRecord defines a schedule. */
 export interface ScheduleSpecRecord {
-  /** A five-field cron expression, or @hourly, @daily, @weekly, @monthly, @yearly or @every DURATION. */
+  /** A five-field cron expression, or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly` or `@every` DURATION. */
   cron: string;
   /** A name of the tz database; default UTC. */
   timeZone: string;
@@ -880,7 +880,7 @@ export interface ScheduleSpecRecord {
   overlap: "OVERLAP_ALLOW" | "OVERLAP_SKIP" | "OVERLAP_CANCEL_OLD" | "OVERLAP_QUEUE" | "OVERLAP_LATEST" | undefined;
   /** Delays the task of each fire time by a random duration below this one, at most 24 hours. */
   jitter: number | undefined;
-  /** No fire time is earlier. The intervals of @every count from this time. */
+  /** No fire time is earlier. The intervals of `@every` count from this time. */
   startTime: Date | undefined;
   /** All fire times are earlier. The schedule still exists afterwards. */
   endTime: Date | undefined;
@@ -891,7 +891,7 @@ export interface ScheduleSpecRecord {
   runAtCreate: boolean;
 }
 
-/** ScheduleRun is a task of a schedule, or consecutive fire times that created no task. */
+/** ScheduleRunRecord is a task of a schedule, or consecutive fire times that created no task. */
 export interface ScheduleRunRecord {
   /** Unset for a manual run without a time. For skipped fire times, the first one. */
   fireTime: Date | undefined;
@@ -908,7 +908,7 @@ export interface ScheduleRunRecord {
   skippedCount: number;
 }
 
-/** Event is one change. Fields that do not apply to it are empty. */
+/** EventRecord is one change. Fields that do not apply to it are empty. */
 export interface EventRecord {
   /** The cursor just after this event. */
   cursor: string;
@@ -970,7 +970,7 @@ export interface EventRecord {
   stepElapsed: number | undefined;
 }
 
-/** Worker is a worker id and its session, if it has one. */
+/** WorkerRecord is a worker id and its session, if it has one. */
 export interface WorkerRecord {
   workerId: string;
   /** Identifies the worker's most recent process. */
@@ -1032,14 +1032,14 @@ export interface WorkerRecord {
   schedules: Record<string, string>;
 }
 
-/** QueueWeight is a queue that a worker serves, with its weight. */
+/** QueueWeightRecord is a queue that a worker serves, with its weight. */
 export interface QueueWeightRecord {
   queue: string;
   /** 0 means 1. */
   weight: number;
 }
 
-/** HeldTask is an attempt that a worker is running or stopping. */
+/** HeldTaskRecord is an attempt that a worker is running or stopping. */
 export interface HeldTaskRecord {
   task: number;
   fence: bigint;
@@ -1051,7 +1051,7 @@ export interface HeldTaskRecord {
   deadline: Date | undefined;
 }
 
-/** StuckHandler is a handler that keeps running, and occupying its slot, after a timeout or a cancellation. */
+/** StuckHandlerRecord is a handler that keeps running, and occupying its slot, after a timeout or a cancellation. */
 export interface StuckHandlerRecord {
   fence: bigint;
   /** 0 if the task is not known. */
@@ -1062,7 +1062,7 @@ export interface StuckHandlerRecord {
   stopping: boolean;
 }
 
-/** Member is a master in the cluster. */
+/** MemberRecord is a master in the cluster. */
 export interface MemberRecord {
   name: string;
   serverId: string;
@@ -1149,7 +1149,7 @@ export interface StatusRecord {
   upgradeHeld: boolean;
 }
 
-/** LeaderInfo is the leader's name and addresses. */
+/** LeaderInfoRecord is the leader's name and addresses. */
 export interface LeaderInfoRecord {
   /** Empty if unknown. */
   name: string;
@@ -1162,8 +1162,8 @@ export interface LeaderInfoRecord {
 }
 
 /**
- * Position is the point in the replicated log that a response reflects. A client uses it to make sure that it
- * never goes back in (term, index) within one cluster.
+ * PositionRecord is the point in the replicated log that a response reflects. A client uses it to make sure that
+ * it never goes back in (term, index) within one cluster.
  */
 export interface PositionRecord {
   clusterId: string;
@@ -1173,7 +1173,7 @@ export interface PositionRecord {
   age: number | undefined;
 }
 
-/** PlainCaller is a peer that used plaintext in the last day with a master that has a cluster key. */
+/** PlainCallerRecord is a peer that used plaintext in the last day with a master that has a cluster key. */
 export interface PlainCallerRecord {
   host: string;
   /** The master's port: raft, grpc or http. */
@@ -1184,8 +1184,8 @@ export interface PlainCallerRecord {
 }
 
 /**
- * HandshakeFailure is a cause for which connections to a master have failed in the last 10 minutes. The master's
- * log has the peer's address.
+ * HandshakeFailureRecord is a cause for which connections to a master have failed in the last 10 minutes. The
+ * master's log has the peer's address.
  */
 export interface HandshakeFailureRecord {
   /** The master's port: grpc, http or fwp. */
@@ -1198,7 +1198,7 @@ export interface HandshakeFailureRecord {
   last: Date | undefined;
 }
 
-/** ArchiveStatus describes one master's copy of the archive of finished tasks. */
+/** ArchiveStatusRecord describes one master's copy of the archive of finished tasks. */
 export interface ArchiveStatusRecord {
   /** How long after it finishes a task is kept. Unset if the archive is off. */
   retain: number | undefined;
@@ -1227,7 +1227,7 @@ export interface ArchiveStatusRecord {
   valuesRemovedUntil: Date | undefined;
 }
 
-/** HistoryCopy is what a master is known to lack of the archive, the stored output and the event log. */
+/** HistoryCopyRecord is what a master is known to lack of the archive, the stored output and the event log. */
 export interface HistoryCopyRecord {
   archivedTasks: number;
   outputBytes: number;
@@ -1239,7 +1239,7 @@ export interface HistoryCopyRecord {
   error: string;
 }
 
-/** BlobStatus says which values have to be blobs, and how much room blobs have. All sizes are in bytes. */
+/** BlobStatusRecord says which values have to be blobs, and how much room blobs have. All sizes are in bytes. */
 export interface BlobStatusRecord {
   /** A larger payload has to be a blob. */
   maxPayload: number;
@@ -1254,7 +1254,7 @@ export interface BlobStatusRecord {
   heldQueues: number;
 }
 
-/** ListKindsResponse has the statistics of the kinds that were active in a window. */
+/** KindReportRecord has the statistics of the kinds that were active in a window. */
 export interface KindReportRecord {
   /** Sorted by run_time, the largest first. */
   kinds: Array<KindStatsRecord>;
@@ -1273,7 +1273,7 @@ export interface KindReportRecord {
   position: PositionRecord | undefined;
 }
 
-/** KindStats describes the attempts of one kind of task in one queue. */
+/** KindStatsRecord describes the attempts of one kind of task in one queue. */
 export interface KindStatsRecord {
   /** Empty only if other is set, and the row adds up several queues. */
   queue: string;
@@ -1316,7 +1316,10 @@ export interface KindStatsRecord {
   wait: PercentilesRecord | undefined;
 }
 
-/** Percentiles summarizes durations. The percentiles are approximate: they can be off by up to a factor of two. */
+/**
+ * PercentilesRecord summarizes durations. The percentiles are approximate: they can be off by up to a factor of
+ * two.
+ */
 export interface PercentilesRecord {
   p50: number | undefined;
   p95: number | undefined;
@@ -1354,7 +1357,7 @@ export interface PreviewTasksRecord {
   sagas: number;
 }
 
-/** AffectedTasks counts the tasks of one queue and state that an action reaches in the same way. */
+/** AffectedTasksRecord counts the tasks of one queue and state that an action reaches in the same way. */
 export interface AffectedTasksRecord {
   /** Empty, like state, for tasks that the caller may not see. */
   queue: string;

@@ -34,6 +34,22 @@ export interface Inline {
 /**
  * Makes every submit run its handler in this process, before the submit returns. Tasks that are not listed are only
  * recorded, until a Worker has them. Inputs and results pass through JSON and their schemas, and retries and sleeps take no time.
+ *
+ * @param tasks The definitions whose handlers run. Default: none.
+ * @param options The middleware, and the size limit of a callback's payload.
+ * @returns The client and the submitted tasks. Call its `close` at the end of the test.
+ * @throws TypeError if `tasks` is not an array, or an option is unknown or invalid.
+ * @example
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { task } from "taskraft";
+ * import { inline } from "taskraft/testing";
+ *
+ * const double = task("double", (n: number) => 2 * n);
+ * const mode = inline([double]);
+ * assert.equal(await double.run(21), 42);
+ * mode.close();
+ * ```
  */
 export function inline(tasks: readonly Task<any, unknown>[] = [], options: InlineOptions = {}): Inline {
   if (!Array.isArray(tasks)) {
