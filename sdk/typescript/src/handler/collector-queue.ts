@@ -1,4 +1,11 @@
-/** Grouping the items of a collector into calls, and deciding when each call starts. */
+/**
+ * This module groups the items of a collector into calls of the collector's function, and decides when each call
+ * starts.
+ *
+ * A call is pending while it gathers items, and started once the function runs. To snooze an item is to fail it with
+ * `Snooze`, so that its task runs again later without using a retry. A last retry is the item of a task that has failed
+ * before, and would become DEAD if it failed again.
+ */
 
 import { AsyncResource } from "node:async_hooks";
 import { setImmediate } from "node:timers";
@@ -11,71 +18,81 @@ import { after, now } from "../core/pause.js";
 import type { Attempt } from "./attempt.js";
 import { LONGEST_STOP } from "./deferral.js";
 
-const SNOOZE = 1; // seconds
+/** How long a snoozed task waits before it runs again. */
+const SNOOZE_SECONDS = 1;
 
-/** @internal The options of a collector. `wait` is in seconds. */
+/** @internal The options of a collector, with defaults applied. `wait` is in seconds. */
 export interface Limits {
   readonly size: number;
   readonly wait: number;
   readonly calls: number;
 }
 
-/** @internal Calls the function, and returns a result or an Error for each value. It never rejects. */
+/**
+ * @internal Calls the collector's function, and returns a result or an Error for each value. The promise never rejects.
+ */
 export type RunCall = (values: unknown[], attempts: Attempt[], signal: AbortSignal) => Promise<unknown[]>;
 
-/** One item, with the state of the handler that waits for it. */
+/** An item that a handler has added, together with the state of the waiting handler. */
 interface Item {
   readonly value: unknown;
   readonly attempt: Attempt | undefined;
-  /** When the item stops waiting for its call to start. */
+  /** The time at which the item is snoozed if its call has not started. */
   readonly snoozeAt: number;
-  /** When a last retry stops waiting for a shared call. */
+  /**
+   * For a last retry that shares its call with other items: the time at which the item stops waiting for the result.
+   */
   readonly giveUpAt: number;
-  /** Set while its task has timed out during its call, and waits for the function. */
+  /** Ends the wait that `#awaitCallAfterTimeout` starts. It is set only while a timed-out task waits for the call. */
   endLateWait?: (() => void) | undefined;
-  /** Ends the handler's wait with a result or an Error. Only the first call counts. */
+  /** Gives the handler the item's result or Error. Later invocations do nothing. */
   readonly settle: (outcome: unknown) => void;
-  /** The call that has the item. It changes if only a part of a pending call starts. */
+  /** The call that contains the item. The item moves to a new call if only a part of a pending call starts. */
   call: Call;
 }
 
-/** Fills calls with the items that may share one. */
+/** A category of items that may share a call. Last retries have one lane, and all other items have another. */
 interface Lane {
-  /** The most items with which a call starts. */
+  /** The maximum number of items in a call that starts now. */
   size: number;
-  /** The pending call that takes new items. */
+  /** The pending call to which the lane adds new items. */
   filling?: Call | undefined;
 }
 
-/** Items that are passed to the function together. They do not change once the call has started. */
+/** A group of items that are passed to the function together. The group does not change once the call has started. */
 class Call {
   items: Item[] = [];
-  /** Whether it starts as soon as the limit of running calls allows. */
+  /** Whether the call has finished gathering items, and starts as soon as the limit on running calls allows. */
   due = false;
   timerAt = Infinity;
   stopTimer: (() => void) | undefined;
-  /** Set when it starts. */
+  /** Aborts the signal of the function. The controller is undefined until the call starts. */
   controller: AbortController | undefined;
-  /** Once it has started, the number of items whose handlers have not been stopped. */
+  /** The number of items whose handlers have not been stopped. The count is 0 until the call starts. */
   wanted = 0;
-  /** Whether its items have been snoozed. */
+  /** Whether the call has taken too long and its items have been snoozed, so that its results are ignored. */
   givenUp = false;
 
   constructor(readonly lane: Lane) {}
 }
 
-/** @internal The calls of one collector. */
+/** @internal The pending and running calls of one collector. */
 export class CollectorQueue {
-  readonly #pending = new Set<Call>(); // the oldest first
+  /** The calls that have not started, oldest first. */
+  readonly #pending = new Set<Call>();
   readonly #regular: Lane;
   /**
-   * For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails or hangs, which
-   * singles out a bad item. It doubles with each success, so that the backlog of an outage is not processed item by item.
+   * The lane for items whose tasks would become DEAD after another failure. The lane's size drops to 1 when one of its
+   * calls fails or hangs, which isolates a bad item. The size doubles with each success, so that the backlog of an
+   * outage is not processed item by item.
    */
   readonly #lastRetries: Lane = { size: 1 };
-  /** How many started calls some handler still wants. */
+  /** The number of running calls for which at least one handler still waits. */
   #running = 0;
-  /** The function runs in the async context of the collector's creation, not in that of the handler that fills a call. */
+  /**
+   * The async context in which the collector was created. The function runs in this context, and not in the context of
+   * the handler that happens to fill a call.
+   */
   readonly #context = new AsyncResource("TaskraftCollector");
 
   constructor(
@@ -85,7 +102,7 @@ export class CollectorQueue {
     this.#regular = { size: limits.size };
   }
 
-  /** Puts an item into a pending call, and returns its result. */
+  /** Adds an item to a pending call, and returns the item's result. */
   add(value: unknown, attempt: Attempt | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const isLastRetry = attempt !== undefined && attempt.failures > 0 && attempt.isLast;
@@ -136,7 +153,10 @@ export class CollectorQueue {
     return call;
   }
 
-  /** Drops the item of a stopped handler if its call has not started, and aborts a call that no handler wants. */
+  /**
+   * Withdraws the item of a handler that has been stopped. If the call is pending, the item is removed from it. If the
+   * call has started and all its handlers are now stopped, the call is aborted.
+   */
   #withdraw(item: Item): void {
     const { call } = item;
     if (!call.controller) {
@@ -146,7 +166,7 @@ export class CollectorQueue {
     // The task keeps its slot and its keys for as long as the function may work on its item.
     const attempt = item.attempt!;
     if (attempt.stopReason === "timed_out") {
-      this.#outlastTimeout(item, attempt);
+      this.#awaitCallAfterTimeout(item, attempt);
     }
     call.wanted--;
     if (call.wanted === 0) {
@@ -155,10 +175,13 @@ export class CollectorQueue {
   }
 
   /**
-   * Keeps a handler from counting as hung while it waits for its call. The call may hold the locks of all its items, so their
-   * retries would time out on any worker. Once the masters retry the task anyway, waiting would only keep its slot from other tasks.
+   * Lets a timed-out handler wait for its call without counting as hung. The call may hold database locks for all its
+   * items, so a retry would time out on any worker.
+   *
+   * The wait ends after the queue's stop grace. The masters then retry the task anyway, so a longer wait would only
+   * keep the slot from other tasks.
    */
-  #outlastTimeout(item: Item, attempt: Attempt): void {
+  #awaitCallAfterTimeout(item: Item, attempt: Attempt): void {
     const disarm = after(seconds(attempt.assignment.stop_grace) || LONGEST_STOP, () => item.settle(new Stopped("timed_out")));
     attempt.awaitedCalls++;
     item.endLateWait = () => {
@@ -167,7 +190,7 @@ export class CollectorQueue {
     };
   }
 
-  /** Aborts a started call that no handler wants any more, and lets the next call start. */
+  /** Aborts a started call whose results are no longer needed, and lets the next call start. */
   #abort(call: Call, reason: Error): void {
     call.wanted = 0;
     call.stopTimer?.();
@@ -177,11 +200,12 @@ export class CollectorQueue {
   }
 
   /**
-   * Snoozes the last retries of a shared call, without waiting for its function, which may hang. That has to precede
-   * their timeouts, which the masters count as failures whatever a handler reports afterwards.
+   * Snoozes all items of a call with several last retries, and aborts the call without waiting for the function, which
+   * may hang. This must happen before the tasks time out, because the masters count a timeout as a failure whatever the
+   * handler reports afterwards.
    */
-  #giveUp(call: Call): void {
-    const snooze = new Snooze(SNOOZE, "a call with several last retries is too slow");
+  #snoozeAndAbort(call: Call): void {
+    const snooze = new Snooze(SNOOZE_SECONDS, "a call with several last retries is too slow");
     call.givenUp = true;
     this.#lastRetries.size = 1;
     call.items.forEach((item) => item.settle(snooze));
@@ -192,12 +216,15 @@ export class CollectorQueue {
     if (at < call.timerAt) {
       call.stopTimer?.();
       call.timerAt = at;
-      call.stopTimer = after(at - now(), () => this.#check(call));
+      call.stopTimer = after(at - now(), () => this.#startOrSnooze(call));
     }
   }
 
-  /** Starts a call whose wait is over. If other calls prevent that, it snoozes the items that cannot wait any longer. */
-  #check(call: Call): void {
+  /**
+   * Marks a call as due, and tries to start it. If the limit on running calls prevents the start, the items that cannot
+   * wait any longer are snoozed.
+   */
+  #startOrSnooze(call: Call): void {
     call.timerAt = Infinity;
     call.due = true;
     this.#startDueCalls();
@@ -206,7 +233,7 @@ export class CollectorQueue {
     }
     for (const item of call.items) {
       if (item.snoozeAt <= now()) {
-        this.#dropItem(call, item, new Snooze(SNOOZE, "the collector is busy with other calls"));
+        this.#dropItem(call, item, new Snooze(SNOOZE_SECONDS, "the collector is busy with other calls"));
       } else {
         this.#scheduleCheck(call, item.snoozeAt);
       }
@@ -229,7 +256,10 @@ export class CollectorQueue {
     call.stopTimer?.();
   }
 
-  /** A function that starts on a handler's stack would count as that workflow's I/O. */
+  /**
+   * Starts the due calls in a later turn of the event loop. If the function started on the stack of a handler, its
+   * promises would count as I/O of that handler's workflow.
+   */
   #startDueCallsSoon(): void {
     setImmediate(() => this.#startDueCalls());
   }
@@ -244,7 +274,10 @@ export class CollectorQueue {
     }
   }
 
-  /** Returns a call with as many of a pending call's items as its lane now allows. The other items stay pending. */
+  /**
+   * Returns the call to start for a pending call. If the pending call has more items than its lane now allows, the
+   * oldest items move to a new call, and the rest stay pending.
+   */
   #takeCall(pending: Call): Call {
     const { size } = pending.lane;
     if (pending.items.length <= size) {
@@ -267,7 +300,7 @@ export class CollectorQueue {
     const attempts = items.map((item) => item.attempt).filter((attempt) => attempt !== undefined);
     if (call.lane === this.#lastRetries && items.length > 1) {
       const giveUpAt = items.reduce((first, item) => Math.min(first, item.giveUpAt), Infinity);
-      call.stopTimer = after(giveUpAt - now(), () => this.#giveUp(call));
+      call.stopTimer = after(giveUpAt - now(), () => this.#snoozeAndAbort(call));
     }
     const returned = await this.run(items.map((item) => item.value), attempts, call.controller.signal);
     call.stopTimer?.();
@@ -282,7 +315,10 @@ export class CollectorQueue {
     }
   }
 
-  /** Adapts the size of that lane to the outcomes of one of its calls. If all of several items have failed, it snoozes them. */
+  /**
+   * Adapts the size of the last-retry lane to the outcomes of a call, and returns the outcomes for the handlers. If the
+   * call had several items and all have failed, their retryable errors are replaced by `Snooze`.
+   */
   #finishLastRetries(outcomes: unknown[]): unknown[] {
     const lane = this.#lastRetries;
     if (outcomes.findIndex((outcome) => !isError(outcome)) >= 0) {
@@ -295,8 +331,9 @@ export class CollectorQueue {
     }
     return outcomes.map((outcome) => {
       const intention = intentionIn(outcome);
-      const isKept = intention instanceof Snooze || intention instanceof Permanent; // a Permanent is always an item's own
-      return isKept ? outcome : new Snooze(SNOOZE, "a call with several last retries failed");
+      // A `Permanent` always concerns only its own item.
+      const keepsOutcome = intention instanceof Snooze || intention instanceof Permanent;
+      return keepsOutcome ? outcome : new Snooze(SNOOZE_SECONDS, "a call with several last retries failed");
     });
   }
 }

@@ -1,18 +1,28 @@
-/** Deferring a task's cancellation until the running steps of its sagas have ended: only a recorded step can be compensated. */
+/**
+ * This module defers the cancellation of a task until the running steps of its sagas have finished. An interrupted step
+ * is not recorded, and only a recorded step can be compensated.
+ */
 
 import { now } from "../core/pause.js";
 
-/** @internal The seconds for which the masters wait for a stopped attempt, unless its queue has a stop_grace. */
+/** @internal How many seconds the masters wait for a stopped attempt if its queue has no `stop_grace`. */
 export const LONGEST_STOP = 3600;
 
-/** @internal The running saga steps of one attempt. That of an isolated handler is on the worker's side. */
+/**
+ * @internal Counts the running saga steps of one attempt, and holds back new steps during a deferred cancellation. For
+ * an isolated handler, this object is in the worker's main thread.
+ */
 export class Deferral {
+  /** The number of saga steps that are running. */
   steps = 0;
-  /** Set by a cancellation: when it waits for the steps no longer. */
+  /** The time at which a cancellation stops waiting for the steps. It is undefined until the task is cancelled. */
   until: number | undefined;
   readonly #held: (() => void)[] = [];
 
-  /** Notes a cancellation, and reports whether it has to wait. `grace` is the queue's stop_grace in seconds, or 0. */
+  /**
+   * Records a cancellation, and returns true if the cancellation has to wait for running steps. `grace` is the queue's
+   * `stop_grace` in seconds, or 0 if the queue has none.
+   */
   defers(grace: number): boolean {
     this.until ??= now() + (grace || LONGEST_STOP);
     return this.steps > 0;
@@ -23,7 +33,7 @@ export class Deferral {
     return new Promise((resolve) => this.#held.push(resolve));
   }
 
-  /** Is called once the handler has been told to stop. */
+  /** Resolves all promises from `hold`. The attempt calls this once the handler has been told to stop. */
   release(): void {
     this.#held.splice(0).forEach((resolve) => resolve());
   }

@@ -1,4 +1,9 @@
-/** Calling a handler, on whichever thread or process it runs. */
+/**
+ * This module calls a handler, on whichever thread or process it runs, and decides the outcome of the run.
+ *
+ * A run is one call of the handler. A workflow has to detect races between its steps and waits, which needs V8's
+ * promise hooks. The hooks slow down every promise, so a run turns them on only if its handler may need them.
+ */
 
 import { CannotDecrypt, Parked, Permanent, Stopped } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
@@ -15,23 +20,35 @@ export type AnyTask = Task<any, unknown>;
 
 type Settle = (outcome: unknown) => void;
 
-/** After so many steps without a combinator, a handler's steps no longer pay for the hooks that follow races. */
-const PROBED_STEPS = 1000;
+/**
+ * How many of a handler's steps are probed: the promise hooks are turned on briefly, to see whether the step is passed
+ * to a combinator such as `Promise.race`. If no probe finds a combinator, later steps run without the hooks.
+ */
+const MAX_PROBED_STEPS = 1000;
 
-/** By handler: for how many more steps the hooks are turned on. A handler that has combined a step keeps them. */
+/**
+ * The number of steps that are still to be probed, by handler. It is Infinity once a probe has found concurrent
+ * branches.
+ */
 const probesLeft = new WeakMap<object, number>();
+/** The handlers that have needed the promise hooks before. Their later runs turn the hooks on from the start. */
 const handlersWithWaits = new WeakSet<object>();
 
-/** Calls the handler, and returns its value. It throws Parked if the task waits without it: the handler then never continues. */
+/**
+ * Calls the handler, and returns the handler's result. The promise rejects with `Parked` if the task is suspended and
+ * the handler is dropped, which means that the handler never continues.
+ */
 export function execute(task: AnyTask, input: unknown, attempt: Attempt): Promise<unknown> {
   return new Promise((resolve, reject) => new Execution(attempt, resolve, reject).start(task, input));
 }
 
-/** @internal One run of a handler. It lasts for several attempts if the handler is kept alive. */
+/**
+ * @internal One run of a handler. A run spans several attempts if the worker keeps the handler in memory during waits.
+ */
 export class Execution {
-  /** Whether its outcome is decided. */
+  /** Whether the run's outcome is decided. */
   settled = false;
-  /** Set if all of the handler's I/O is watched. */
+  /** Tracks all I/O of the handler. It is undefined unless the host has asked for that. */
   io: IoWatch | undefined;
   #sagaIo: IoWatch | undefined;
   #unhook: (() => void) | undefined;
@@ -43,7 +60,7 @@ export class Execution {
     readonly reject: Settle,
   ) {}
 
-  /** Watches the functions of the handler's sagas. */
+  /** The tracker for the I/O in the functions of the handler's sagas. It is created on first use. */
   get sagaIo(): IoWatch {
     this.#sagaIo ??= this.io ?? this.#watch();
     return this.#sagaIo;
@@ -52,17 +69,19 @@ export class Execution {
   start(task: AnyTask, input: unknown): void {
     const { attempt } = this;
     if (attempt.abandoned) {
-      attempt.checkUninterrupted(); // middleware has held it up, and its task may run elsewhere
+      attempt.checkUninterrupted(); // middleware has delayed the handler, and its task may now run elsewhere
     }
     const handle = async (): Promise<unknown> => {
-      forgetAll(); // earlier promises are not the handler's
-      return await task.handler(input, attempt); // a plain return would subscribe too late, so the handler would seem to float
+      forgetAll(); // promises that were created earlier do not belong to the handler
+      // Without `await`, the handler's promise would get its subscriber too late, and would look like a floating
+      // branch.
+      return await task.handler(input, attempt);
     };
     const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
     attempt.running = this;
     this.#handler = task.handler;
     if (handlersWithWaits.has(task.handler)) {
-      this.expectWaits(); // now the hooks also see the branch that calls the first wait
+      this.expectWaits(); // the hooks then also see the branch that starts the first wait
     }
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();
@@ -73,18 +92,24 @@ export class Execution {
     );
   }
 
-  /** Begins to follow the races between waits. That slows down promises, so plain tasks do without it. */
+  /**
+   * Turns on the promise hooks that detect races between waits. The hooks slow down promises, so plain tasks run
+   * without them.
+   */
   expectWaits(): void {
     this.#unhook ??= useHooks();
     handlersWithWaits.add(this.#handler);
   }
 
-  /** Begins to follow races only if the step that is being called goes into one or floats, so that a sequence of steps stays fast. */
+  /**
+   * Probes the step that the handler is calling. The promise hooks stay on only if the step is passed to a combinator,
+   * or belongs to an async function that nothing awaits. A plain sequence of steps therefore stays fast.
+   */
   expectStep(): void {
     if (this.#unhook) {
       return;
     }
-    const left = probesLeft.get(this.#handler) ?? PROBED_STEPS;
+    const left = probesLeft.get(this.#handler) ?? MAX_PROBED_STEPS;
     const release = left > 0 ? useHooks() : undefined;
     probesLeft.set(this.#handler, Math.max(left - 1, 0));
     afterRunningCode((hasCombined) => {
@@ -105,7 +130,11 @@ export class Execution {
     return watch;
   }
 
-  /** Ends the run without its handler. `failure` has the fields of the report. */
+  /**
+   * Drops the handler, and ends the run with `Parked`. `failure` has the fields for the attempt's report, which
+   * suspends or restarts the task. If a saga has been unable to compensate, the run fails with that saga's error
+   * instead.
+   */
   suspend(name: string, failure: Json): void {
     const unfinished = this.attempt.workflow?.sagas.failure;
     if (!unfinished && this.attempt.running === this) {
@@ -122,13 +151,18 @@ export class Execution {
     }
   }
 
-  /** Ends a compensating run that has nothing left to undo. Middleware gets the error of a cancelled attempt. */
+  /**
+   * Ends the run of a cancelled task after its last compensation. Middleware gets `Stopped`, as for any cancelled
+   * attempt.
+   */
   endCompensated(): void {
     this.attempt.compensated = true;
     this.fail(new Stopped("cancelled"));
   }
 
-  /** Stops following the handler. It returns false if that has happened before. */
+  /**
+   * Detaches the run from its attempt, and turns off its promise hooks. Returns false if the run was already detached.
+   */
   leave(): boolean {
     const running = this.attempt.running === this;
     if (running) {
@@ -141,6 +175,10 @@ export class Execution {
     return running;
   }
 
+  /**
+   * Handles the handler's result or error. A workflow may first have to resume, repeat rejections or compensate sagas,
+   * in which case this method runs again afterwards.
+   */
   #conclude(returned: boolean, outcome: unknown): void {
     const { attempt } = this;
     const flow = attempt.assignment.steps?.length > 0 ? attempt.flow : attempt.workflow;
@@ -194,8 +232,11 @@ export class Execution {
 }
 
 /**
- * Returns what the handler gets: a promise only if the schema is asynchronous. A payload that does not fit will not
- * do so the next time, but a schema that throws, or a key that is missing, may do better.
+ * Decodes and validates the task's payload, and returns the handler's input. The result is a promise only if the schema
+ * is asynchronous.
+ *
+ * An invalid payload throws `Permanent`, because a retry would get the same payload. A missing decryption key and an
+ * error that the schema itself throws are retryable.
  */
 export function inputOf(task: AnyTask, attempt: Attempt): unknown {
   const invalid = (why: string): Error => new Permanent(`read the payload of a task of kind ${attempt.kind}: ${why}`);

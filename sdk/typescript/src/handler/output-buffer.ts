@@ -1,56 +1,71 @@
-/** The output of one attempt, between its handler and the masters. */
+/**
+ * This module buffers the output of one attempt on its way from the handler to the masters.
+ *
+ * Output is called complete if all of it has to reach the masters' disks. Other output is best effort: bytes are
+ * dropped if the handler writes faster than they can be sent.
+ */
 
 import { CHUNK, OVERHEAD, type Piece, Pieces } from "./output-queue.js";
 import { Spool } from "./output-spool.js";
 
-export const WINDOW = 1 << 20; // bytes of one attempt that may wait to be sent
+/** The default for how many bytes of one attempt's output may wait in memory to be sent. */
+export const WINDOW = 1 << 20;
 
-const MAX_STORED = 1 << 30; // bytes of one attempt that masters store
+/** How many bytes of one attempt's output the masters are assumed to store, until they report their limit. */
+const MAX_STORED_BYTES = 1 << 30;
 
 /**
- * Output that no master has confirmed. When its memory is full, complete output continues in a temporary file, and
- * other output keeps only its last 64 KiB.
+ * Holds the output that no master has confirmed yet. When the memory buffer is full, complete output overflows into a
+ * temporary file. Other output keeps only the last 64 KiB of the overflow.
  */
 export class OutputBuffer {
-  /** Why it has dropped complete output, if it has. */
+  /** The reason why complete output has been dropped, or "" if there was no such failure. */
   failure = "";
-  /** The handler may have written more than has arrived here. */
+  /** Whether the handler may have written output that has never reached this buffer. */
   truncated = false;
-  /** The masters have its end, or it was discarded. */
+  /** Whether nothing remains to be sent, because the masters have the end of the output or the output was discarded. */
   done = false;
   #queue = new Pieces();
-  #spool: Spool | undefined; // continues the queue
-  #tail = new Pieces(); // the end of what had no room in either
-  #recent = new Pieces(); // the end of what was sent, which only the leader may have
-  #term = 0; // of that leader
+  /** The temporary file with the output that follows `#queue`. */
+  #spool: Spool | undefined;
+  /** The last bytes of the output that fitted into neither `#queue` nor `#spool`. */
+  #tail = new Pieces();
+  /** The last bytes that were sent. They are kept for a new leader, because only the current leader may have them. */
+  #recent = new Pieces();
+  /** The Raft term of the leader that has received `#recent`. */
+  #term = 0;
   #size = 0;
-  #limit = MAX_STORED;
+  #limit = MAX_STORED_BYTES;
   #closed = false;
   #drained: Promise<void> | undefined;
   #resume = (): void => undefined;
 
-  /** `wake` is called when a whole chunk can be sent. */
+  /**
+   * `window` is the number of bytes that may wait in memory. `wake` is called after a write if the buffer is `urgent`.
+   */
   constructor(
     readonly complete: boolean,
     readonly window = WINDOW,
     readonly wake = (): void => undefined,
   ) {}
 
-  /** Whether `take` has anything. */
+  /** Whether `take` would return any pieces. */
   get unsent(): boolean {
     return this.urgent || this.#queue.size + this.#tail.size > 0;
   }
 
-  /** Whether a handler or a report may be waiting for the next request. */
+  /** Whether to send output immediately, because the handler or the attempt's report may be waiting for it. */
   get urgent(): boolean {
     return !this.done && (this.#closed || this.#spool !== undefined || this.#queue.size >= CHUNK);
   }
 
-  get #full(): boolean {
+  get #isFull(): boolean {
     return this.complete && (this.#spool !== undefined || this.#queue.size >= this.window);
   }
 
-  /** Adds output, after `skipped` bytes that were dropped on their way here. */
+  /**
+   * Appends output. `skipped` is the number of bytes before `data` that were dropped before they reached this buffer.
+   */
   write(data: Uint8Array, stderr: boolean, skipped = 0): void {
     this.#size += this.#closed ? 0 : skipped;
     for (let at = 0; at < data.length && !this.#closed; at += CHUNK) {
@@ -76,13 +91,16 @@ export class OutputBuffer {
       this.#queueTail();
       (this.#spool ?? this.#queue).add(piece);
     } catch (e) {
-      this.#spoolFailed(e);
+      this.#handleSpoolError(e);
       this.#tail.add(piece);
     }
   }
 
-  /** The rest is still sent, so that readers learn how much is missing. */
-  #spoolFailed(error: unknown): void {
+  /**
+   * Records an error of the temporary file, and closes the file. Later output is still sent, so that readers learn from
+   * its offsets how much is missing.
+   */
+  #handleSpoolError(error: unknown): void {
     this.failure ||= `cannot buffer the output in a temporary file: ${(error as Error).message}`;
     this.#closeSpool();
   }
@@ -93,9 +111,9 @@ export class OutputBuffer {
     }
   }
 
-  /** Waits until memory has room for another window of complete output, or until `resume`. */
+  /** Resolves when the memory buffer has room for another window of complete output, or when `resume` is called. */
   drain(): Promise<void> {
-    return this.#full ? (this.#drained ??= new Promise((resolve) => (this.#resume = resolve))) : Promise.resolve();
+    return this.#isFull ? (this.#drained ??= new Promise((resolve) => (this.#resume = resolve))) : Promise.resolve();
   }
 
   resume(): void {
@@ -108,7 +126,7 @@ export class OutputBuffer {
     this.#closed = true;
   }
 
-  /** Drops all output, now and from now on. */
+  /** Drops all buffered output, and ignores later writes. `failure` is the reason, if an error has caused the loss. */
   discard(failure = ""): void {
     this.failure ||= failure;
     this.#closed = this.done = true;
@@ -122,9 +140,12 @@ export class OutputBuffer {
     this.#spool = undefined;
   }
 
-  /** Removes pieces for a request, until they reach `room` bytes. Call `sent` or `putBack` with them. */
+  /**
+   * Removes and returns the pieces for one request, until their size reaches `room` bytes. The caller must later pass
+   * the pieces to `sent` or `putBack`.
+   */
   take(room: number): Piece[] {
-    this.#unspool(room);
+    this.#readFromSpool(room);
     const queue = this.#queue;
     if (queue.all[0] && queue.all[0].offset >= this.#limit) {
       queue.dropBefore(this.#size - CHUNK);
@@ -134,19 +155,19 @@ export class OutputBuffer {
     }
     const pieces: Piece[] = [];
     for (let left = room; queue.all[0] && left > 0; left -= pieces.at(-1)!.data.length + OVERHEAD) {
-      // The short chunk goes first, because the leader keeps whole chunks of the end.
+      // A partial chunk is sent first, because the leader keeps the end of the output in whole chunks.
       pieces.push(queue.pop(queue.all[0].data.length % CHUNK || CHUNK));
     }
     if (this.#closed && !this.done && !this.#spool && queue.size + this.#tail.size === 0) {
       pieces.push({ offset: this.#size, stderr: false, data: new Uint8Array(), last: true });
     }
-    if (!this.#full) {
+    if (!this.#isFull) {
       this.resume();
     }
     return pieces;
   }
 
-  #unspool(room: number): void {
+  #readFromSpool(room: number): void {
     try {
       while (this.#spool && this.#queue.size < room) {
         this.#queue.add(this.#spool.pop());
@@ -155,18 +176,21 @@ export class OutputBuffer {
         }
       }
     } catch (e) {
-      this.#spoolFailed(e);
+      this.#handleSpoolError(e);
     }
   }
 
-  /** Queues pieces again. */
+  /** Returns pieces to the queue, so that they are sent again. */
   putBack(pieces: Piece[]): void {
     if (!this.done && pieces.length > 0) {
       this.#queue = new Pieces([...pieces, ...this.#queue.all]);
     }
   }
 
-  /** Notes that the leader of a term has these pieces, and stores output up to `limit`. */
+  /**
+   * Records that the leader of Raft term `term` has received the pieces. `limit` is how many bytes of output that
+   * leader stores.
+   */
   sent(pieces: Piece[], limit: number, term: number): void {
     this.#limit = limit;
     this.leaderIs(term);
@@ -177,7 +201,7 @@ export class OutputBuffer {
     }
   }
 
-  /** Has the end of the output sent again if there is a new leader. */
+  /** Records the leader's Raft term. If the leader is new, the end of the output is queued to be sent again. */
   leaderIs(term: number): void {
     if (term > this.#term) {
       this.putBack(this.#recent.all);

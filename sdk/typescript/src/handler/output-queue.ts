@@ -1,16 +1,18 @@
-/** A queue of output in memory. */
+/** This module queues a handler's output in memory. */
 
-export const CHUNK = 64 << 10; // bytes: the largest chunk, and the end of the output that is always kept
-export const OVERHEAD = 128; // bytes that a piece takes besides its data, in memory and in a request
+/** The maximum size of a chunk in bytes. This many bytes at the end of the output are always kept. */
+export const CHUNK = 64 << 10;
+/** The bytes that a piece needs in addition to its data, both in memory and in a request. */
+export const OVERHEAD = 128;
 
 const MAX_TAIL_PIECES = 4096;
 
-/** Consecutive bytes of one stream. Offsets count both streams together. */
+/** Consecutive bytes of either stdout or stderr. The offset counts the bytes of both streams together. */
 export interface Piece {
   offset: number;
   stderr: boolean;
   data: Uint8Array;
-  /** It marks the end of the output. */
+  /** Whether this piece marks the end of the output. */
   last?: boolean;
 }
 
@@ -19,10 +21,13 @@ export function base64({ data }: Pick<Piece, "data">): string {
   return Buffer.from(data.buffer, data.byteOffset, data.length).toString("base64");
 }
 
-/** Pieces in the order of their offsets. It copies what it is given, and joins neighbours. */
+/**
+ * A queue of pieces, ordered by offset. The queue copies the data that is added, and merges adjacent pieces of one
+ * stream.
+ */
 export class Pieces {
   readonly all: Piece[] = [];
-  /** In bytes, with the overhead. */
+  /** The total size of the pieces in bytes, including `OVERHEAD` for each piece. */
   size = 0;
 
   constructor(pieces: Piece[] = []) {
@@ -40,7 +45,7 @@ export class Pieces {
     }
   }
 
-  /** Removes up to `count` bytes of the first piece. */
+  /** Removes and returns up to `count` bytes from the start of the first piece. The queue must not be empty. */
   pop(count: number): Piece {
     const first = this.all[0]!;
     if (count >= first.data.length) {
@@ -58,6 +63,7 @@ export class Pieces {
     }
   }
 
+  /** Drops all output except the last `CHUNK` bytes, and keeps at most `MAX_TAIL_PIECES` pieces. */
   keepEnd(): void {
     const last = this.all.at(-1);
     this.dropBefore(last ? last.offset + last.data.length - CHUNK : 0);
@@ -67,7 +73,10 @@ export class Pieces {
   }
 }
 
-/** Appends to a view that owns the rest of its buffer. Doubling keeps many small writes cheap. */
+/**
+ * Appends `more` to `view`, and returns the longer view. Nothing else may use the rest of the buffer behind `view`. A
+ * full buffer is replaced by a buffer of twice the needed size, which keeps many small writes cheap.
+ */
 function extend(view: Uint8Array, more: Uint8Array): Uint8Array {
   const length = view.length + more.length;
   let space = new Uint8Array(view.buffer, view.byteOffset);

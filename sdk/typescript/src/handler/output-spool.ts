@@ -1,4 +1,7 @@
-/** A queue of output on disk, for a handler that writes faster than the masters store. A write cannot block. */
+/**
+ * This module queues a handler's output on disk. A write cannot block, so output needs a place to go when the handler
+ * writes faster than the masters store.
+ */
 
 import { closeSync, openSync, readSync, unlinkSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,9 +10,13 @@ import { join } from "node:path";
 import { uniqueHex } from "../transport/numbers.js";
 import type { Piece } from "./output-queue.js";
 
-const HEADER = 11; // bytes: 6 for the offset, 4 for the length and 1 for the stream
+/** The size of a piece's header in the file: 6 bytes for the offset, 4 for the length and 1 for the stream. */
+const HEADER_BYTES = 11;
 
-/** A temporary file without a name, so that a crash leaves nothing behind. Its methods throw the errors of the disk. */
+/**
+ * A queue of output pieces in a temporary file. The file is unlinked as soon as it is open, so a crash leaves nothing
+ * behind. The methods throw file system errors.
+ */
 export class Spool {
   readonly #file: number;
   #written = 0;
@@ -26,11 +33,11 @@ export class Spool {
   }
 
   add({ offset, stderr, data }: Piece): void {
-    const frame = Buffer.allocUnsafe(HEADER + data.length);
+    const frame = Buffer.allocUnsafe(HEADER_BYTES + data.length);
     frame.writeUIntLE(offset, 0, 6);
     frame.writeUInt32LE(data.length, 6);
     frame[10] = Number(stderr);
-    frame.set(data, HEADER);
+    frame.set(data, HEADER_BYTES);
     for (let at = 0; at < frame.length; ) {
       at += writeSync(this.#file, frame, at, frame.length - at, this.#written + at);
     }
@@ -38,7 +45,7 @@ export class Spool {
   }
 
   pop(): Piece {
-    const header = this.#next(HEADER);
+    const header = this.#next(HEADER_BYTES);
     return { offset: header.readUIntLE(0, 6), stderr: header[10] === 1, data: this.#next(header.readUInt32LE(6)) };
   }
 

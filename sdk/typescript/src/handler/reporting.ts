@@ -1,4 +1,7 @@
-/** Converts the progress and the output that a handler reports. Nothing here throws, because a report must not fail a task. */
+/**
+ * This module converts the progress and the output that a handler reports. Its functions never throw, because a bad
+ * report must not fail a task.
+ */
 
 import { inspect, types } from "node:util";
 
@@ -7,13 +10,13 @@ import { asNumber, asText } from "../core/coerce.js";
 import { notice } from "../core/log.js";
 import type { Json } from "../core/values.js";
 
-/** Returns the fields of the API's Progress for a fraction, or undefined if the value is no number. */
+/** Converts a fraction to the fields of the API's `Progress`. Returns undefined if the value is not a number. */
 export function toFraction(given: unknown): Json | undefined {
   const fraction = readNumber("progress()", "fraction", given);
   return fraction === undefined ? undefined : { fraction: clamp(fraction) };
 }
 
-/** Returns the fields of the API's Progress for two counts, or undefined if one is no number. */
+/** Converts two counts to the fields of the API's `Progress`. Returns undefined if either count is not a number. */
 export function toCounts(givenDone: unknown, givenTotal: unknown): Json | undefined {
   const readDone = readNumber("progressOf()", "done", givenDone);
   const readTotal = readNumber("progressOf()", "total", givenTotal);
@@ -21,9 +24,9 @@ export function toCounts(givenDone: unknown, givenTotal: unknown): Json | undefi
     return undefined;
   }
   const done = Math.max(readDone, 0);
-  const total = Math.max(readTotal, done); // an import may find more rows than it has counted
+  const total = Math.max(readTotal, done); // a job may find more rows than it has counted in advance
   const fraction = clamp(done / total);
-  // The masters take only whole counts.
+  // The masters accept only integer counts.
   const whole = Number.isSafeInteger(done) && Number.isSafeInteger(total) && total > 0;
   return whole ? { fraction, done: String(done), total: String(total) } : { fraction };
 }
