@@ -1,4 +1,8 @@
-/** The rules that a handler has to pass before it starts a step, a wait or a reply that its history does not have. */
+/**
+ * This module decides whether a handler may start a new operation: a step, a wait or a reply that is not in its
+ * history. An operation is not admitted if a replay could not reach it in the same way, or if a saga has to compensate
+ * first.
+ */
 
 import { Permanent, Stopped } from "../core/errors.js";
 import type { Cancellation } from "./cancellation.js";
@@ -11,11 +15,11 @@ import type { Sagas } from "./unfinished-sagas.js";
 import { explainUnrecorded, UnrecordedErrors } from "./unrecorded-errors.js";
 import { type Durable, never } from "./wait.js";
 
-/** @internal Decides whether one run of a handler may do something new. */
+/** @internal Applies the admission rules to one run of a handler. */
 export class Admission {
   readonly unrecorded: UnrecordedErrors;
-  /** The steps and calls that have lost their last race to a timer or to other I/O, with their descriptions. */
-  readonly #outrun = new Map<Durable<unknown>, string>();
+  /** The steps and child calls that have lost their last race to a timer or other I/O, each with its description. */
+  readonly #lostToIo = new Map<Durable<unknown>, string>();
 
   constructor(
     readonly session: Session,
@@ -26,38 +30,45 @@ export class Admission {
     this.unrecorded = new UnrecordedErrors(sagas);
   }
 
-  /** Whether `admit` would resolve immediately, as it mostly does. */
+  /** Whether `admit` would resolve immediately. This is the usual case, and lets callers skip `admit`. */
   get isOpen(): boolean {
     const { sagas } = this;
-    return this.unrecorded.isEmpty && this.#outrun.size === 0 && !sagas.failure && !sagas.hasAbandoned && !this.isEnding && !this.#isCancelledInSaga;
+    return this.unrecorded.isEmpty && this.#lostToIo.size === 0 && !sagas.failure
+      && !sagas.hasAbandoned && !this.isEnding && !this.#isCancelledInSaga;
   }
 
-  /** Whether the run only has its sagas left to compensate. */
+  /** Whether the run is ending, so that its only remaining work is to compensate its sagas. */
   get isEnding(): boolean {
     return this.sagas.closing || this.session.history.cancelledAt !== undefined;
   }
 
-  /** Whether a compensating run is going to follow this attempt. */
+  /** Whether the task was cancelled during a saga, so that a compensating run will follow this attempt. */
   get #isCancelledInSaga(): boolean {
     const { attempt, history } = this.session;
     return attempt.stopReason === "cancelled" && (history.inSaga === true || history.hasSagaWait);
   }
 
-  /** Follows the races of a step or a call. Its result is going to be recorded, and would win those races in a replay. */
+  /**
+   * Tracks whether a step or a child call loses a race to a timer or other I/O. Such a loser is still recorded later,
+   * so in a replay it would win the race.
+   */
   watchRaces(promise: Durable<unknown>, isUnfinished: () => boolean, describe: () => string): void {
     promise.raceEnded = (isReplayable) => {
       promise.lostAt = this.session.history.given;
       if (isReplayable) {
-        this.#outrun.delete(promise);
+        this.#lostToIo.delete(promise);
       } else if (isUnfinished() && !this.session.attempt.stopReason) {
-        this.#outrun.set(promise, describe());
+        this.#lostToIo.set(promise, describe());
       }
     };
   }
 
   /**
-   * Resolves if the handler may continue with `next`, which describes the new operation for an error. Otherwise it fails the
-   * attempt. `step` is the operation's name if it is a step, because a step that has failed may be called again.
+   * Resolves when the handler may start a new operation. If a rule forbids the operation, the attempt fails. If the run
+   * is ending, the promise stays pending.
+   *
+   * `next` describes the operation in error messages. If the operation is a step, `step` is its name, because the
+   * handler is allowed to call a failed step again.
    */
   async admit(next: string, promise?: Durable<unknown>, step?: string): Promise<void> {
     const block = promise ? promise.block : runningBlock();
@@ -69,7 +80,7 @@ export class Admission {
         throw new Stopped("cancelled");
       }
       if (step === undefined || !this.unrecorded.has(step)) {
-        await this.#checkObjections(next, block);
+        await this.#failIfBlocked(next, block);
       }
       if (!this.sagas.hasAbandoned && !this.isEnding) {
         return;
@@ -79,9 +90,11 @@ export class Admission {
   }
 
   /**
-   * Reports whether the calling branch skips a value or a reply, because its work is going to be undone. The branch
-   * continues to its next step or wait: it may have a compensation to add first, or a step that was cut off.
-   * `isNew`: no earlier run has got past this call.
+   * Reports whether the calling branch has to skip publishing a value or sending a reply, because the branch's work is
+   * going to be undone. The branch still continues to its next step or wait. On the way it may add a compensation, or
+   * reach a step that a lost attempt has interrupted.
+   *
+   * `isNew` is true if no earlier run has got past this call.
    */
   skipsMessage(isNew: boolean): boolean {
     const block = runningBlock();
@@ -90,12 +103,15 @@ export class Admission {
     }
     if (this.session.history.cancelledAt !== undefined) {
       block?.outwards.forEach((open) => (open.outlastsCancellation ||= isNew));
-      this.cancellation.reach(); // the branch may never get to a step or a wait
+      this.cancellation.reach(); // the branch may never reach a step or a wait that would report this
     }
     return this.isEnding;
   }
 
-  /** The rules concern neither middleware nor the inside of a step. A closed block starts nothing anyway. */
+  /**
+   * Reports whether the rules apply to the calling code. They do not apply in middleware or inside a step. They are not
+   * needed in a closed saga block, which starts nothing.
+   */
   #appliesTo(block: Block | undefined): boolean {
     return !runningStep() && this.session.attempt.running !== undefined && !block?.closed;
   }
@@ -108,67 +124,74 @@ export class Admission {
   }
 
   /**
-   * Has the sagas compensate that have lost a race. The branches of such a saga only wait, because the race may have ended
-   * with an error after which the task is retried.
+   * Makes the sagas that have lost a race compensate, and waits for them. If the caller is a branch of such a saga, it
+   * only waits for a change, because the race may have ended with an error after which the task is retried.
    */
   async #awaitAbandonedSagas(next: string, block: Block | undefined): Promise<void> {
     const { replay, sagas } = this;
-    // Meanwhile the handler may await the saga again, or end.
+    // During this wait, the handler may await the saga again, or finish.
     await replay.until(({ gap }) => !gap || replay.passesGaps());
     if (!this.#appliesTo(block) || this.isEnding) {
       return;
     }
     if (sagas.isInAbandoned(block)) {
       await sagas.changed();
-    } else if (this.#objection(next) === undefined) {
+    } else if (this.#blockingError(next) === undefined) {
       sagas.interruptAbandoned();
       await sagas.finished();
     } else {
-      await this.#checkObjections(next, block);
+      await this.#failIfBlocked(next, block);
     }
   }
 
-  async #checkObjections(next: string, block: Block | undefined): Promise<void> {
+  /**
+   * Resolves if no error blocks the new operation. Otherwise the attempt fails once its running steps have finished.
+   */
+  async #failIfBlocked(next: string, block: Block | undefined): Promise<void> {
     const { attempt } = this.session;
-    const mayPass = (): boolean => !attempt.running || block?.closed === true || this.#objection(next) === undefined;
+    const mayPass = (): boolean => !attempt.running || block?.closed === true || this.#blockingError(next) === undefined;
     while (!mayPass()) {
-      // An error may be about to end the handler, and a retry must not repeat the steps that still run.
-      await this.replay.until(({ gap, quiet }) => mayPass() || this.sagas.compensating || this.#isSettled(gap !== undefined, quiet));
+      // The attempt does not fail yet, for two reasons. An error may be about to end the handler anyway, and a retry
+      // must not repeat the steps that are still running.
+      await this.replay.until(({ gap, quiet }) => mayPass() || this.sagas.compensating || this.#mayFailNow(gap !== undefined, quiet));
       if (this.sagas.compensating) {
         await this.sagas.finished();
       } else if (!mayPass()) {
-        this.session.fail(this.#objection(next)!.error);
+        this.session.fail(this.#blockingError(next)!.error);
         return never();
       }
     }
   }
 
-  /** A step that an ordinary timeout has given up may hang, so it gets a limited time. */
-  #isSettled(hasGap: boolean, quiet: boolean): boolean {
+  /**
+   * Reports whether a blocked attempt has waited long enough for its running steps and recorded results. A step that
+   * has lost a race to a timer may hang, so the wait for such a step is limited.
+   */
+  #mayFailNow(hasGap: boolean, quiet: boolean): boolean {
     if (quiet) {
       return !hasGap || this.replay.passesGaps();
     }
-    return this.#outrun.size > 0 && this.replay.stalled(TIMES.stall);
+    return this.#lostToIo.size > 0 && this.replay.stalled(TIMES.stall);
   }
 
-  /** Returns the error with which the attempt has to fail. */
-  #objection(next: string): { error: unknown } | undefined {
+  /** Returns the error with which the attempt has to fail instead of starting `next`, or undefined if there is none. */
+  #blockingError(next: string): { error: unknown } | undefined {
     if (this.sagas.failure) {
       return this.sagas.failure;
     }
-    for (const [promise, loser] of this.#outrun) {
+    for (const [promise, loser] of this.#lostToIo) {
       if (!promise.awaited && !promise.block?.closed) {
-        return { error: outrunError(loser, next) };
+        return { error: lostToIoError(loser, next) };
       }
-      this.#outrun.delete(promise);
+      this.#lostToIo.delete(promise);
     }
-    // A cancelled task is not replayed, so its handler may clean up.
+    // A cancelled task is not replayed, so its handler may run cleanup steps after an unrecorded error.
     const failure = this.session.attempt.stopReason === "cancelled" ? undefined : this.unrecorded.blocking();
     return failure && { error: explainUnrecorded(failure, next) };
   }
 }
 
-function outrunError(loser: string, next: string): Permanent {
+function lostToIoError(loser: string, next: string): Permanent {
   const problem = `${loser} has lost a race to a timer or other I/O that is not recorded. It would win that race in a replay, so the handler cannot continue with ${next}.`;
   return new Permanent(`${problem} Give a step a policy with a timeout, race a child task against sleep(), and put other I/O into a step.`);
 }

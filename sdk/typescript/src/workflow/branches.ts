@@ -1,8 +1,10 @@
 /**
- * Telling a floating branch, such as an async callback of `forEach`, from the loser of a race.
+ * This module distinguishes a forgotten branch, such as an async callback of `forEach`, from the loser of a race.
  *
- * A branch floats if nothing awaits its async function. That is no mistake if the branch reports to the handler in another
- * way, as in a hand-written race or a limiter. So a branch counts as forgotten only if the handler cannot have waited for it.
+ * A branch is an async function that runs concurrently with the rest of the handler. A branch is floating if nothing
+ * awaits its promise. Floating is not a mistake if the branch reports to the handler in another way, as in a
+ * hand-written race or a concurrency limiter. A floating branch therefore counts as forgotten only if the handler
+ * cannot have waited for it.
  */
 
 import { nextTick } from "node:process";
@@ -12,18 +14,29 @@ import { Durable } from "./wait.js";
 
 const isFloating = (trace: Trace): boolean => !trace.settled && !trace.subscribed;
 
-/** @internal The async functions of one run of a handler that have begun with a step or a wait. */
+/** @internal Tracks the async functions whose first action is a step or a wait, for one run of a handler. */
 export class Branches {
-  /** By unfinished operation: the async functions that have begun with it. */
+  /** For each unfinished operation, the async functions that have started with that operation. */
   readonly #entered = new Map<Durable<unknown>, Trace[]>();
-  /** The operations of `#entered` during which the handler has only awaited steps and waits directly. */
-  readonly #unwatched = new Set<Durable<unknown>>();
-  /** The steps and sagas of `#entered` that no result and no I/O has followed, with their descriptions. */
+  /**
+   * The keys of `#entered` since whose start the handler has only awaited steps and waits directly, without a
+   * combinator or `then`. These operations cannot have lost a hand-written race.
+   */
+  readonly #neverRaced = new Set<Durable<unknown>>();
+  /**
+   * The steps and sagas in `#entered` since whose start no result and no I/O has arrived, each with its description.
+   */
   readonly #newWork = new Map<Durable<unknown>, string>();
-  /** Whether a floating branch has got a result. It may have woken the handler, or started other branches. */
+  /**
+   * Whether a floating branch has received a result. That branch may then have woken the handler, or started other
+   * branches.
+   */
   #hasAdvanced = false;
 
-  /** Returns the promise for an operation of the handler, and notes the functions that begin with it. */
+  /**
+   * Creates the promise for a new operation of the handler, and records the async functions that start with the
+   * operation.
+   */
   begin(): Durable<unknown> {
     const entered = enteredFunctions();
     const isUntraced = mayHaveMissedFunctions();
@@ -31,12 +44,12 @@ export class Branches {
     promise.isUntraced = isUntraced;
     if (entered.length > 0) {
       this.#entered.set(promise, entered);
-      this.#unwatched.add(promise);
+      this.#neverRaced.add(promise);
     }
     return promise;
   }
 
-  /** Notes that an operation is a step or a saga. */
+  /** Records that an operation is a step or a saga, so that `forgottenWork` can report it. */
   noteWork(promise: Durable<unknown>, description: string): void {
     if (!this.#entered.has(promise)) {
       return;
@@ -47,44 +60,48 @@ export class Branches {
     this.#newWork.set(promise, description);
   }
 
-  /** Is called before the handler gets an operation's outcome. */
+  /** Records that an operation has finished. The caller must call this before the handler gets the outcome. */
   noteOutcome(promise: Durable<unknown>): void {
     if (this.#entered.size === 0) {
       return;
     }
-    const mayBeSibling = promise.isUntraced && this.#entered.keys().some((other) => !this.#newWork.has(other) && this.#floats(other));
-    this.#hasAdvanced ||= mayBeSibling || this.#floats(promise);
+    const mayBeSibling = promise.isUntraced
+      && this.#entered.keys().some((other) => !this.#newWork.has(other) && this.#isInFloatingBranch(other));
+    this.#hasAdvanced ||= mayBeSibling || this.#isInFloatingBranch(promise);
     if (promise.hasFollowers) {
-      this.#unwatched.clear();
+      this.#neverRaced.clear();
     }
     this.forget(promise);
   }
 
-  /** Forgets an operation that has ended, or that the handler has given up. */
+  /** Stops tracking an operation that has finished, or that the handler has cancelled. */
   forget(promise: Durable<unknown>): void {
     this.#entered.delete(promise);
     promise.isUntraced = false;
-    this.#unwatched.delete(promise);
+    this.#neverRaced.delete(promise);
     this.#newWork.delete(promise);
   }
 
   /** Whether a floating branch is still waiting, and cannot have lost a hand-written race. */
   get isAnyForgotten(): boolean {
-    return !this.#hasAdvanced && [...this.#unwatched].some((promise) => this.#floats(promise));
+    return !this.#hasAdvanced && [...this.#neverRaced].some((promise) => this.#isInFloatingBranch(promise));
   }
 
-  /** Whether the running code has started a step or a saga in a function that nothing awaits so far. */
+  /** Whether the running code has started a step or a saga in an async function that nothing awaits yet. */
   get hasFloatingWork(): boolean {
-    return this.#newWork.size > 0 && this.#newWork.keys().some((promise) => this.#floats(promise));
+    return this.#newWork.size > 0 && this.#newWork.keys().some((promise) => this.#isInFloatingBranch(promise));
   }
 
-  /** Describes the steps and sagas of the floating branches after whose start the handler has not waited for anything. */
+  /**
+   * Returns descriptions of the steps and sagas that floating branches have started since the handler last waited for
+   * anything.
+   */
   forgottenWork(): string[] {
-    const isForgotten = (promise: Durable<unknown>): boolean => this.#floats(promise) && promise.awaited && !promise.lost;
+    const isForgotten = (promise: Durable<unknown>): boolean => this.#isInFloatingBranch(promise) && promise.awaited && !promise.lost;
     return this.#hasAdvanced ? [] : [...this.#newWork].filter(([promise]) => isForgotten(promise)).map(([, description]) => description);
   }
 
-  #floats(promise: Durable<unknown>): boolean {
+  #isInFloatingBranch(promise: Durable<unknown>): boolean {
     return this.#entered.get(promise)?.some(isFloating) === true;
   }
 }

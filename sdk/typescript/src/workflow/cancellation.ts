@@ -1,9 +1,13 @@
 /**
- * The compensating run of a task that was cancelled, or has passed its deadline, inside a saga.
+ * This module controls a compensating run: the run that undoes the work of a task that was cancelled, or has passed its
+ * deadline, inside a saga.
  *
- * The handler is replayed, and whatever it newly asks for never settles. When it can get no further, its open sagas
- * compensate and the run ends. The exception is a saga's step that an earlier attempt may have been running when it was
- * cut off. That step is repeated like any other, so that its branch can add a compensation.
+ * The handler is replayed, and the new steps and waits that it requests never settle. When the handler can get no
+ * further, its open sagas compensate and the run ends.
+ *
+ * The exception is a saga step that may have been cut off, which means that an earlier attempt was lost or stopped
+ * while running it. Such a step is called a repeat. It runs again like an ordinary step, so that its branch can add a
+ * compensation.
  */
 
 import { Permanent, Stopped } from "../core/errors.js";
@@ -17,18 +21,21 @@ import { TIMES } from "./times.js";
 import type { Sagas } from "./unfinished-sagas.js";
 import type { Durable } from "./wait.js";
 
-/** @internal Ends one compensating run. */
+/** @internal Waits until a compensating run has replayed its history, makes the sagas compensate, and ends the run. */
 export class Cancellation {
   #hasBegun = false;
-  /** Whether a branch has got as far as the history goes. */
-  #isReached = false;
+  /** Whether a branch has reached the end of the history. */
+  #hasReachedEnd = false;
   #hasReturned = false;
   #handlerFailure: { error: unknown } | undefined;
-  /** The steps that may have been cut off. */
+  /** The saga steps that run again because an earlier attempt may have been cut off while running them. */
   readonly #repeats = new Set<Durable<unknown>>();
-  /** Those of `#repeats` that wait for their next try. */
+  /** The steps in `#repeats` that are waiting for their next try. */
   readonly #backingOff = new Set<Durable<unknown>>();
-  /** The error of a repeat that the next attempt has to make again. */
+  /**
+   * The retryable error of a step in `#repeats`. The attempt fails with this error, so that the next attempt runs the
+   * step again.
+   */
   #repeatFailure: { error: unknown } | undefined;
 
   constructor(
@@ -36,7 +43,7 @@ export class Cancellation {
     readonly replay: Replay,
     readonly sagas: Sagas,
   ) {
-    // A wait is left open if the history has only signals for it that it skips.
+    // A signal wait can still be open here, if the wait skips all signals that the history has for it.
     replay.reachCancellation = () => {
       const isFirst = !this.#hasBegun && !this.#awaitsBackoff;
       this.reach();
@@ -44,7 +51,9 @@ export class Cancellation {
     };
   }
 
-  /** Is called when the handler asks for a step, except inside another step. */
+  /**
+   * Registers a step as a repeat if it may have been cut off. The caller calls this for every step that is not nested.
+   */
   noteStep(step: Durable<unknown>): void {
     const { attempt, history } = this.session;
     if (attempt.assignment.cut_off === true && step.block !== undefined && history.given < history.cancelledAt!) {
@@ -52,19 +61,24 @@ export class Cancellation {
     }
   }
 
-  /** Reports whether an operation is a step that may have been cut off. */
+  /** Reports whether an operation is a step that runs again because it may have been cut off. */
   isRepeat(operation: Durable<unknown> | undefined): boolean {
     return operation !== undefined && this.#repeats.has(operation);
   }
 
-  /** Notes a step's error that the history does not get. */
+  /**
+   * Takes note of a step error that is not recorded in the history. The retryable error of a repeat later fails the
+   * attempt.
+   */
   noteUnrecordedError(step: Durable<unknown>, error: unknown): void {
     if (this.isRepeat(step) && !permanentIn(error)) {
       this.#repeatFailure ??= { error };
     }
   }
 
-  /** Awaits a step's backoff. No saga compensates during the backoff of a repeat, so the task is suspended. */
+  /**
+   * Waits for a step's backoff. No saga compensates during the backoff of a repeat, so the task is suspended meanwhile.
+   */
   async awaitBackoff(step: Durable<unknown>, backoff: Promise<unknown>): Promise<void> {
     if (this.isRepeat(step)) {
       this.replay.suspender.mustReplay = true;
@@ -80,9 +94,12 @@ export class Cancellation {
     return this.#backingOff.values().some((step) => step.awaited && !step.block!.closed);
   }
 
-  /** Notes that a branch has asked for something that the history lacks. */
+  /**
+   * Records that a branch has requested an operation that is not in the history. Compensation starts once all branches
+   * stop.
+   */
   reach(): void {
-    this.#isReached = true;
+    this.#hasReachedEnd = true;
     this.#begin();
   }
 
@@ -91,15 +108,17 @@ export class Cancellation {
     this.reach();
   }
 
-  /** Notes the handler's error, which may be its reaction to a cancelled child task. */
+  /**
+   * Records the error that the handler has thrown. The error may be the handler's reaction to a cancelled child task.
+   */
   noteError(error: unknown): void {
-    this.#isReached ||= isFinal(error);
+    this.#hasReachedEnd ||= isFinal(error);
     this.#handlerFailure = { error };
     this.#begin();
   }
 
   #begin(): void {
-    this.sagas.noteChange(); // the handler may have given up a step
+    this.sagas.noteChange(); // the handler may have stopped awaiting a step
     if (!this.#hasBegun) {
       this.#hasBegun = true;
       this.#compensate().catch((e: unknown) => this.session.fail(e));
@@ -120,7 +139,7 @@ export class Cancellation {
     if (this.#repeatFailure) {
       throw this.#repeatFailure.error;
     }
-    if (!this.#isReached && history.unreached().length > 0) {
+    if (!this.#hasReachedEnd && history.unreached().length > 0) {
       throw this.#handlerFailure!.error; // the replay has failed before it has found all compensations
     }
     const skipped = history.steps.slice(history.given + 1, history.cancelledAt).find((step) => !isSignal(step) && history.expects(step));
@@ -142,7 +161,10 @@ export class Cancellation {
     attempt.running?.endCompensated();
   }
 
-  /** Throws if a child task has completed its last saga, and must not undo it because other work has followed. */
+  /**
+   * Throws if this task is a child task whose last saga had completed before the cancellation, and other work has
+   * finished since. The saga must then not be undone.
+   */
   #checkUnreportedSaga(): void {
     const { steps, cancelledAt } = this.session.history;
     const end = this.sagas.unreported?.unreportedAt ?? Infinity;
@@ -153,7 +175,10 @@ export class Cancellation {
     }
   }
 
-  /** Ordinary I/O may delay a branch on its way to a recorded step, or to a compensation. */
+  /**
+   * Reports whether the handler has replayed as far as it can. Ordinary I/O may delay a branch on its way to a recorded
+   * step or a compensation, so a handler with pending I/O gets more time.
+   */
   #hasReplayedAll(hasGap: boolean): boolean {
     const { replay } = this;
     const { running, began, deadline } = this.session.attempt;

@@ -1,44 +1,53 @@
-/** Following the promise of a combinator over waits, because it can lose a race itself: `race([all([a, b]), c])`. */
+/**
+ * This module tracks the promise that a combinator, such as `Promise.all`, returns for steps and waits. That promise
+ * can itself lose a race, as in `race([all([a, b]), c])`, and its members are then no longer awaited.
+ */
 
 import { combinator, type Trace, traceOf } from "./promises.js";
 
-/** Longer chains of promises count as awaited. */
+/** The longest chain of derived promises that is tracked. A longer chain counts as awaited. */
 const MAX_DEPTH = 32;
 
 const followed = new WeakMap<object, Combined>();
 
 /** A promise that a combinator depends on. */
 interface Member {
-  /** The handler may await it again. */
+  /** Is called when the handler may have started to await the member again. */
   changed(): void;
-  /** The combinator has settled. See Trace.onSettled. */
+  /** Is called when the combinator has settled. `Trace.onSettled` explains the argument. */
   raceEnded(isReplayable: boolean): void;
 }
 
-/** The promise of a combinator such as Promise.race, or a promise that `then` has derived from it. */
+/**
+ * The tracking state for the promise of a combinator such as `Promise.race`, or for a promise derived from it with
+ * `then`.
+ */
 export class Combined {
   readonly #members: Member[] = [];
   readonly #followers: Combined[] = [];
   #awaited = false;
-  #lookedUp = false;
+  #constructorWasRead = false;
   #subscribing = false;
 
-  /** Tells `await` from the combinators as Durable does. */
+  /**
+   * The prototype that tracked promises get. It distinguishes `await` from a combinator in the same way as `Durable`
+   * does.
+   */
   static readonly #prototype: object = Object.create(Promise.prototype, {
     constructor: {
       get(this: object) {
         const self = followed.get(this);
         if (self && !self.#subscribing) {
           self.changed();
-          self.#awaited ||= self.#lookedUp;
-          self.#lookedUp = true;
+          self.#awaited ||= self.#constructorWasRead;
+          self.#constructorWasRead = true;
         }
         return Promise;
       },
     },
     // oxlint-disable-next-line unicorn/no-thenable
-    then: this.#method("then"),
-    finally: this.#method("finally"),
+    then: this.#wrapMethod("then"),
+    finally: this.#wrapMethod("finally"),
   });
 
   private constructor(
@@ -48,7 +57,10 @@ export class Combined {
     trace.onSettled = (isReplayable) => this.#members.forEach((member) => member.raceEnded(isReplayable));
   }
 
-  /** Follows a promise that depends on a member. */
+  /**
+   * Starts to track `promise` as depending on `member`. Returns undefined if there is no promise, or the chain is too
+   * long.
+   */
   static of(promise: object | undefined, member: Member, depth = 0): Combined | undefined {
     if (!promise || depth > MAX_DEPTH) {
       return undefined;
@@ -62,7 +74,7 @@ export class Combined {
     return self;
   }
 
-  static #method(name: "then" | "finally"): PropertyDescriptor {
+  static #wrapMethod(name: "then" | "finally"): PropertyDescriptor {
     function value(this: object, ...callbacks: unknown[]): object {
       const self = followed.get(this);
       const subscribe = (): object => Reflect.apply(Promise.prototype[name], this, callbacks);
@@ -71,9 +83,10 @@ export class Combined {
     return { value, writable: true, configurable: true };
   }
 
-  /** Whether it has settled, or only races that are over depend on it. */
+  /** Whether the promise no longer needs its members, because it has settled or only finished races depend on it. */
   get over(): boolean {
-    return this.trace.settled || (!this.#awaited && !this.#lookedUp && this.#followers.length > 0 && !this.#followers.findLast((next) => !next.over));
+    return this.trace.settled
+      || (!this.#awaited && !this.#constructorWasRead && this.#followers.length > 0 && !this.#followers.findLast((next) => !next.over));
   }
 
   changed(): void {
@@ -89,9 +102,9 @@ export class Combined {
   }
 
   #follow(subscribe: () => object, resolves: boolean): object {
-    const outer = resolves && this.#lookedUp ? combinator() : undefined;
+    const outer = resolves && this.#constructorWasRead ? combinator() : undefined;
     this.changed();
-    this.#lookedUp &&= !resolves;
+    this.#constructorWasRead &&= !resolves;
     this.#subscribing = true;
     const derived = subscribe();
     this.#subscribing = false;
@@ -105,7 +118,9 @@ export class Combined {
   }
 }
 
-/** Recognises the nameless built-in functions with which the language resolves a promise. */
+/**
+ * Reports whether a value looks like one of the nameless built-in functions with which JavaScript resolves a promise.
+ */
 export function isResolver(value: unknown): value is (value: any) => any {
   return typeof value === "function" && value.name === "" && Function.prototype.toString.call(value).includes("[native code]");
 }

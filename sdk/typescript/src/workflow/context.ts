@@ -1,32 +1,37 @@
-/** Where code runs: in a step, or in the function of a saga. */
+/** This module uses the async context to track whether code runs inside a step or inside the function of a saga. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Block } from "./saga-block.js";
 
-const places = new AsyncLocalStorage<{ step?: string; block?: Block | undefined }>();
+const scopes = new AsyncLocalStorage<{ step?: string; block?: Block | undefined }>();
 
-/** Runs a handler. In inline mode, its caller may be a step of another task. */
+/**
+ * Runs a handler outside any step or saga. This matters in inline mode, where a step of another task may be the caller.
+ */
 export function insideHandler<T>(handler: () => T): T {
-  return places.getStore() ? places.run({}, handler) : handler();
+  return scopes.getStore() ? scopes.run({}, handler) : handler();
 }
 
-/** Runs the function of a step. */
+/** Runs `act` as the function of the named step. */
 export async function insideStep(step: string, act: () => unknown): Promise<unknown> {
-  return await places.run({ step }, act);
+  return await scopes.run({ step }, act);
 }
 
-/** @internal Runs the function of a saga, or without a block its compensation. */
+/**
+ * @internal Runs the function of a saga inside the saga's block. Compensations pass undefined, to run outside any
+ * block.
+ */
 export function insideBlock<T>(block: Block | undefined, body: () => T): T {
-  return places.run({ ...places.getStore(), block }, body);
+  return scopes.run({ ...scopes.getStore(), block }, body);
 }
 
-/** @internal Returns the innermost saga whose function is running. */
+/** @internal Returns the block of the innermost saga that contains the calling code, or undefined outside sagas. */
 export function runningBlock(): Block | undefined {
-  return places.getStore()?.block;
+  return scopes.getStore()?.block;
 }
 
-/** Returns the name of the step whose function is running. */
+/** Returns the name of the step that contains the calling code, or undefined outside steps. */
 export function runningStep(): string | undefined {
-  return places.getStore()?.step;
+  return scopes.getStore()?.step;
 }

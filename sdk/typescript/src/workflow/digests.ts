@@ -1,9 +1,9 @@
 /**
- * Finding the recorded child calls by the digests of their inputs.
+ * This module matches a handler's child calls with the recorded calls, by the digests of their inputs.
  *
- * A loop over an unordered collection can number its calls differently in a replay. A call whose input has moved
- * therefore exchanges names with the call that is recorded with that input. An exchange neither adds nor drops a name,
- * so no input runs twice.
+ * A loop over an unordered collection can number its calls differently in a replay, so that an input moves to a call
+ * with another name. That call then exchanges names with the call that was recorded with the same input. An exchange
+ * neither adds nor drops a name, so no input runs twice.
  */
 
 import { Permanent } from "../core/errors.js";
@@ -21,27 +21,33 @@ export function fanOutName(group: string, index: number): string {
 
 /** @internal Pairs the calls of one run of a handler with the recorded calls. */
 export class InputDigests {
-  /** By the handler's name for a call, after an exchange. */
+  /** Maps the handler's name for a call to the call's name in the history. Only exchanged names have an entry. */
   readonly #recordedNames = new Map<string, string>();
-  /** The inverse of #recordedNames. */
+  /** Maps a call's name in the history to the handler's name for the call. Only exchanged names have an entry. */
   readonly #handlerNames = new Map<string, string>();
-  /** The recorded names by their siblingKey, the last first. It is filled when an input first differs. */
+  /**
+   * The names of the recorded calls, grouped by `siblingKey` and sorted in descending order. The map is filled when an
+   * input first differs from the recorded input.
+   */
   readonly #siblings = new Map<string, string[]>();
-  /** By recorded digest and stem: the call that now has another input, and the unordered digest of that input. */
+  /**
+   * The recorded calls whose input has changed in this run. The key is the recorded digest and the name without its
+   * numbers. `contents` is a digest of the new input that ignores order.
+   */
   readonly #displaced = new Map<string, { name: string; contents: number }>();
 
-  /** `claimed` has the keys of the names that the handler has used. */
+  /** `claimed` has the history keys (see `keyOf`) of the steps and calls whose names the handler has used. */
   constructor(
     readonly session: Session,
     readonly claimed: ReadonlySet<string>,
   ) {}
 
-  /** Returns the name in the history for one of the handler's names. */
+  /** Returns the name under which the history stores the call that the handler has named `name`. */
   recordedName(name: string): string {
     return this.#recordedNames.get(name) ?? name;
   }
 
-  /** Finds the recorded call for each input that has moved. The other inputs get the remaining names. */
+  /** Pairs each input of a fan-out that has moved with its recorded call. The other inputs get the remaining names. */
   matchFanOut(group: string, digests: readonly string[]): void {
     const moved: number[] = [];
     const unmatched = new Map<string, string[]>(); // recorded names by digest
@@ -49,7 +55,7 @@ export class InputDigests {
       const name = this.recordedName(fanOutName(group, i));
       const digest = this.#digestOf(name);
       if (i >= digests.length && digest === undefined) {
-        break; // the recorded fan-out may be longer
+        break; // the loop passes the last input because the recorded fan-out may be longer
       }
       if (this.#isClaimed(name) || digests[i] === digest) {
         continue;
@@ -71,9 +77,11 @@ export class InputDigests {
   }
 
   /**
-   * Finds the recorded call for a single call whose input has moved, among those with the same numbered name. It ignores
-   * calls that were started at another time: in a sequential loop, a timestamp in an input can have advanced to the
-   * timestamp of a later call.
+   * Pairs a single call whose input has moved with its recorded call. The candidates are the calls that were started
+   * together with this call, and whose names differ from `name` only in their numbers.
+   *
+   * Calls that were started at another time are ignored. In a sequential loop, a timestamp in one input can have
+   * advanced to the timestamp that is recorded for a later call.
    */
   matchSibling(name: string, digest: string): void {
     const own = this.recordedName(name);
@@ -95,8 +103,9 @@ export class InputDigests {
   }
 
   /**
-   * Warns of a claimed call whose input has changed, as a timestamp does. It fails the task before a numbered loop starts
-   * an item again in place of an item that it has skipped.
+   * Checks a call's input against the history. If a recorded call now has another input, such as a new timestamp, the
+   * task's output gets a warning. If a new call has the recorded input of such a changed call, the task fails, because
+   * a numbered loop would start one item twice and skip another.
    */
   check(name: string, digest: string, call: Call<unknown>): void {
     if (this.#find(name)) {
@@ -118,7 +127,10 @@ export class InputDigests {
     }
   }
 
-  /** Gives the handler's call an unclaimed recorded name, whose owner gets the call's former name. */
+  /**
+   * Assigns the unclaimed name `recorded` to the handler's call `name`. The call that had `recorded` gets the vacated
+   * name.
+   */
   #exchangeNames(name: string, recorded: string): void {
     const owner = this.#handlerNames.get(recorded) ?? recorded;
     const vacated = this.recordedName(name);
@@ -135,17 +147,17 @@ export class InputDigests {
         append(this.#siblings, siblingKey(call, call.input_digest), call.name);
       }
     }
-    this.#siblings.forEach((names) => names.sort().reverse()); // so that equal replays match alike
+    this.#siblings.forEach((names) => names.sort().reverse()); // sorted so that equal replays choose the same call
   }
 
-  /** Returns the step or the open wait of a call. */
+  /** Returns the history entry of a call: its step if the call has finished, or else its open wait. */
   #find(name: string): Json | undefined {
     const { steps, positions, open } = this.session.history;
     const key = keyOf({ kind: CALL, name });
     return steps[positions.get(key) ?? -1] ?? open.get(key);
   }
 
-  /** Returns undefined for a new call, and for a call that was started without a digest. */
+  /** Returns the recorded digest of a call's input, or undefined if the call is new or was started without a digest. */
   #digestOf(name: string): string | undefined {
     const digest: string | undefined = this.#find(name)?.input_digest;
     return digest === "0" ? undefined : digest;
@@ -161,7 +173,10 @@ function stemOf(name: string): string {
   return name.replace(/\d+/g, "");
 }
 
-/** Selects the recorded calls that have one input, and were started together with a call under its numbered name. */
+/**
+ * Returns a key that is equal for calls with the same input digest, the same start time and the same name apart from
+ * numbers.
+ */
 function siblingKey({ name, since }: Json, digest: string): string {
   return `${digest} ${since} ${stemOf(name)}`;
 }

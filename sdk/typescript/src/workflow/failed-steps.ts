@@ -1,7 +1,12 @@
-/** Finding the step that has failed an attempt. Such a step records nothing, so the attempt's report names it. */
+/**
+ * This module finds the step whose error has failed an attempt. The history has no record of that step, so the
+ * attempt's report names it.
+ */
 
-const KEPT = 16; // errors of steps that one run of a handler remembers
-const MAX_CAUSES = 100; // that are searched behind one error
+/** How many step errors one run of a handler remembers. */
+const MAX_FAILED_TRIES = 16;
+/** How many causes of one error are searched. */
+const MAX_CAUSES = 100;
 
 /** One call of a step's function. */
 export interface Try {
@@ -11,33 +16,36 @@ export interface Try {
 
 interface FailedTry {
   culprit: Try;
-  /** The step that it runs in. */
+  /** The name of the enclosing step, if the failed step is nested. */
   outer: string | undefined;
   error: unknown;
 }
 
-/** The latest errors of steps that are not recorded. */
+/** Remembers the latest step errors that are not recorded in the history. */
 export class FailedSteps {
   #failed: FailedTry[] = [];
 
-  /** Notes an error. A step that only passes on the error of a step inside it is not the culprit. */
+  /**
+   * Remembers the error of a try. If the step only passes on the error of a nested step, the nested step is the
+   * culprit.
+   */
   add(failed: Try, outer: string | undefined, error: unknown): void {
-    const inner = this.#causing(error).findLast((one) => one.outer === failed.name);
-    this.#failed = [...this.#failed.slice(1 - KEPT), { culprit: inner?.culprit ?? failed, outer, error }];
+    const inner = this.#triesCausing(error).findLast((one) => one.outer === failed.name);
+    this.#failed = [...this.#failed.slice(1 - MAX_FAILED_TRIES), { culprit: inner?.culprit ?? failed, outer, error }];
   }
 
-  /** Returns the try whose error is this one, or its cause. */
+  /** Returns the try that has thrown `error` or one of its causes, or undefined if no remembered try has. */
   culprit(error: unknown): Try | undefined {
-    return this.#causing(error).at(-1)?.culprit;
+    return this.#triesCausing(error).at(-1)?.culprit;
   }
 
-  #causing(error: unknown): FailedTry[] {
+  #triesCausing(error: unknown): FailedTry[] {
     const causes = causesOf(error);
     return this.#failed.filter((one) => causes.has(one.error));
   }
 }
 
-/** Returns what was thrown, with its causes and the members of AggregateErrors. */
+/** Returns a thrown value together with its chain of causes and the members of any AggregateErrors. */
 function causesOf(error: unknown): Set<unknown> {
   const found = new Set([error]);
   for (const one of found) {
@@ -49,7 +57,7 @@ function causesOf(error: unknown): Set<unknown> {
         }
       }
     } catch {
-      // A getter of it throws.
+      // The thrown value has a getter that throws, so its causes are skipped.
     }
   }
   return found;

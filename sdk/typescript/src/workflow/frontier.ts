@@ -1,7 +1,8 @@
 /**
- * Recognising a history in which an earlier run has continued from the present point.
+ * This module detects whether an earlier run has continued past the handler's current point.
  *
- * Earlier SDKs continued from points at which this SDK stops or compensates. Their histories must still finish.
+ * Earlier SDK releases continued at points where this release fails the attempt or compensates. Tasks with such
+ * histories must still be able to finish.
  */
 
 import type { Json } from "../core/values.js";
@@ -9,7 +10,10 @@ import { isSagaWait, isSignal, keyOf } from "./history.js";
 import type { Session } from "./session.js";
 import type { Signals } from "./signals.js";
 
-/** @internal The recorded steps, waits and replies that a run had not reached at one moment. */
+/**
+ * @internal A snapshot of the recorded steps, waits and replies that the run had not yet reached when the snapshot was
+ * taken.
+ */
 export class Frontier {
   readonly #session: Session;
   readonly #signals: Signals;
@@ -25,12 +29,15 @@ export class Frontier {
     this.#answeredRequests = [...requests.unreplied.keys()].filter((request) => request.answered);
   }
 
-  /** Whether the history had nothing more for the run. */
+  /** Whether the run had already reached the whole history when the snapshot was taken. */
   get isEmpty(): boolean {
     return this.#entries.length + this.#answeredRequests.length === 0;
   }
 
-  /** Whether the handler has since asked for one of these entries. A step that the code no longer has is never asked for. */
+  /**
+   * Whether the handler has reached an entry of the snapshot since the snapshot was taken. The mere existence of an
+   * entry proves nothing, because changed code may no longer have that step.
+   */
   get isCrossed(): boolean {
     const { requests, compensations } = this.#session;
     const isContinuation = (step: Json): boolean => this.#isReached(step) && !(step.kind === "STEP_RUN" && compensations.has(step.name));

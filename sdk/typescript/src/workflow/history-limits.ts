@@ -1,33 +1,36 @@
-/** The size of a history, and its limits. */
+/** This module measures the size of a history, and checks the size against the limits. */
 
 import { decodedSize } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 
 export const LIMITS = { steps: 20_000, bytes: 2 << 20 };
-export const MAX_RESULT_BYTES = 64 << 20; // of all steps
-const REFERENCE = 73; // bytes of the longest reference of a blob
+/** The limit on the results of all steps together. */
+export const MAX_RESULT_BYTES = 64 << 20;
+/** The size of the longest reference to a blob. */
+const BLOB_REFERENCE_BYTES = 73;
 
-/** Adds up the steps of a history. */
+/** The total size of the steps in a history. */
 export class HistorySize {
-  /** Bytes without blobs. */
+  /** The bytes that are stored in the history itself, and not in blobs. */
   inline = 0;
-  /** Bytes of large results, except those of child tasks. */
+  /** The bytes of results that are stored in blobs, excluding the results of child tasks. */
   blobs = 0;
-  /** The part of `inline` that is the results of the handler's functions. */
+  /** The bytes in `inline` that are results of step functions. */
   results = 0;
-  /** The signals that arrived before a wait asked for them, and their part of `inline`. */
+  /** The number of signals that arrived before the handler waited for them. */
   earlySignals = 0;
+  /** The bytes in `inline` that belong to signals that arrived before the handler waited for them. */
   earlyBytes = 0;
 
   copy(): HistorySize {
     return Object.assign(new HistorySize(), this);
   }
 
-  /** Counts a step of an assignment, or a new one, which has no kind. */
+  /** Adds the size of a step. The step either comes from an assignment, or is new and has no `kind` yet. */
   add(step: Json): void {
     const { name = "", result, result_blob, content_type = "", error = "", omitted, since } = step;
     const kind = step.kind ?? (error ? "STEP_FAILURE" : "STEP_RUN");
-    const resultSize = result_blob === undefined ? decodedSize(result) : REFERENCE;
+    const resultSize = result_blob === undefined ? decodedSize(result) : BLOB_REFERENCE_BYTES;
     const size = Buffer.byteLength(name + content_type + (omitted ? "" : error)) + resultSize;
     this.inline += size;
     if (result_blob !== undefined && kind !== "STEP_CALL") {
@@ -41,11 +44,15 @@ export class HistorySize {
     }
   }
 
-  /** Returns the limit that keeps a history of `count` steps from growing, if there is one. */
+  /**
+   * Returns a description of the limit that a history with `count` steps has reached, or undefined if it may still
+   * grow.
+   */
   exceeded(count: number): string | undefined {
     const steps = count - this.earlySignals;
     const size = this.inline - this.earlyBytes - this.results;
-    const results = this.blobs + Math.max(this.results - LIMITS.bytes, 0); // that much has always fitted beside the blobs
+    // For compatibility, the first `LIMITS.bytes` of inline results do not count.
+    const results = this.blobs + Math.max(this.results - LIMITS.bytes, 0);
     if (results >= MAX_RESULT_BYTES) {
       return `${MAX_RESULT_BYTES >> 20} MiB of results`;
     }

@@ -1,4 +1,6 @@
-/** The part of its history that a run of a handler has consumed, which decides when it should restart. */
+/**
+ * This module measures how much history a run of a handler has consumed, which decides when the handler should restart.
+ */
 
 import { LIMITS, MAX_RESULT_BYTES } from "./history-limits.js";
 
@@ -6,25 +8,32 @@ export const NEARLY_FULL =
   "the history has passed three quarters of a limit, and a full history takes no more steps or signals: " +
   "call restart() when shouldRestart() is true";
 
-/** Counts only what every replay gets too, so its figures are the same at the same point of each run. */
+/**
+ * Counts the history entries that the handler has received. Only entries that every replay also receives are counted,
+ * so the totals are equal at the same point of every run.
+ */
 export class Consumed {
   #entries = 0;
-  #textBytes = 0; // of names, errors and signals
+  /** The total size of names, errors and signal payloads. */
+  #textBytes = 0;
   #resultBytes = 0;
 
-  /** Counts one entry. `text` is its name, with its error or request id. */
+  /** Counts one entry. `text` is the entry's name, followed by its error or request id. */
   add(text: string, payloadBytes: number, resultBytes: number): void {
     this.#entries++;
     this.#textBytes += Buffer.byteLength(text) + payloadBytes;
     this.#resultBytes += resultBytes;
   }
 
-  /** Reports whether it has reached this share of any limit. */
+  /** Reports whether any total has reached the fraction `share` of its limit. */
   reaches(share: number): boolean {
     return this.#entries >= share * LIMITS.steps || this.#textBytes >= share * LIMITS.bytes || this.#resultBytes >= share * MAX_RESULT_BYTES;
   }
 
-  /** Is shouldRestart. It waits a while for a moment without requests in hand, which a restart would drop. */
+  /**
+   * Reports whether the handler should restart. The threshold is higher while requests are pending, because a restart
+   * would leave those requests unanswered.
+   */
   callsForRestart(hasRequests: boolean): boolean {
     return this.reaches(hasRequests ? 5 / 8 : 1 / 2);
   }

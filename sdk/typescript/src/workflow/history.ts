@@ -1,6 +1,8 @@
 /**
- * A handler's view of its task's steps and waits. The order of the steps decides every race, so a replay decides as
- * the first run did.
+ * This module holds a handler's view of its task's history: the recorded steps and the open waits.
+ *
+ * A finished wait is also a step of the history. A step's position is its index in the history. The order of the steps
+ * decides every race, so a replay makes the same decisions as the first run.
  */
 
 import { decodedSize, DEFAULT_SIZE } from "../core/size-limits.js";
@@ -8,32 +10,40 @@ import type { Json } from "../core/values.js";
 import { HistorySize } from "./history-limits.js";
 
 export const SIGNAL = "STEP_SIGNAL";
-export const MAX_NAME = 128; // bytes
+/** The maximum size of the name of a step or a wait, in bytes. */
+export const MAX_NAME = 128;
 
-/** The result of the failed try after which a step gave up. All SDKs write it alike. */
+/** The `result` that marks a failed try as the last try of its step. All SDKs write the same value. */
 export const FINAL = Buffer.from('{"final":true}').toString("base64");
-/** The content type of a step inside another, which a replay skips together with the outer step's function. */
+/**
+ * The content type that marks a nested step. A replay skips a nested step, because it skips the outer step's function.
+ */
 export const NESTED = "application/json; nested=1";
-/** The note of the markers of reruns.ts. */
+/** The note in the name of a rerun marker, which lists the steps that had failed before a rejection. See reruns.ts. */
 export const AFTER_ERRORS = "rejected after errors";
 const NOTES = `started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|${AFTER_ERRORS}`;
-/** The names of markers.ts. */
+/** Matches the name of a marker, which is a step that the SDK adds by itself. See markers.ts. */
 const MARKER = new RegExp(` \\((${NOTES})( \\d+)?\\)$`);
 
-/** While a task waits for this signal, a cancellation or the deadline sends it instead of finishing the task. */
+/**
+ * The wait that tells the masters that the task has an open saga. While this wait is open, a cancellation or the
+ * deadline sends the signal instead of finishing the task.
+ */
 export const SAGA_WAIT: Readonly<Json> = { kind: SIGNAL, name: "saga (cancelled)" };
 
-/** Reports whether a step or a wait is SAGA_WAIT, or its signal. */
+/** Reports whether a history entry is the wait `SAGA_WAIT`, or the signal that has ended that wait. */
 export function isSagaWait(step: Json): boolean {
   return step.name === SAGA_WAIT.name && isSignal(step);
 }
 
-/** Reports whether an assignment is for a compensating run. See cancellation.ts. */
+/**
+ * Reports whether an assignment is for a cancelled task that runs only to compensate its sagas. See cancellation.ts.
+ */
 export function isCompensatingRun({ steps }: Json): boolean {
   return steps?.some(isSagaWait) === true;
 }
 
-/** Reports whether the SDK has added the step with this name by itself. */
+/** Reports whether a name belongs to a marker, which is a step that the SDK adds by itself. */
 export function isMarker(name: string): boolean {
   return MARKER.test(name);
 }
@@ -42,20 +52,24 @@ export function isSignal({ kind }: Json): boolean {
   return kind === SIGNAL || kind === "STEP_REPEATED_SIGNAL";
 }
 
-/** Returns what identifies a step or a wait within its task. */
+/** Returns the key that identifies a step or a wait within its task. */
 export function keyOf(step: Json): string {
   return `${isSignal(step) ? SIGNAL : step.kind} ${step.index ?? 0} ${step.name ?? ""}`;
 }
 
 /**
- * Reports whether an assignment shows a manual retry, and has a wait that has ended. A retry drops steps but keeps the
- * signals that followed them, and the sleeps that followed a failure. Unchanged code reaches those late, or never.
+ * Reports whether an assignment follows a manual retry, and has a finished wait. Such a history may have gaps. A manual
+ * retry drops steps, but keeps the signals that followed those steps and the sleeps that followed a failure. Even
+ * unchanged code reaches the kept entries late, or never.
  */
 export function mayHaveRetryGaps({ retried, steps = [] }: Json): boolean {
   return Boolean(retried) && steps.some(({ since }: Json) => since !== undefined);
 }
 
-/** Returns for each name how many signals a handler is known to have received. Only an answer or a later wait reveals that of an early one. */
+/**
+ * Returns, for each signal name, how many signals the handler is known to have received. If a signal arrived before its
+ * wait, only an answer or a later wait shows that the handler has received it.
+ */
 export function countReceived(steps: Json[], waits: Json[]): Map<string, number> {
   const counts = new Map<string, number>();
   for (const { name, index = 0 } of waits.filter(isSignal)) {
@@ -67,7 +81,10 @@ export function countReceived(steps: Json[], waits: Json[]): Map<string, number>
   return counts;
 }
 
-/** A point in a handler's run: the latest time of the steps that it has got, and the key of the last that it has recorded. */
+/**
+ * A point in a handler's run. `time` is the latest time of the steps that the handler has received. `own` is the key of
+ * the last step that the run has recorded itself.
+ */
 export interface Moment {
   readonly time: string;
   readonly own?: string;
@@ -76,43 +93,57 @@ export interface Moment {
 /** The steps and open waits of earlier attempts, and the changes that this attempt makes. */
 export class History {
   readonly steps: Json[] = [];
+  /** The index in `steps` of each step, by the step's key. */
   readonly positions = new Map<string, number>();
+  /** The waits that have been sent to the masters and have not finished, by key. */
   readonly open = new Map<string, Json>();
-  /** The keys of the steps, failed tries, sleeps and calls that the handler has asked for. */
+  /** The keys of the steps, failed tries, sleeps and child calls that the handler has requested in this run. */
   readonly asked = new Set<string>();
-  /** By name: the index after the last signal that was sent. */
+  /** For each signal name, the index that follows the last signal that was sent to the task. */
   readonly sent = new Map<string, number>();
-  /** Towards the limits, with running steps and unsent waits. */
+  /** The number of entries that count towards the history's limit, including running steps and unsent waits. */
   count = 0;
   size = new HistorySize();
-  /** The memory of the payload, of `steps`, and of the values that were downloaded later. */
+  /**
+   * The approximate memory in bytes of the task's payload, of `steps`, and of the values that were downloaded later.
+   */
   loadedBytes = 0;
-  /** The memory of the steps that this attempt has recorded. */
+  /** The approximate memory in bytes of the steps that this attempt has recorded. */
   recordedBytes = 0;
-  /** How many steps this attempt has recorded. They join `steps` in the next one. */
+  /** The number of steps that this attempt has recorded. These steps are added to `steps` only in the next attempt. */
   recorded = 0;
-  /** Not sent yet. */
+  /** The new waits that have not been sent to the masters yet, by key. */
   readonly starts = new Map<string, Json>();
-  /** Sent with the suspension. */
+  /** The waits that the handler has cancelled. The cancellations are sent to the masters with the next suspension. */
   readonly cancels: Json[] = [];
-  /** The latest position that the handler has got. The steps that it records itself are beyond all. */
+  /**
+   * The highest position whose result the handler has received. It is Infinity once the handler has recorded a step
+   * itself.
+   */
   given = -1;
+  /** The point that the handler has reached in its run. */
   seen: Moment = { time: "" };
-  /** How many failures the handler has got that have no step after them in the history. */
+  /** The number of failures that the handler has received, and that no successful step follows in the history. */
   failures = 0;
   /** Whether a saga may have begun to compensate in an earlier attempt. */
   compensates = false;
-  /** Whether a saga is open, so that the task needs SAGA_WAIT. It is undefined until the first saga, and below that feature level. */
+  /**
+   * Whether a saga is open, so that the task needs `SAGA_WAIT`. The value is undefined until the first saga starts, and
+   * in a cluster below the feature level `COMPENSATIONS`.
+   */
   inSaga: boolean | undefined;
-  /** The position of the signal of SAGA_WAIT. With it, the task runs only to compensate. */
+  /**
+   * The position of the signal that has ended `SAGA_WAIT`. If it is set, the task is cancelled and runs only to
+   * compensate.
+   */
   cancelledAt: number | undefined;
-  /** The positions of the markers of reruns.ts. */
+  /** The positions of the rerun markers, which list the steps that had failed before a rejection. See reruns.ts. */
   readonly rerunMarkers: number[] = [];
   /** The position of the last step that succeeded at its first try. */
-  #acted = -1;
+  #lastFirstTrySuccess = -1;
   readonly #stepsSize = new HistorySize();
 
-  /** Takes the steps and waits of a new attempt's assignment. */
+  /** Updates the history from the assignment of a new attempt: adds the new steps, and replaces the open waits. */
   extend({ steps = [], waits = [] }: Json): void {
     for (const step of steps) {
       if (!this.positions.has(keyOf(step))) {
@@ -139,7 +170,7 @@ export class History {
       this.rerunMarkers.push(position);
     }
     if (kind === "STEP_RUN" && !this.positions.has(keyOf({ kind: "STEP_FAILURE", name }))) {
-      this.#acted = step.since ? this.#acted : position; // with `since`, it began before a failure
+      this.#lastFirstTrySuccess = step.since ? this.#lastFirstTrySuccess : position; // a step with `since` started before a failure
       this.compensates ||= name.includes(" (compensating");
     } else if (isSagaWait(step)) {
       this.cancelledAt = position;
@@ -148,7 +179,10 @@ export class History {
     }
   }
 
-  /** Counts the bytes of a new step, and returns it. An empty `result_blob` has the worker upload the result. */
+  /**
+   * Adds a new step to the size totals, and returns the step to send. A step with a large result gets an empty
+   * `result_blob`, which tells the worker to upload the result as a blob.
+   */
   weigh(step: Json): Json {
     if (decodedSize(step.result) > DEFAULT_SIZE) {
       step = { ...step, result_blob: "" };
@@ -158,19 +192,22 @@ export class History {
     return step;
   }
 
-  /** Reports whether a step is recorded, or a wait has been started. */
+  /** Reports whether the history has a recorded step or an open wait with this key. */
   has(key: string): boolean {
     return this.positions.has(key) || this.open.has(key);
   }
 
-  /** Reports whether unchanged code has yet to ask for a step, which is not a signal. */
+  /** Reports whether unchanged code would still request a recorded step. The step must not be a signal. */
   expects(step: Json): boolean {
     const { kind, name, result, content_type } = step;
     const isResult = kind === "STEP_FAILURE" ? result === FINAL : kind !== "STEP_BACKOFF" && kind !== "STEP_RESTART";
     return isResult && !this.asked.has(keyOf(step)) && content_type !== NESTED && !isMarker(name);
   }
 
-  /** Returns the names of the steps, sleeps and calls of earlier runs that the handler has not asked for. */
+  /**
+   * Returns the names of the steps, sleeps and child calls of earlier runs that the handler has not requested in this
+   * run.
+   */
   unreached(): string[] {
     const asOutcome = (step: Json): Json => (step.kind === "STEP_FAILURE" && step.result !== FINAL ? { ...step, kind: "STEP_RUN", index: 0 } : step);
     const left = [...this.steps, ...this.open.values()].filter((step) => !isSignal(step) && this.expects(asOutcome(step)));
@@ -178,12 +215,12 @@ export class History {
     return [...new Set(left.filter(({ kind, name }) => kind !== "STEP_FAILURE" || !gaveUp.has(name)).map(({ name }) => name))];
   }
 
-  /** Notes that the handler gets a step. */
+  /** Records that the handler receives the result of a step. */
   see(step: Json): void {
     const { time = "", error } = step;
     const position = this.positions.get(keyOf(step))!;
     this.given = Math.max(this.given, position);
-    if (error && position > this.#acted) {
+    if (error && position > this.#lastFirstTrySuccess) {
       this.failures++;
     }
     if (sortable(time) > this.seen.time) {
@@ -191,28 +228,37 @@ export class History {
     }
   }
 
-  /** Returns the time that a replay finds for a moment. A step of this attempt is later than all known times. */
+  /**
+   * Returns the time that a replay would compute for a moment. A step that this attempt has recorded has no time yet,
+   * and counts as later than all known times.
+   */
   timeOf({ time, own }: Moment): string {
     const ownTime = own ? sortable(this.steps[this.positions.get(own) ?? -1]?.time ?? "9999") : "";
     return ownTime > time ? ownTime : time;
   }
 
-  /** Whether the masters know of an open saga, or are being told. */
+  /** Whether the masters know that a saga is open, or a request that tells them is in progress. */
   get hasSagaWait(): boolean {
     return this.open.size > 0 && this.open.has(keyOf(SAGA_WAIT));
   }
 
-  /** Whether the masters have yet to learn of an open saga. */
+  /** Whether a saga is open, and the masters have not been told yet. */
   get lacksSagaWait(): boolean {
     return this.inSaga === true && this.cancelledAt === undefined && !this.hasSagaWait;
   }
 
-  /** Whether all sagas have finished. A replay that is behind may still find one that is open. */
+  /**
+   * Whether `SAGA_WAIT` is still open although all sagas have finished. The value is false while the replay has not
+   * reached all entries, because the replay may still find an open saga.
+   */
   get hasSpareSagaWait(): boolean {
     return this.inSaga === false && this.hasSagaWait && this.unreached().length === 0;
   }
 
-  /** Gives up a sleep or a call. With `letsFinish`, the masters do not interrupt a running child task, so that it gets an outcome. */
+  /**
+   * Cancels a sleep or a child call. If `letsFinish` is true, the masters do not interrupt a running child task, so
+   * that the child gets an outcome.
+   */
   cancel({ kind, name, index }: Json, letsFinish: boolean): void {
     const key = keyOf({ kind, name, index });
     if (this.starts.delete(key)) {
@@ -227,7 +273,9 @@ function memoryOf({ name = "", result, error = "" }: Json): number {
   return name.length + error.length + decodedSize(result);
 }
 
-/** Makes a shorter fraction of a second sort first. */
+/**
+ * Returns a timestamp in a form that sorts correctly as text. With the final "Z", a shorter fraction would sort last.
+ */
 export function sortable(time: string): string {
   return time.replace("Z", "");
 }

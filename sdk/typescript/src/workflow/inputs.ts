@@ -1,4 +1,7 @@
-/** Reading the tasks that came before the running one, and child results that its history omits. */
+/**
+ * This module reads the inputs of the running task, which are the tasks that came before it. It also downloads the
+ * results of child tasks that the history omits.
+ */
 
 import { Permanent, TaskCancelled, TaskDead } from "../core/errors.js";
 import { absent, decodedSize, inline } from "../core/size-limits.js";
@@ -7,19 +10,28 @@ import type { Keys } from "../sealed/keys.js";
 import { keyOf } from "./history.js";
 import type { Session } from "./session.js";
 
-const PAGE = 1000;
+const PAGE_SIZE = 1000;
 
-/** A task that came before the running one. */
+/**
+ * An earlier task whose outcome the running task can read, such as a task that it depends on. `Attempt.inputs` yields
+ * these objects.
+ */
 export class Input<Payload = unknown, Result = unknown> {
+  /** The id of the input task. */
   readonly id: number;
-  /** Set if the task cannot be read. Only its id is known then. */
+  /**
+   * Why the input task cannot be read, or undefined if it can be read. Only the `id` of an unavailable task is known.
+   */
   readonly unavailable: "deleted" | "forbidden" | undefined;
+  /** The state of the input task, such as `"SUCCEEDED"`, `"DEAD"` or `"CANCELLED"`. */
   readonly state: string;
+  /** The name of the input task's queue. */
   readonly queue: string;
+  /** The kind of the input task. */
   readonly kind: string;
-  /** The error of its last attempt. */
+  /** The error of the input task's last attempt, or `""` if there is none. */
   readonly error: string;
-  /** Why it is DEAD or CANCELLED. */
+  /** The reason why the input task is DEAD or CANCELLED, or `""` if there is none. */
   readonly reason: string;
   readonly #record: Json;
   readonly #keys: Keys | undefined;
@@ -37,12 +49,26 @@ export class Input<Payload = unknown, Result = unknown> {
     this.#keys = keys;
   }
 
-  /** Returns what was submitted. */
+  /**
+   * Returns the payload with which the input task was submitted.
+   *
+   * @throws Permanent if the task is unavailable, or its payload cannot be decoded.
+   * @throws Refused if the payload was stored as a blob that has since been deleted.
+   * @throws CannotDecrypt if the payload is encrypted and cannot be decrypted.
+   */
   payload(): Payload {
     return this.#decode("payload", this.#record.content_type) as Payload;
   }
 
-  /** Returns the result. Throws TaskDead or TaskCancelled if the task did not succeed. */
+  /**
+   * Returns the result of the input task.
+   *
+   * @throws TaskDead if the task is DEAD.
+   * @throws TaskCancelled if the task is CANCELLED.
+   * @throws Permanent if the task is unavailable, or its result cannot be decoded.
+   * @throws Refused if the result was stored as a blob that has since been deleted.
+   * @throws CannotDecrypt if the result is encrypted and cannot be decrypted.
+   */
   result(): Result {
     if (this.state === "DEAD" || this.state === "CANCELLED") {
       throw new (this.state === "DEAD" ? TaskDead : TaskCancelled)(this.#record);
@@ -64,13 +90,19 @@ export class Input<Payload = unknown, Result = unknown> {
   }
 }
 
-/** @internal Returns a page of the task's inputs, or of some of its children. */
+/**
+ * @internal Returns one page of the running task's inputs. If `children` lists task ids, the page has those child tasks
+ * instead.
+ */
 export async function listInputs(session: Session, token: string, children: string[] = []): Promise<{ records: Json[]; next: string }> {
   const { inputs = [], next_page_token = "" } = await session.ask({ ask: "inputs", children, token });
   return { records: inputs, next: next_page_token };
 }
 
-/** @internal Downloads those values of an input or a child that are blobs. One that is gone stays absent. */
+/**
+ * @internal Downloads the payload and the result of an input or a child task into `holder`, if they are stored as
+ * blobs. A value whose blob has been deleted stays absent.
+ */
 export async function fetchBlobs(session: Session, input: string, holder: Json): Promise<Json> {
   for (const field of ["payload", "result"]) {
     const blob = absent(holder, field);
@@ -81,11 +113,16 @@ export async function fetchBlobs(session: Session, input: string, holder: Json):
   return holder;
 }
 
-/** @internal Completes the step of a call whose result did not fit, and such steps around it. */
+/**
+ * @internal Downloads the outcome of a child task that did not fit into the history, and fills in the step `done`. The
+ * omitted outcomes of nearby steps are downloaded with the same request.
+ */
 export async function fetchOmitted(session: Session, done: Json): Promise<void> {
   const { steps, positions } = session.history;
   const position = positions.get(keyOf(done))!;
-  const others = steps.slice(Math.max(position - PAGE / 10, 0), position + PAGE).filter((step) => step.omitted && step !== done).slice(0, PAGE - 1);
+  const others = steps.slice(Math.max(position - PAGE_SIZE / 10, 0), position + PAGE_SIZE)
+    .filter((step) => step.omitted && step !== done)
+    .slice(0, PAGE_SIZE - 1);
   const batch = new Map([done, ...others].map((step) => [step.task, step]));
   let token = "";
   do {

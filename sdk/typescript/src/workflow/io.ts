@@ -1,8 +1,9 @@
 /**
- * Guessing whether a handler awaits ordinary I/O, by the origin of its promises.
+ * This module guesses whether a handler awaits ordinary I/O, by looking at where its promises were created.
  *
- * Ordinary suspensions do not use the guess. It ends a bounded delay early, where a late request would come too late:
- * before a saga compensates, inline mode skips time or a replay passes a gap, and while a handler holds its slot.
+ * Ordinary suspensions do not use the guess. It only shortens the bounded delays in which the SDK waits for a handler
+ * that may still request a step or a wait. Such a delay comes before a saga compensates, before inline mode skips time,
+ * before a replay passes a gap, and while a waiting handler holds its slot.
  */
 
 import * as v8 from "node:v8";
@@ -11,15 +12,21 @@ import { runningBlock } from "./context.js";
 import { hasHooks, isInternal, isOwn, observed, sharedHooks } from "./promises.js";
 import type { Block } from "./saga-block.js";
 
-/** Libraries whose promises may only wait for other branches of the handler. */
+/**
+ * Matches the files of concurrency limiters. A limiter's promise may be waiting only for other branches of the handler.
+ */
 const LIMITERS = /[\\/](p-(limit|map|queue|all)|async-(mutex|sema))[\\/]/;
 
-/** Node's modules, apart from those whose async functions only await a promise of the caller. */
+/** Matches Node's built-in modules, except the modules whose async functions only await a promise of their caller. */
 const NODE_IO = /^node:(?!(internal\/)?(assert|test_runner|diagnostics_channel))/;
 
 /**
- * What settles a promise. "queue": a limiter. "permit": the function that a limiter is running. "promise": another
- * promise. "function": an async function, a combinator or a native addon.
+ * The source that settles a promise:
+ * - "io": a timer, a socket or other I/O.
+ * - "queue": a concurrency limiter.
+ * - "permit": the function that a limiter is running.
+ * - "promise": another promise.
+ * - "function": an async function, a combinator or a native addon.
  */
 type Source = "io" | "queue" | "permit" | "promise" | "function";
 
@@ -31,36 +38,43 @@ interface WatchedPromise {
 
 /** An `await`, a `then` or a combinator that may be waiting for I/O. */
 interface Subscription {
-  /** Unset if the promise was made elsewhere, such as in a cache. */
+  /** The awaited promise. It is undefined if the promise was created outside this watch, such as in a cache. */
   target: WatchedPromise | undefined;
   block: Block | undefined;
 }
 
 const watched = new WeakMap<object, WatchedPromise>();
 let current: IoWatch | undefined;
-let unexplained: object | undefined; // the promise of the running microtask, until it settles or follows another
+/** The promise of the running microtask, until that promise settles or subscribes to another promise. */
+let unexplainedPromise: object | undefined;
 
 const useIoHooks = sharedHooks(() => {
   current = undefined;
   return v8.promiseHooks.createHook({ init, before, after, settled });
 });
 
-/** Watches the promises that a function and its continuations make. Without promise hooks, it sees no I/O. */
+/**
+ * Tracks the promises that a function and its continuations create. In a runtime without promise hooks, it detects no
+ * I/O.
+ */
 export class IoWatch {
   readonly #subscriptions = new Map<object, Subscription>();
   readonly #permits = new Set<object>();
   #newest: object | undefined;
   #unhook: (() => void) | undefined = useIoHooks();
 
-  /** `changed` is called when some I/O has ended. */
+  /** `changed` is called whenever some I/O has finished. */
   constructor(readonly changed?: () => void) {}
 
-  /** Whether the function is known to await nothing but steps and waits. */
+  /** Whether the watched function is known to await nothing but steps and waits. */
   get idle(): boolean {
     return hasHooks() && this.#pending().length === 0;
   }
 
-  /** Whether the function may continue although none of its waits ends. Behind its own permit, it cannot. */
+  /**
+   * Whether the watched function has pending I/O, and so may continue although none of its waits finishes. Queueing in
+   * a limiter does not count while the function itself holds a permit.
+   */
   get busy(): boolean {
     return this.#pending().some(({ target }) => target?.source !== "queue" || this.#permits.size === 0);
   }
@@ -79,7 +93,10 @@ export class IoWatch {
     this.#unhook = undefined;
   }
 
-  /** Notes a new promise. It has a parent if it subscribes to that promise. */
+  /**
+   * Registers a new promise. If the new promise subscribes to another promise, as with `await` or `then`, that promise
+   * is `parent`.
+   */
   made(promise: object, parent: object | undefined): void {
     if (!this.#unhook) {
       return;
@@ -93,7 +110,8 @@ export class IoWatch {
     if (parent && !isOwn(parent)) {
       const known = watched.get(parent);
       const target = known?.watch === this ? known : undefined;
-      // A pending async function or combinator would have made a subscription of its own by now.
+      // If the parent is the newest promise, it comes from a native addon. A pending async function or combinator would
+      // have created a subscription of its own by now.
       const native = target?.source === "function" && parent === this.#newest;
       if (!target || native || target.source === "io" || target.source === "queue") {
         this.#subscriptions.set(promise, { target, block });
@@ -102,12 +120,15 @@ export class IoWatch {
     this.#newest = promise;
   }
 
-  /** Notes that a promise was resolved with a thenable, such as a query builder, that is no promise. */
+  /**
+   * Records that a promise was resolved with a thenable that is not a promise, such as a query builder. That counts as
+   * I/O.
+   */
   followsThenable(promise: object): void {
     this.#subscriptions.set(promise, { target: undefined, block: watched.get(promise)?.block });
   }
 
-  /** Notes that a promise has settled, or follows another. */
+  /** Records that a promise has settled, or has been resolved with another promise. */
   ended(promise: object): void {
     this.#permits.delete(promise);
     if (this.#subscriptions.delete(promise) && this.#unhook) {
@@ -132,18 +153,21 @@ function runUnder<T>(watch: IoWatch, act: () => T): T {
 
 function init(promise: object, parent: object | undefined): void {
   if (parent) {
-    unexplained = undefined;
+    unexplainedPromise = undefined;
   }
   if (!isInternal()) {
     current?.made(promise, parent);
   }
 }
 
-/** A microtask begins: the reaction of a subscription, or the job that resolves a promise with another. */
+/**
+ * The hook for the start of a microtask, which runs either a subscription's callback or the job that resolves one
+ * promise with another.
+ */
 function before(promise: object): void {
   const known = watched.get(promise);
   current = known?.watch;
-  unexplained = promise;
+  unexplainedPromise = promise;
   if (known) {
     if (known.source === "function") {
       known.source = "promise";
@@ -153,22 +177,22 @@ function before(promise: object): void {
 }
 
 function after(promise: object): void {
-  if (promise === unexplained) {
+  if (promise === unexplainedPromise) {
     current?.followsThenable(promise);
   }
-  unexplained = undefined;
+  unexplainedPromise = undefined;
   current = undefined;
 }
 
 function settled(promise: object): void {
-  if (promise === unexplained) {
-    unexplained = undefined;
+  if (promise === unexplainedPromise) {
+    unexplainedPromise = undefined;
   }
   watched.get(promise)?.watch.ended(promise);
 }
 
 function sourceOfNewPromise(): Source {
-  const [maker, caller] = makingFrames();
+  const [maker, caller] = creatorFrames();
   const file = maker?.getFileName() ?? "";
   const builtin = file ? undefined : maker?.getFunctionName();
   if (builtin === "Promise" || builtin === "withResolvers") {
@@ -180,11 +204,11 @@ function sourceOfNewPromise(): Source {
   return NODE_IO.test(file) ? "io" : "function";
 }
 
-/** Returns the innermost frames of the code that is making a promise. */
-function makingFrames(): NodeJS.CallSite[] {
+/** Returns the innermost stack frames of the code that is creating a promise. */
+function creatorFrames(): NodeJS.CallSite[] {
   const { prepareStackTrace, stackTraceLimit } = Error;
   const holder: { stack?: NodeJS.CallSite[] } = {};
-  // Unlike an assignment, Reflect.set tolerates a frozen Error.
+  // Unlike an assignment, `Reflect.set` does not throw if `Error` is frozen.
   Reflect.set(Error, "stackTraceLimit", 3);
   Reflect.set(Error, "prepareStackTrace", (_: Error, frames: NodeJS.CallSite[]) => frames);
   Error.captureStackTrace(holder, init);

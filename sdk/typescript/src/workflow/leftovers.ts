@@ -1,4 +1,7 @@
-/** Rejecting the steps that a handler leaves behind, so that a limiter around them gets its permits back. */
+/**
+ * This module rejects the steps that are still unsettled when a run ends. A concurrency limiter around those steps then
+ * gets its permits back.
+ */
 
 import { setTimeout } from "node:timers";
 
@@ -6,7 +9,8 @@ import { Stopped } from "../core/errors.js";
 import { expectLateRejection } from "./rejections.js";
 import type { Durable } from "./wait.js";
 
-// Later steps never settle, which stops a loop that catches every error.
+// These limits cap the rejections of distinct names and of repeated names. Further steps never settle, which stops a
+// loop that catches every error.
 const MAX_NAMES = 20_000;
 const MAX_REPEATS = 100;
 
@@ -18,47 +22,50 @@ export class Leftovers {
   #repeats = 0;
   #closed = false;
 
-  /** Reports whether one of these waits is the backoff of a step that `close` would reject. */
+  /** Reports whether any of the waits is the backoff of a step that `close` would reject. */
   includesAny(waits: Iterable<Durable<unknown>>): boolean {
     return [...waits].some((wait) => this.#names.has(wait));
   }
 
-  /** Whether a branch awaits one of the steps. */
+  /** Whether a branch awaits any of the unsettled steps. */
   get isAwaited(): boolean {
     return [...this.#names.keys()].some((step) => step.awaited);
   }
 
   add(step: Durable<unknown>, name: string): void {
     this.#names.set(step, name);
-    this.#reject(step);
+    this.#rejectIfClosed(step);
   }
 
   delete(step: Durable<unknown>): void {
     this.#names.delete(step);
   }
 
-  /** Leaves steps unsettled. The next run continues them, so their `catch` blocks should not run. */
+  /**
+   * Exempts the selected steps from rejection. The next run continues these steps, so their `catch` blocks should not
+   * run.
+   */
   spare(which: (step: Durable<unknown>) => boolean): void {
     this.#names.forEach((_, step) => which(step) && this.delete(step));
   }
 
-  /** Keeps a step pending while its function runs. */
+  /** Runs `work`, and delays any rejection of the step until `work` has finished. */
   async during<T>(step: Durable<unknown>, work: () => Promise<T>): Promise<T> {
     this.#running.add(step);
     try {
       return await work();
     } finally {
       this.#running.delete(step);
-      this.#reject(step);
+      this.#rejectIfClosed(step);
     }
   }
 
   close(): void {
     this.#closed = true;
-    this.#names.forEach((_, step) => this.#reject(step));
+    this.#names.forEach((_, step) => this.#rejectIfClosed(step));
   }
 
-  #reject(step: Durable<unknown>): void {
+  #rejectIfClosed(step: Durable<unknown>): void {
     const name = this.#names.get(step);
     if (!this.#closed || name === undefined || this.#running.has(step)) {
       return;

@@ -1,10 +1,13 @@
-/** The names of the steps that the SDK adds to a history by itself. */
+/** This module builds the names of markers, which are the steps that the SDK adds to a history by itself. */
 
 import { createHash } from "node:crypto";
 
 import { MAX_NAME } from "./history.js";
 
-/** @internal Returns "NAME (NOTE)", shortened to fit. `digest` returns the 8 hex digits that keep shortened names apart. */
+/**
+ * @internal Returns the marker name "NAME (NOTE)". If that is too long, NAME is truncated and gets a hash, so that
+ * truncated names stay distinct. `digest` computes that hash as 8 hex digits.
+ */
 export function markerName(name: string, note: string, digest = sha256): string {
   if (Buffer.byteLength(`${name} (${note})`) <= MAX_NAME) {
     return `${name} (${note})`;

@@ -1,4 +1,4 @@
-/** Run-time checks of the options of a workflow's waits. */
+/** This module checks the options of a workflow's waits at run time. */
 
 import * as is from "../core/checks.js";
 import { SCHEMA } from "../tasks/call.js";
@@ -9,7 +9,10 @@ const FAN_OUT = { ...CHILD, limit: is.rule("a number", (value) => typeof value =
 
 const SHAPES = { waitSignal: SIGNAL, nextSignal: SIGNAL, nextRequest: SIGNAL, callTask: CHILD, fanOut: FAN_OUT };
 
-/** @internal Returns the options of a wait. Throws a TypeError for an unknown option, or for a value of the wrong type. */
+/**
+ * @internal Validates and returns the options of a wait. Throws a TypeError for an unknown option, or for a value of
+ * the wrong type.
+ */
 export function waitOptions<Options extends object>(method: keyof typeof SHAPES, options: Options | undefined): Partial<Options> {
   if (options === undefined) {
     return {};

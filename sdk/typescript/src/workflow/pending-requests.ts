@@ -1,31 +1,36 @@
-/** The requests that a run of a handler has received, and has not replied to yet. */
+/**
+ * This module tracks pending requests: the requests that a run of a handler has received, and has not replied to yet.
+ *
+ * If an earlier run has rejected a request, a replay usually has to reject it too. Such a rejection is called binding.
+ * It is owed from the moment the replay receives the request until the replay repeats the rejection.
+ */
 
 import type { Json } from "../core/values.js";
 import { REJECTED } from "./replay-errors.js";
 import type { Durable } from "./wait.js";
 
-/** What the handler does for one request. */
+/** The steps and waits that the handler has started for one request. */
 interface Work {
-  /** Whether it has asked for a step or a child task. */
+  /** Whether the handler has requested a step or a child task for the request. */
   hasEffect: boolean;
   readonly unfinished: Set<Durable<unknown>>;
 }
 
 /**
- * @internal Tracks these requests, and the steps and waits that the handler makes for them.
+ * @internal Tracks the pending requests, and the steps and waits that the handler starts for each of them.
  *
- * A handler gets one result at a time, and runs until it needs the next. So a step or a wait is made for the same request
- * as the one whose result has come last.
+ * A handler receives one result at a time, and runs until it needs the next result. A new step or wait therefore
+ * belongs to the same request as the operation whose result was delivered last.
  */
 export class RequestsInHand {
-  /** Only a run's first reply is compared with the recorded outcome. */
+  /** The requests without a reply in this run. Only a run's first reply is compared with the recorded outcome. */
   readonly unreplied = new Map<Json, Work>();
-  /** Those with a binding rejection, which this run has to repeat. */
+  /** The pending requests that an earlier run has rejected, and that this run has to reject again. */
   readonly owed = new Set<Json>();
   /** The request that the running branch has received last. */
   serving: Json | undefined;
 
-  /** Notes that the running branch gets a request. */
+  /** Records that the running branch receives a request. */
   receive(request: Json): void {
     this.unreplied.set(request, { hasEffect: false, unfinished: new Set() });
     this.serving = request;
@@ -34,13 +39,13 @@ export class RequestsInHand {
     }
   }
 
-  /** Notes that the handler has replied to a request. */
+  /** Records that the handler has replied to a request. */
   remove(request: Json): void {
     this.unreplied.delete(request);
     this.owed.delete(request);
   }
 
-  /** Makes the rejection of the running branch's request no longer binding. */
+  /** Lets this run accept the running branch's request, although an earlier run has rejected it. */
   release(): void {
     if (this.serving && this.owed.has(this.serving)) {
       this.owed.delete(this.serving);
@@ -48,7 +53,10 @@ export class RequestsInHand {
     }
   }
 
-  /** Notes a step or a wait of the running branch, and returns the function to call when the handler gets its result. */
+  /**
+   * Assigns a new step or wait to the running branch's request. The caller must call the returned function when the
+   * handler gets the operation's result.
+   */
   begin(promise: Durable<unknown>, hasEffect: boolean): () => void {
     const request = this.serving;
     const work = request && this.unreplied.get(request);
@@ -62,7 +70,10 @@ export class RequestsInHand {
     };
   }
 
-  /** Returns a request whose sender waits, and for which another branch has begun effects and is still working. */
+  /**
+   * Returns a request whose handling a restart would interrupt, if there is one. The sender of such a request waits for
+   * an answer, and a branch has started a step or a child task for it and is still in a step or a wait.
+   */
   cutOff(): Json | undefined {
     for (const [request, { hasEffect, unfinished }] of this.unreplied) {
       const isAwaited = request.request_id && !request.answered;

@@ -1,16 +1,23 @@
-/** Finding the promise of a combinator over waits with V8's promise hooks. A runtime without these hooks finds none. */
+/**
+ * This module uses V8's promise hooks to find promises that the SDK cannot otherwise see: the promise of a combinator
+ * such as `Promise.race`, and the promises of the handler's async functions. In a runtime without the hooks, it finds
+ * nothing.
+ */
 
 import { nextTick } from "node:process";
 import * as v8 from "node:v8";
 
-/** The state of a promise. */
+/** The tracked state of a promise. */
 export interface Trace {
-  /** Higher for a promise that was traced later. */
+  /** A sequence number, which is higher for a promise that was traced later. */
   readonly serial: number;
   settled: boolean;
-  /** Whether something has awaited it, or called its `then`, since it was traced. */
+  /** Whether any code has awaited the promise, or called its `then`, since tracing began. */
   subscribed: boolean;
-  /** Called when it settles. `isReplayable`: a step or a wait has caused that, and not a timer or other I/O. */
+  /**
+   * Is called when the promise settles. `isReplayable` is true if a step or a wait has settled the promise, and false
+   * if a timer or other I/O has.
+   */
   onSettled?: (isReplayable: boolean) => void;
 }
 
@@ -20,11 +27,17 @@ const traces = new WeakMap<object, Trace>();
 const owned = new WeakSet<object>();
 let serial = 0;
 let internal = false;
-let unsubscribed: object[] = []; // pending promises since the microtask began, or the latest `own`
-let entered = 0; // how many of the last ones no `await` or `then` has followed
+/**
+ * The pending promises without a subscriber that were created since the microtask began, or since `own` was last
+ * called.
+ */
+let newPromises: object[] = [];
+/** How many promises at the end of `newPromises` were created since the last `await` or `then`. */
+let entered = 0;
 let isDurableTurn = false;
 let areHooksOn = false;
-let areHooksNew = false; // they were turned on while the running code ran
+/** Whether the hooks were turned on in the middle of the code that is now running. */
+let areHooksNew = false;
 let combinatorsSeen = 0;
 let supported: boolean | undefined;
 
@@ -42,9 +55,9 @@ function init(promise: object, parent: object | undefined): void {
     return;
   }
   entered++;
-  unsubscribed.push(promise);
-  if (unsubscribed.length > MAX_UNSUBSCRIBED) {
-    unsubscribed.shift();
+  newPromises.push(promise);
+  if (newPromises.length > MAX_UNSUBSCRIBED) {
+    newPromises.shift();
   }
 }
 
@@ -57,7 +70,7 @@ function settled(promise: object): void {
   }
 }
 
-/** Notes that a step or a wait causes what happens until no microtask is left. */
+/** Attributes everything that happens until the microtask queue is empty to a step or a wait, and not to I/O. */
 export function noteDurableTurn(): void {
   if (areHooksOn && !isDurableTurn) {
     isDurableTurn = true;
@@ -70,18 +83,18 @@ function endTurnAfterMicrotasks(): void {
 }
 
 function forget(promise: object): void {
-  if (unsubscribed.at(-1) === promise) {
-    unsubscribed.pop();
+  if (newPromises.at(-1) === promise) {
+    newPromises.pop();
     entered = Math.max(entered - 1, 0);
   }
 }
 
-/** Forgets the promises that the running code has made. */
+/** Forgets the promises that the running code has created so far. */
 export function forgetAll(): void {
   areHooksNew = false;
   entered = 0;
-  if (unsubscribed.length > 0) {
-    unsubscribed = [];
+  if (newPromises.length > 0) {
+    newPromises = [];
   }
 }
 
@@ -100,7 +113,11 @@ export function hasHooks(): boolean {
   return supported;
 }
 
-/** Returns a function that turns hooks on until its result is called. Hooks slow down every promise of the thread. */
+/**
+ * Returns a function that acquires a reference-counted set of promise hooks, and returns the matching release function.
+ * `create` installs the hooks, and returns a function that removes them. Hooks slow down every promise in the thread,
+ * so they are installed only while they have a user.
+ */
 export function sharedHooks(create: () => Function): () => () => void {
   let users = 0;
   let unhook: Function | undefined;
@@ -120,7 +137,9 @@ export function sharedHooks(create: () => Function): () => () => void {
   };
 }
 
-/** Makes `combinator` and `traceOf` work until the returned function is called. */
+/**
+ * Turns on the hooks that `combinator` and `traceOf` need. The caller must call the returned function to release them.
+ */
 export const useHooks = sharedHooks(() => {
   const stop = v8.promiseHooks.createHook({ init, before: forgetAll, settled });
   areHooksOn = true;
@@ -131,23 +150,26 @@ export const useHooks = sharedHooks(() => {
   };
 });
 
-/** Calls `done` when the running code has awaited something, and tells it whether that code has passed a step or a wait to a combinator. */
+/**
+ * Calls `done` once the running code has yielded, as at an `await`. `hasCombined` is true if that code has passed a
+ * step or a wait to a combinator.
+ */
 export function afterRunningCode(done: (hasCombined: boolean) => void): void {
   const seenBefore = combinatorsSeen;
   queueMicrotask(() => done(combinatorsSeen > seenBefore));
 }
 
-/** Runs code of a handler. */
+/** Runs `act` as handler code, whose promises the hooks track. */
 export function observed<T>(act: () => T): T {
-  return runAs(false, act);
+  return runWithInternalFlag(false, act);
 }
 
-/** Runs code of this package, whose promises are not the handler's. */
+/** Runs `act` as SDK code, whose promises are not attributed to the handler. */
 export function unobserved<T>(act: () => T): T {
-  return runAs(true, act);
+  return runWithInternalFlag(true, act);
 }
 
-function runAs<T>(ours: boolean, act: () => T): T {
+function runWithInternalFlag<T>(ours: boolean, act: () => T): T {
   const outer = internal;
   internal = ours;
   try {
@@ -157,12 +179,12 @@ function runAs<T>(ours: boolean, act: () => T): T {
   }
 }
 
-/** Reports whether the running code was called by `unobserved`. */
+/** Reports whether the running code is SDK code inside `unobserved`. */
 export function isInternal(): boolean {
   return internal;
 }
 
-/** Marks a pending promise that this package gives to a handler. */
+/** Marks a pending promise as a promise that the SDK gives to a handler, and returns it. */
 export function own<P extends object>(promise: P): P {
   owned.add(promise);
   forgetAll();
@@ -174,13 +196,16 @@ export function isOwn(promise: object): boolean {
   return owned.has(promise);
 }
 
-/** Returns the promise of the combinator that is subscribing to its members. The language makes it just before that. */
+/**
+ * Returns the promise of the combinator that is now subscribing to its members. JavaScript creates that promise just
+ * before it subscribes, so it is the newest promise without a subscriber.
+ */
 export function combinator(): object | undefined {
   combinatorsSeen++;
-  return unsubscribed.at(-1);
+  return newPromises.at(-1);
 }
 
-/** Returns the trace of a pending promise. */
+/** Returns the trace of a pending promise, and starts to trace the promise if necessary. */
 export function traceOf(promise: object): Trace {
   if (!traces.has(promise)) {
     serial++;
@@ -191,7 +216,7 @@ export function traceOf(promise: object): Trace {
 
 /** Returns the traces of the async functions that the running code has entered, and that have not awaited anything yet. */
 export function enteredFunctions(): Trace[] {
-  return entered === 0 ? [] : unsubscribed.slice(-entered).map(traceOf);
+  return entered === 0 ? [] : newPromises.slice(-entered).map(traceOf);
 }
 
 /** Reports whether `enteredFunctions` may lack a function, because the hooks were off when it was entered. */

@@ -1,4 +1,7 @@
-/** The parts of Attempt and Execution that a workflow uses. Those classes are built on it, and describe the members. */
+/**
+ * This module declares the members of `Attempt` and `Execution` that a workflow uses. Those classes are in a higher
+ * layer, so a workflow cannot import them. The members are documented in the classes.
+ */
 
 import type { StopReason } from "../core/errors.js";
 import type { Json } from "../core/values.js";
@@ -8,33 +11,42 @@ import type { Try } from "./failed-steps.js";
 import type { IoWatch } from "./io.js";
 import type { Sealer } from "./sealer.js";
 
-/** Asks the worker to suspend a task. */
+/** A workflow's request to its worker to suspend the task. */
 export interface SuspendRequest {
   /** The waits to start and to cancel. */
   changes: { start: Json[]; cancel: Json[] };
-  /** The size of the handler's payload and history. */
+  /** The size of the handler's payload and history, in bytes. */
   bytes: number;
-  /** Whether the handler may be kept, or hold its slot. */
+  /** Whether the worker may keep the handler in memory, or let the handler hold its slot. */
   mayStay: boolean;
 }
 
-/** The worker's answer has `assignment`, `dropped` or `hold`. */
+/** The worker's response to a `SuspendRequest`. One of `assignment`, `dropped` and `hold` is set. */
 export interface SuspendAnswer {
-  /** The handler was kept, and continues in this attempt. */
+  /**
+   * The assignment of the next attempt. It is set if the worker has kept the handler, which now continues in that
+   * attempt.
+   */
   assignment?: Json;
-  /** The handler has to end. Unless it was kept, its report needs these fields in `suspend`. */
+  /**
+   * Is set if the handler is dropped, and has to end. Unless the worker had kept the handler first, the attempt's
+   * report must include these fields in `suspend`.
+   */
   dropped?: Json;
-  /** Middleware has ended this second run, and would give another no more time. */
+  /** Whether middleware has ended this second run early, so that another second run would get no more time. */
   outOfTime?: boolean;
-  /** The attempt continues, for I/O that is expected to take so many seconds. */
+  /**
+   * Is set if the attempt keeps its slot to wait for the handler's I/O. The value is the I/O's expected duration in
+   * seconds.
+   */
   hold?: number;
 }
 
-/** A dropped handler has asked for something, or has returned. */
+/** Tells the worker that a dropped handler has requested a step or a wait, or has returned. */
 export interface LateRequest {
   task: number;
   fence: string;
-  /** Seconds since it began to wait. */
+  /** The seconds that have passed since the handler began to wait. */
   delay: number;
 }
 

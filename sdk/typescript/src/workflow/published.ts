@@ -1,4 +1,7 @@
-/** Recording published values and answers. They take no position in a history, and are no progress of the task. */
+/**
+ * This module records published values and the replies to requests. Unlike steps, they have no position in the history,
+ * and do not count as progress of the task.
+ */
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped } from "../core/errors.js";
@@ -11,12 +14,13 @@ import { ANSWERED, REJECTED, replyDisagreement } from "./replay-errors.js";
 import type { Session } from "./session.js";
 import { never } from "./wait.js";
 
-const MAX_REASON = 4 << 10; // bytes
+/** The maximum size of the reason for a rejection. */
+const MAX_REASON_BYTES = 4 << 10;
 
-/** The value of runningStep while a validator runs. */
+/** The step name that `runningStep` returns while a request's validator runs. */
 export const VALIDATOR = "the check of validate";
 
-/** The part of Workflow that a Publisher uses. */
+/** The members of `Workflow` that a `Publisher` uses. */
 interface Flow {
   readonly session: Session;
   readonly replay: Replay;
@@ -29,13 +33,16 @@ interface Flow {
   };
 }
 
-/** @internal The values and answers of one run of a handler. */
+/** @internal Publishes values and replies to requests, for one run of a handler. */
 export class Publisher {
-  /** By name: the API's Published, from earlier runs. */
+  /** The API's `Published` record for each name that earlier runs have published. */
   readonly #published: Map<string, Json>;
-  /** By name: this run's calls outside steps. A replay does not reach those inside. */
+  /**
+   * How often this run has published each name outside steps. Calls inside steps are not counted, because a replay
+   * skips them.
+   */
   readonly #counts = new Map<string, number>();
-  /** The signals that this run has answered. */
+  /** The requests that this run has answered. */
   readonly #answered = new WeakSet<Json>();
   readonly #validated = new WeakSet<Json>();
 
@@ -44,7 +51,10 @@ export class Publisher {
     this.#published = new Map(published.map((one: Json) => [one.name, one]));
   }
 
-  /** Records a value, unless a replay would show readers an older one again. */
+  /**
+   * Publishes a value. A replay skips the calls that an earlier run has made, so that readers do not see an older value
+   * again.
+   */
   async publish(name: string, value: unknown): Promise<void> {
     const result = encodeResult(value, `the value "${name}"`);
     const number = (this.#counts.get(name) ?? 0) + 1;
@@ -54,7 +64,7 @@ export class Publisher {
     this.#counts.set(name, number);
     const { count = 0, position = 0 } = this.#published.get(name) ?? {};
     if (number > count || this.flow.session.history.given >= position) {
-      if (!this.#skips(number > count)) {
+      if (!this.#shouldSkip(number > count)) {
         await this.#send({ name, publish: number, ...result });
       }
     }
@@ -64,7 +74,10 @@ export class Publisher {
     await this.#reply(signal, encodeResult(value, `the answer to request "${signal.name}"`));
   }
 
-  /** Does nothing if the attempt was interrupted, because the next one may carry out the request. */
+  /**
+   * Rejects a request. If the attempt has been stopped for a reason other than cancellation, a new rejection is
+   * skipped, because the next attempt may carry out the request.
+   */
   async reject(signal: Json, reason: unknown): Promise<void> {
     const { attempt, requests } = this.flow.session;
     if (attempt.stopping === undefined || attempt.stopping === "cancelled" || requests.owed.has(signal)) {
@@ -72,13 +85,16 @@ export class Publisher {
     }
   }
 
-  /** Returns the recorded verdict. If there is none, it calls `check` and records one. */
+  /**
+   * Returns whether a request is accepted. If the history has no verdict yet, `check` is called and its verdict is
+   * recorded.
+   */
   async validate(signal: Json, check: () => unknown): Promise<boolean> {
     if (this.#validated.has(signal) || this.#hasReplied(signal)) {
-      // A replay could not tell the verdicts apart.
+      // A replay could not distinguish two verdicts on one request.
       throw new Permanent(`request "${signal.name}" is already validated or answered: call validate once, before you answer`);
     }
-    const accepted = this.#replayVerdict(signal) ?? (await this.#newVerdict(signal, check));
+    const accepted = this.#replayVerdict(signal) ?? (await this.#runValidator(signal, check));
     this.#validated.add(signal);
     if (!accepted) {
       this.#noteReply(signal);
@@ -102,22 +118,31 @@ export class Publisher {
     markers.replayReruns(signal);
   }
 
-  /** Without a marker, the outcome is the verdict. That covers the requests that code without `validate` has handled. */
+  /**
+   * Returns the verdict of an earlier run, or undefined if there is none. If no marker has a verdict, the request's
+   * outcome counts as the verdict. This covers requests that were handled before the code called `validate`.
+   */
   #replayVerdict(signal: Json): boolean | undefined {
     const verdicts: Record<string, boolean> = { [ANSWERED]: true, [REJECTED]: false };
     return this.flow.markers.replayVerdict(signal) ?? verdicts[signal.outcome];
   }
 
-  /** Calls `check`. In a saga that is going to be undone, the verdict is not recorded, as a reply would not be. */
-  async #newVerdict(signal: Json, check: () => unknown): Promise<boolean> {
-    if (runningBlock() !== undefined && this.#skips(true)) {
+  /**
+   * Calls `check`, and records its verdict. In a saga that is going to be undone, the verdict is not recorded, just as
+   * a reply is not.
+   */
+  async #runValidator(signal: Json, check: () => unknown): Promise<boolean> {
+    if (runningBlock() !== undefined && this.#shouldSkip(true)) {
       return ((await this.flow.replay.running(async () => insideStep(VALIDATOR, check))) ?? undefined) === undefined;
     }
     await this.#admitReply(signal.name);
-    return this.#skippedByReplays(signal.name, () => this.#decide(signal, check));
+    return this.#runHoldingResults(signal.name, () => this.#decide(signal, check));
   }
 
-  /** Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later. */
+  /**
+   * Calls `check`, and records the verdict. A rejection is recorded as the reply if the sender waits for a reply. Any
+   * other verdict needs a marker, because the answer to an accepted request may follow days later.
+   */
   async #decide(signal: Json, check: () => unknown): Promise<boolean> {
     const reason = (await insideStep(VALIDATOR, check)) ?? undefined;
     if (reason !== undefined && typeof reason !== "string") {
@@ -137,8 +162,11 @@ export class Publisher {
     return Boolean(signal.request_id) && !signal.answered && !this.#answered.has(signal);
   }
 
-  /** Whether the handler is ending, or the branch's saga has failed. The first run has sent no reply from there either. */
-  get #interrupted(): boolean {
+  /**
+   * Whether the handler is ending, or the calling branch's saga has failed. The first run has sent no reply in that
+   * state either.
+   */
+  get #isInterrupted(): boolean {
     const { attempt } = this.flow.session;
     return attempt.stopping !== undefined || !attempt.running || runningBlock()?.closed === true;
   }
@@ -146,7 +174,7 @@ export class Publisher {
   async #reply(signal: Json, outcome: Json): Promise<void> {
     const { succeeded } = this.flow.session.reruns;
     const error = this.#hasReplied(signal) ? undefined : replyDisagreement(signal, outcome.error ? REJECTED : ANSWERED, succeeded);
-    if (error && this.#interrupted) {
+    if (error && this.#isInterrupted) {
       return;
     }
     this.#noteReply(signal);
@@ -156,7 +184,7 @@ export class Publisher {
     if (!this.#awaitsAnswer(signal)) {
       return;
     }
-    const isUndone = (): boolean => runningBlock() !== undefined && this.#skips(true);
+    const isUndone = (): boolean => runningBlock() !== undefined && this.#shouldSkip(true);
     if (isUndone()) {
       return; // the code that handles the failure of the branch's saga can still reply
     }
@@ -167,24 +195,30 @@ export class Publisher {
         this.#answered.delete(signal);
         return;
       }
-      await this.#skippedByReplays(signal.name, () => this.#recordReply(signal, outcome));
+      await this.#runHoldingResults(signal.name, () => this.#recordReply(signal, outcome));
     } catch (e) {
       this.#answered.delete(signal); // the handler may try again, and only the first answer counts
       throw e;
     }
   }
 
-  /** See Admission.skipsMessage. A saga that the handler has left open may also have to compensate. */
-  #skips(isNew: boolean): boolean {
+  /**
+   * Reports whether to skip a value or a reply because the branch's work may be undone. In addition to the cases of
+   * `Admission.skipsMessage`, this applies in a saga that is still open when the handler has ended.
+   */
+  #shouldSkip(isNew: boolean): boolean {
     const { admission, draining } = this.flow;
     return admission.skipsMessage(isNew) || (draining && runningBlock() !== undefined);
   }
 
   #send(message: Json): Promise<void> {
-    return this.#skippedByReplays(message.name, () => this.#record(message));
+    return this.#runHoldingResults(message.name, () => this.#record(message));
   }
 
-  /** Resolves if the handler may give a new reply or verdict, which must not rest on a request that was rejected. */
+  /**
+   * Resolves when the handler may give a new reply or verdict. Owed rejections come first, because a new reply must not
+   * depend on a request that an earlier run has rejected.
+   */
   async #admitReply(name: string): Promise<void> {
     const { replay, admission } = this.flow;
     if (replay.owes) {
@@ -195,8 +229,11 @@ export class Publisher {
     }
   }
 
-  /** Does work that a replay skips, and takes no time for. So no result may overtake the branch meanwhile. */
-  #skippedByReplays<T>(name: string, work: () => Promise<T>): Promise<T> {
+  /**
+   * Runs work that a replay skips, and delivers no results to other branches meanwhile. The work takes no time in a
+   * replay, so no other branch may overtake the calling branch in this run either.
+   */
+  #runHoldingResults<T>(name: string, work: () => Promise<T>): Promise<T> {
     const { replay, draining } = this.flow;
     if (runningStep()) {
       return replay.running(work);
@@ -212,7 +249,8 @@ export class Publisher {
 
   async #recordReply(signal: Json, outcome: Json): Promise<void> {
     const { admission } = this.flow;
-    // A replay skips a reply inside a step, and so could not repeat it. Nor could it repeat the cleanup of a cancelled task.
+    // A reply is binding only if a replay can repeat it. A replay skips a reply inside a step. It also cannot repeat
+    // the cleanup that a cancelled task does after an unrecorded error.
     const binding = !runningStep() && admission.unrecorded.blocking() === undefined;
     await this.#record({ name: signal.name, answers: signal.request_id, ...outcome, ...(binding && { binding }) });
   }
@@ -238,12 +276,15 @@ export class Publisher {
   }
 }
 
-/** Returns the fields of a StepDone for a rejection. */
+/** Returns the fields of the API's `StepDone` for a rejection. */
 function rejection(reason: unknown): Json {
-  return { error: cut(String(reason ?? ""), MAX_REASON) || "rejected" };
+  return { error: cut(String(reason ?? ""), MAX_REASON_BYTES) || "rejected" };
 }
 
-/** Returns the fields of a StepDone for a value. */
+/**
+ * Returns the fields of the API's `StepDone` for a value. Throws `Permanent` if the value cannot be encoded or is too
+ * large.
+ */
 function encodeResult(value: unknown, what: string): Json {
   let result: string;
   try {

@@ -1,4 +1,7 @@
-/** Keeping the failure of a step or a wait from ending the process. The handler may await its branch later, or never. */
+/**
+ * This module keeps the failure of a step or a wait from ending the process as an unhandled rejection. The handler may
+ * await the failed branch later, or never.
+ */
 
 import { nextTick } from "node:process";
 import { setTimeout } from "node:timers";
@@ -6,14 +9,18 @@ import * as v8 from "node:v8";
 
 import { hasHooks, isOwn, unobserved } from "./promises.js";
 
-const CLEANUP_LIMIT = 600; // seconds
+/** How long a branch may take to rethrow an error from `expectLateRejection`. */
+const CLEANUP_SECONDS = 600;
 
 const expected = new Set<unknown>();
 const late = new WeakSet<object>();
 let lateTimer: NodeJS.Timeout | undefined;
 let users = 0;
 
-/** Call it from a microtask, just before an error passes through the handler's promises. */
+/**
+ * Keeps `error` from counting as an unhandled rejection. The caller must call this from a microtask, just before the
+ * error passes through the handler's promises.
+ */
 export function expectRejection(error: unknown): void {
   if (expected.size === 0) {
     (hasHooks() ? markAsHandled : listen)();
@@ -21,7 +28,10 @@ export function expectRejection(error: unknown): void {
   expected.add(error);
 }
 
-/** Covers the promises that settle until no microtask is left. The application's listeners see nothing. */
+/**
+ * Marks as handled every promise that settles until the microtask queue is empty. The application's
+ * `unhandledRejection` listeners are not called for these promises.
+ */
 function markAsHandled(): void {
   const settled: Promise<unknown>[] = [];
   const stop = v8.promiseHooks.onSettled((promise) => settled.push(promise));
@@ -32,7 +42,10 @@ function markAsHandled(): void {
   });
 }
 
-/** A Durable would take `catch` for a sign that the handler awaits it. */
+/**
+ * Marks a promise as handled. A `Durable` needs its own method, because it would take `catch` as a sign that the
+ * handler awaits it.
+ */
 function silence(promise: Promise<unknown> & { silence?(): void }): void {
   if (isOwn(promise) && promise.silence) {
     promise.silence();
@@ -41,12 +54,15 @@ function silence(promise: Promise<unknown> & { silence?(): void }): void {
   }
 }
 
-/** Also covers a branch that rethrows an error after an asynchronous cleanup. The application's listeners see that. */
+/**
+ * Keeps `error` from ending the process even if a branch rethrows it after an asynchronous cleanup, and returns the
+ * error. The application's `unhandledRejection` listeners do see such a rejection.
+ */
 export function expectLateRejection(error: Error): Error {
   late.add(error);
   if (!lateTimer?.refresh()) {
     const stop = useListener();
-    lateTimer = setTimeout(() => (stop(), (lateTimer = undefined)), 1000 * CLEANUP_LIMIT).unref();
+    lateTimer = setTimeout(() => (stop(), (lateTimer = undefined)), 1000 * CLEANUP_SECONDS).unref();
   }
   return error;
 }
@@ -65,6 +81,10 @@ function useListener(): () => void {
   return () => void (--users === 0 && process.off("unhandledRejection", listener));
 }
 
+/**
+ * Ignores unhandled rejections of the expected errors for a short time. It is the fallback for a runtime without
+ * promise hooks.
+ */
 function listen(): void {
   const stop = useListener();
   const stopAfter = (count: number): void => {

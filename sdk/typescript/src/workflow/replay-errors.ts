@@ -1,4 +1,7 @@
-/** The errors for a replay that contradicts what the sender of a request was told. */
+/**
+ * This module builds the errors for a replay that contradicts its history, such as the reply that a request's sender
+ * has got.
+ */
 
 import { Permanent } from "../core/errors.js";
 import type { Json } from "../core/values.js";
@@ -9,10 +12,16 @@ export const REJECTED = "REQUEST_REJECTED";
 const RESTORE = "restore the old code for this task";
 const VALIDATE = `${RESTORE}, or decide in validate`;
 
-/** Fails an attempt whose code contradicts the history. Other workers may have other code, so they try first. */
+/**
+ * The error of an attempt whose code contradicts the history. Other workers may have other code, so they get to try the
+ * task before it fails permanently.
+ */
 export class Disagreement extends Permanent {}
 
-/** Compares a reply with the recorded outcome. Values and reasons may differ, because they may contain the time. */
+/**
+ * Returns an error if a reply has another outcome than the recorded reply. Values and reasons are not compared, because
+ * they may contain the current time.
+ */
 export function replyDisagreement(request: Json, reply: string, succeeded: string[]): Disagreement | undefined {
   if (request.outcome === ANSWERED && reply === REJECTED) {
     return describe(request, "was answered, but this replay rejects it", VALIDATE);
@@ -23,34 +32,42 @@ export function replyDisagreement(request: Json, reply: string, succeeded: strin
   return undefined;
 }
 
-/** Describes a restart that would deliver an answered request again, whose steps would then have new keys. */
+/**
+ * Returns the error for a restart that would deliver an answered request again. The request's steps would then run with
+ * new keys.
+ */
 export function restartDisagreement(request: Json): Disagreement {
   return describe(request, "was answered, but this replay restarts before it", RESTORE);
 }
 
-/** Describes a run that cannot get to a recorded rejection without doing something new. */
+/** Returns the error for a run that cannot reach a recorded rejection without starting a new operation. */
 export function owedDisagreement(request: Json, succeeded: string[]): Disagreement {
   return describe(request, "was rejected, but this replay continues with it", remedyForRejection(succeeded));
 }
 
-/** Describes a restart that would deliver a signal again, although steps have followed it. */
+/** Returns the error for a restart that would deliver a signal again, although steps have followed that signal. */
 export function signalDisagreement(signal: Json, isCertain: boolean): Disagreement {
   return describe(signal, `${isCertain ? "was" : "may have been"} handled, but this replay restarts before it`, RESTORE, "signal");
 }
 
-/** Describes a cancelled task whose replay needs something new before it has found all compensations. */
+/** Returns the error for a cancelled task whose replay needs a new operation before it has found all compensations. */
 export function unreachedDisagreement(step: string): Disagreement {
   const problem = `the task was cancelled, but this replay does not get to "${step}", and may lack compensations`;
   return new Disagreement(`${problem}: ${RESTORE} and retry it, or undo its work by hand`);
 }
 
-/** Describes a restart whose input would lack what another branch is doing for a request. */
+/**
+ * Returns the error for a restart while another branch is working on a request. The restart's input would lack that
+ * work.
+ */
 export function cutOffError({ name, index = 0 }: Json): Permanent {
   const problem = `another branch has begun to carry out request "${name}" number ${index + 1}, and has not answered it`;
   return new Permanent(`restart: ${problem}: wait for all branches before a restart`);
 }
 
-/** Returns the warning for a restart while the handler has these requests in hand. */
+/**
+ * Returns the warning for a restart with these pending requests, or undefined if no sender is waiting for an answer.
+ */
 export function describeAbandoned(requests: Json[]): string | undefined {
   const names = new Set(requests.filter((request) => request.request_id && !request.answered).map((request) => request.name));
   if (names.size === 0) {
@@ -59,7 +76,10 @@ export function describeAbandoned(requests: Json[]): string | undefined {
   return `the handler restarts without answering the requests ${JSON.stringify([...names])} that it has received: wait for all branches before a restart`;
 }
 
-/** `succeeded` has the steps that had failed before a rejection, and have a result now. Unchanged code gets here through them. */
+/**
+ * Returns the advice for a replay that does not repeat a rejection. `succeeded` lists the steps that had failed before
+ * the rejection, and have now succeeded. Such a step can lead even unchanged code past the rejection.
+ */
 function remedyForRejection(succeeded: string[]): string {
   if (succeeded.length === 0) {
     return `${VALIDATE}; if a failed step led to the rejection, give that step a retry policy`;

@@ -1,9 +1,11 @@
 /**
- * Handing results to a handler in their recorded order.
+ * This module delivers results to a handler in their recorded order.
  *
- * A result is delivered once the handler has asked for it and for all earlier ones. The handler's microtasks run before
- * it gets the next. An earlier result that it has not asked for is a gap. Only changed code or a manual retry leaves a
- * gap open, so a gap is passed after a bounded wait, or when the handler is known to be idle.
+ * A result is delivered once the handler has requested that result and all earlier results. The handler's microtasks
+ * run before the next result is delivered.
+ *
+ * A gap is an earlier result that the handler has not requested. Only changed code or a manual retry leaves a gap open
+ * permanently. The replay therefore passes a gap after a bounded wait, or as soon as the handler is known to be idle.
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
@@ -24,40 +26,60 @@ interface Result {
   deliver(): void;
 }
 
-/** Reports whether to continue. `quiet`: no step runs, and the handler has all results that it has asked for. */
+/**
+ * Reports whether a caller of `Replay.until` may continue. `gap` is the first recorded result that the handler has not
+ * requested. `quiet` is true if no step is running, and the handler has received all available results that it has
+ * requested.
+ */
 type Condition = (state: { gap: Json | undefined; quiet: boolean }) => boolean;
 
-/** @internal The order of the results in one run of a handler. */
+/**
+ * @internal Schedules one run of a handler: delivers its results in order, and suspends the task when the handler can
+ * only wait.
+ */
 export class Replay {
   /** Whether the run has ended. Nothing is delivered or started afterwards. */
   over = false;
-  /** The positions of the steps that are being recorded. */
+  /** The positions of the steps that have been sent to the masters, and are not confirmed yet. */
   readonly unconfirmed = new Set<number>();
   /**
-   * By step: the positions between its unrecorded failure and its result. The handler may reach them only after that
-   * step, as behind a limiter, or not at all, so gaps there are passed.
+   * For each step that has failed without a record in an earlier run, the range of positions between that failure and
+   * the step's result. Gaps in these ranges are passed immediately. The handler may reach those positions only after
+   * the step, as behind a concurrency limiter, or not at all.
    */
   readonly detours = new Map<string, { from: number; to: number }>();
-  /** By running step of reruns.ts: the position after which results wait for it. */
+  /**
+   * For each running rerun (see reruns.ts), a position. Results after that position are held back until the rerun has
+   * finished.
+   */
   readonly barriers = new Map<string, number>();
-  /** Whether a replay test has skipped a step of reruns.ts, on whose error a rejection may depend. */
+  /**
+   * Whether a replay test has skipped a rerun (see reruns.ts). A rejection may depend on the error of the skipped step.
+   */
   hasSkippedRerun = false;
-  /** Is called before a compensating run would be suspended. It returns false if that may happen after all. */
+  /**
+   * Is called when a compensating run is about to be suspended, so that compensation can start instead. Returns false
+   * if the task may be suspended after all.
+   */
   reachCancellation = (): boolean => false;
   readonly signals: Signals;
   readonly suspender: Suspender;
-  readonly #ready: Result[] = []; // the earliest last
-  readonly #behind: (() => void)[] = [];
+  /** The available results that the handler has requested, sorted so that the earliest is last. */
+  readonly #readyResults: Result[] = [];
+  readonly #catchUpWaiters: (() => void)[] = [];
   readonly #conditions = new Map<Condition, () => void>();
-  readonly #held: (() => void)[] = []; // until the handler has repeated its rejections
-  #checked = 0; // there is no gap before this position
+  /** The resolvers of the branches that wait until the handler has repeated its owed rejections. */
+  readonly #rejectionWaiters: (() => void)[] = [];
+  /** The position before which the history is known to have no gap. */
+  #gapFreeUpTo = 0;
   #codeChanged = false;
   #hasFailedToFlush = false;
-  #preparing = 0; // waits that are not in their place yet
+  /** The number of unfinished `preparing` calls, such as for a wait that is not registered yet. */
+  #preparing = 0;
   #running = 0;
-  #progressed = now();
-  #turnIsDue = false;
-  #alarm = Infinity;
+  #lastProgressAt = now();
+  #isReviewScheduled = false;
+  #nextReviewAt = Infinity;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(readonly session: Session, leftovers: Leftovers) {
@@ -65,66 +87,77 @@ export class Replay {
     this.suspender = new Suspender(session, this, leftovers);
   }
 
-  /** Whether no step runs, and the handler awaits a wait that has not ended. */
+  /** Whether no step is running, and the handler awaits a wait that has not finished. */
   get onlyWaiting(): boolean {
     return this.#running === 0 && this.suspender.awaited(this.signals.match()) !== undefined;
   }
 
-  /** Whether the handler is known to await only steps and waits. Outside the handler there is nothing else to wait for. */
+  /**
+   * Whether the handler is known to await only steps and waits. This is always true outside the handler, as in
+   * middleware.
+   */
   get idle(): boolean {
     const { running } = this.session.attempt;
     return !running || running.io?.idle === true;
   }
 
-  /** Whether `caughtUp` may have anything to wait for. */
+  /** Whether the task is suspended or recorded results remain to be delivered, so that `caughtUp` may have to wait. */
   get behind(): boolean {
     const { length } = this.session.history.steps;
     if (this.suspender.suspended || length === 0) {
       return this.suspender.suspended;
     }
     const matches = this.signals.match();
-    return this.#preparing > 0 || (this.#earliest(matches)?.position ?? length) < length || this.#gap(length, matches) !== undefined;
+    return this.#preparing > 0 || (this.#earliestResult(matches)?.position ?? length) < length
+      || this.#findGap(length, matches) !== undefined;
   }
 
-  /** Resolves when the handler may see the step at a position. */
+  /** Resolves when the result at `position` is next in order, so that the handler may receive it. */
   turn(position: number): Promise<void> {
     if (this.#isBehindBarrier(position) && runningStep()) {
-      this.barriers.clear(); // one of their steps may be waiting for this nested step
+      this.barriers.clear(); // a rerun that holds a barrier may be waiting for this nested step
     }
     return new Promise((deliver) => {
       let low = 0;
-      for (let high = this.#ready.length; low < high; ) {
+      for (let high = this.#readyResults.length; low < high; ) {
         const middle = (low + high) >> 1;
-        [low, high] = this.#ready[middle]!.position > position ? [middle + 1, high] : [low, middle];
+        [low, high] = this.#readyResults[middle]!.position > position ? [middle + 1, high] : [low, middle];
       }
-      this.#ready.splice(low, 0, { position, deliver });
+      this.#readyResults.splice(low, 0, { position, deliver });
       this.poke();
     });
   }
 
-  /** Resolves when the handler has a valid attempt, and has got the results of all earlier ones. */
+  /** Resolves when the task is not suspended, and the handler has received the results of all earlier attempts. */
   caughtUp(): Promise<void> {
     this.poke();
-    return new Promise((resolve) => this.#behind.push(resolve));
+    return new Promise((resolve) => this.#catchUpWaiters.push(resolve));
   }
 
-  /** Resolves when the handler has a valid attempt, no result is due, and a condition holds. The task is not suspended meanwhile. */
+  /**
+   * Resolves when the task is not suspended, no result is due, and `condition` holds. A pending call prevents a
+   * suspension.
+   */
   until(condition: Condition): Promise<void> {
     this.poke();
     return new Promise((resolve) => this.#conditions.set(condition, resolve));
   }
 
-  /** Whether the calling branch has to await `rejectionsRepeated`. */
+  /**
+   * Whether the run owes a rejection, so that the calling branch has to await `rejectionsRepeated` before a new
+   * operation.
+   */
   get owes(): boolean {
     const { requests, attempt } = this.session;
     return requests.owed.size > 0 && attempt.running !== undefined && !runningStep();
   }
 
   /**
-   * Resolves when the handler has repeated the recorded rejections of the requests that it has received.
+   * Resolves when the handler has repeated the recorded rejections of all requests that it has received.
    *
-   * It is awaited before anything new that has an effect. Unchanged code needs only the steps of reruns.ts to get to a
-   * rejection, so the attempt fails if the other branches cannot get there.
+   * A branch must await this before any new operation that has an effect. Unchanged code reaches a rejection without
+   * new operations, apart from reruns (see reruns.ts). The attempt therefore fails if no other branch can reach the
+   * rejection.
    */
   async rejectionsRepeated(): Promise<void> {
     const { attempt } = this.session;
@@ -133,33 +166,39 @@ export class Replay {
         throw new Stopped(attempt.stopping); // the branch that would reject may have ended
       }
       this.poke();
-      await new Promise<void>((release) => this.#held.push(release));
+      await new Promise<void>((release) => this.#rejectionWaiters.push(release));
     }
   }
 
-  /** For conditions: reports whether the handler has made no progress for so long. If not, they are checked again then. */
+  /**
+   * Reports whether the handler has made no progress for `seconds`. If not, a review is scheduled for the time when
+   * that becomes true. It is meant for the conditions of `until`.
+   */
   stalled(seconds: number): boolean {
-    return this.reached(this.#progressed + seconds);
+    return this.reached(this.#lastProgressAt + seconds);
   }
 
-  /** Is `stalled` for a point in time. */
+  /** Reports whether the clock has reached `time`. If not, a review is scheduled for that time. */
   reached(time: number): boolean {
     if (now() >= time) {
       return true;
     }
-    this.#alarm = Math.min(this.#alarm, time);
+    this.#nextReviewAt = Math.min(this.#nextReviewAt, time);
     return false;
   }
 
-  /** Notes that the handler has asked for something, or has got it. */
+  /** Records that the handler has requested an operation or received a result, which resets the clock of `stalled`. */
   progress(): void {
-    this.#progressed = now();
+    this.#lastProgressAt = now();
   }
 
-  /** For conditions: reports whether to continue without the results that the handler has not asked for. */
+  /**
+   * Reports whether the replay should stop waiting for the handler to request the results in gaps. It is meant for the
+   * conditions of `until`.
+   */
   passesGaps(): boolean {
     for (const { from, to } of this.detours.values()) {
-      if (from < this.#checked && this.#checked < to) {
+      if (from < this.#gapFreeUpTo && this.#gapFreeUpTo < to) {
         return true;
       }
     }
@@ -169,12 +208,16 @@ export class Replay {
     const { began, deadline } = this.session.attempt;
     this.#codeChanged = this.stalled(Math.min(TIMES.stall, (deadline - began) / 2));
     if (this.#codeChanged) {
-      this.session.ask({ ask: "watch" }).catch(() => undefined); // so that others need not wait as long
+      // The worker then tracks the I/O of later replays, so that they need not wait as long.
+      this.session.ask({ ask: "watch" }).catch(() => undefined);
     }
     return this.#codeChanged;
   }
 
-  /** Holds back all results, because the handler is about to get or to await an earlier one. */
+  /**
+   * Awaits `work`, and holds back all results meanwhile, because the handler is about to receive or request an earlier
+   * result.
+   */
   async preparing<T>(work: Promise<T>): Promise<T> {
     this.#preparing++;
     try {
@@ -185,7 +228,9 @@ export class Replay {
     }
   }
 
-  /** Keeps the task from being suspended during a step or a request. */
+  /**
+   * Runs `work`, such as a step or a request, and prevents a suspension meanwhile. A suspended task is resumed first.
+   */
   async running<T>(work: () => Promise<T>): Promise<T> {
     if (this.suspender.suspended) {
       await this.until(() => true);
@@ -200,24 +245,27 @@ export class Replay {
     }
   }
 
-  /** Notes that the handler's steps or waits have changed. */
+  /** Records that the handler's steps or waits have changed, and schedules a review. */
   readonly poke = (): void => {
     this.suspender.noteActivity();
     this.review();
   };
 
-  /** Has the handler's state looked at again, after all microtasks. */
+  /**
+   * Schedules a review, which runs after all microtasks. A review lets the handler continue if it can, and otherwise
+   * may suspend the task.
+   */
   readonly review = (): void => {
-    if (!this.#turnIsDue && !this.over) {
-      this.#turnIsDue = true;
+    if (!this.#isReviewScheduled && !this.over) {
+      this.#isReviewScheduled = true;
       setImmediate(() => {
-        this.#turnIsDue = false;
-        this.#alarm = Infinity;
+        this.#isReviewScheduled = false;
+        this.#nextReviewAt = Infinity;
         clearTimeout(this.#timer);
         if (!this.over && this.#advance()) {
           this.review();
-        } else if (this.#alarm < Infinity && !this.over && !this.suspender.suspended) {
-          this.#timer = setTimeout(this.review, Math.max(1000 * (this.#alarm - now()), 1));
+        } else if (this.#nextReviewAt < Infinity && !this.over && !this.suspender.suspended) {
+          this.#timer = setTimeout(this.review, Math.max(1000 * (this.#nextReviewAt - now()), 1));
         }
       });
     }
@@ -229,24 +277,27 @@ export class Replay {
     clearTimeout(this.#timer);
   }
 
-  /** Lets the handler continue in one place, and reports whether it could. */
+  /**
+   * Resumes one waiting branch, or one group of branches, and returns true. If no branch can continue, returns false,
+   * and suspends or wakes the task as needed.
+   */
   #advance(): boolean {
     const { session, suspender } = this;
     const matches = this.signals.match();
     if (this.#preparing > 0) {
       return false;
     }
-    const next = this.#earliest(matches);
-    const pending = next !== undefined || this.#behind.length + this.#conditions.size > 0;
+    const next = this.#earliestResult(matches);
+    const pending = next !== undefined || this.#catchUpWaiters.length + this.#conditions.size > 0;
     if (suspender.suspended) {
-      suspender.resumeIfNeeded(pending || this.#held.length > 0, matches);
+      suspender.resumeIfNeeded(pending || this.#rejectionWaiters.length > 0, matches);
       return false;
     }
-    if (this.#held.length > 0 && (session.requests.owed.size === 0 || session.attempt.stopping)) {
-      this.#held.splice(0).forEach((release) => release());
+    if (this.#rejectionWaiters.length > 0 && (session.requests.owed.size === 0 || session.attempt.stopping)) {
+      this.#rejectionWaiters.splice(0).forEach((release) => release());
       return true;
     }
-    if (pending && this.#continue(next, matches)) {
+    if (pending && this.#resumeNext(next, matches)) {
       return true;
     }
     const isStuck = !pending && this.#running === 0;
@@ -258,12 +309,15 @@ export class Replay {
     }
     const suspends = isStuck && suspender.suspend(matches);
     if (!suspends && !next && session.attempt.running && !this.#hasFailedToFlush) {
-      session.flush()?.catch((e) => this.#failAfterSteps(e)); // timers and children need not wait
+      session.flush()?.catch((e) => this.#failAfterSteps(e)); // timers and child tasks can start before the suspension
     }
     return false;
   }
 
-  /** The masters start no wait for a stopping attempt, but they still record its running steps. */
+  /**
+   * Fails the attempt with `error` once its running steps have finished. The masters start no wait for a stopping
+   * attempt, but they still record its steps.
+   */
   async #failAfterSteps(error: unknown): Promise<void> {
     this.#hasFailedToFlush = true;
     await this.until(({ quiet }) => quiet);
@@ -271,8 +325,9 @@ export class Replay {
   }
 
   /**
-   * Is called when the history has nothing more for the handler, and returns false if the task can be suspended. Only work
-   * outside steps can still lead to a rejection that is owed. Otherwise the task stops.
+   * Returns true if an owed rejection prevents a suspension. The caller has found that the history has no more results
+   * for the handler, so only work outside steps can still lead to the rejection. If there is no such work, or it takes
+   * too long, the attempt fails.
    */
   #awaitsRejection(matches: Match[]): boolean {
     const { session } = this;
@@ -280,8 +335,8 @@ export class Replay {
     if (session.requests.owed.size === 0 || !running || stopping || this.hasSkippedRerun) {
       return false;
     }
-    if (this.#held.length === 0 && !(this.idle && this.suspender.awaited(matches))) {
-      return false; // a suspension has no effect
+    if (this.#rejectionWaiters.length === 0 && !(this.idle && this.suspender.awaited(matches))) {
+      return false; // no new operation is held back, so a suspension is harmless
     }
     const patience = running.io?.busy ? TIMES.firstRun : TIMES.stall;
     if (this.idle || this.stalled(Math.min(patience, (deadline - began) / 2))) {
@@ -290,16 +345,20 @@ export class Replay {
     return true;
   }
 
-  /** Reports whether the result at a position is behind one of `barriers`. */
+  /** Reports whether the result at a position has to wait for a rerun in `barriers`. */
   #isBehindBarrier(position: number): boolean {
     return this.barriers.size > 0 && position > Math.min(...this.barriers.values());
   }
 
-  #continue(next: Result | undefined, matches: Match[]): boolean {
+  /**
+   * Resolves a condition of `until`, releases the callers of `caughtUp`, or delivers `next`. Returns false if none of
+   * these is possible.
+   */
+  #resumeNext(next: Result | undefined, matches: Match[]): boolean {
     const { length } = this.session.history.steps;
     const position = next?.position ?? Infinity;
-    const gap = this.#gap(Math.min(position, length), matches);
-    const quiet = !next && this.#running + this.#behind.length === 0;
+    const gap = this.#findGap(Math.min(position, length), matches);
+    const quiet = !next && this.#running + this.#catchUpWaiters.length === 0;
     if (gap || !next) {
       for (const [condition, resolve] of this.#conditions) {
         if (condition({ gap, quiet })) {
@@ -308,11 +367,11 @@ export class Replay {
         }
       }
     }
-    if ((!next && this.#behind.length === 0) || (gap && !this.passesGaps())) {
+    if ((!next && this.#catchUpWaiters.length === 0) || (gap && !this.passesGaps())) {
       return false;
     }
-    if (position >= length && this.#behind.length > 0) {
-      this.#behind.splice(0).forEach((resolve) => resolve());
+    if (position >= length && this.#catchUpWaiters.length > 0) {
+      this.#catchUpWaiters.splice(0).forEach((resolve) => resolve());
       return true;
     }
     const [firstUnconfirmed = Infinity] = this.unconfirmed;
@@ -324,11 +383,14 @@ export class Replay {
     return true;
   }
 
-  /** Returns the first gap before a position. */
-  #gap(end: number, matches: Match[]): Json | undefined {
+  /**
+   * Returns the first recorded result before position `end` that the handler has not requested, or undefined if there
+   * is none.
+   */
+  #findGap(end: number, matches: Match[]): Json | undefined {
     const { history } = this.session;
-    for (; this.#checked < end; this.#checked++) {
-      const step = history.steps[this.#checked]!;
+    for (; this.#gapFreeUpTo < end; this.#gapFreeUpTo++) {
+      const step = history.steps[this.#gapFreeUpTo]!;
       if (isSignal(step) ? this.signals.expects(step, matches) : history.expects(step)) {
         return step;
       }
@@ -336,9 +398,9 @@ export class Replay {
     return undefined;
   }
 
-  #earliest(matches: Match[]): Result | undefined {
-    const step = this.#ready.at(-1);
-    let best = step && { position: step.position, deliver: () => this.#ready.pop()!.deliver() };
+  #earliestResult(matches: Match[]): Result | undefined {
+    const step = this.#readyResults.at(-1);
+    let best = step && { position: step.position, deliver: () => this.#readyResults.pop()!.deliver() };
     for (const match of matches) {
       if (match.position !== undefined && match.position < (best?.position ?? Infinity)) {
         best = { position: match.position, deliver: () => this.signals.deliver(match) };

@@ -1,29 +1,30 @@
 /**
- * The steps that have failed without a record before a rejection.
+ * This module handles reruns: steps that had failed without a record before the handler rejected a request.
  *
- * Only the histories of earlier SDKs have such steps, and name them in a marker. A replay needs their errors to repeat the
- * rejection, so it runs them although the rejection is owed.
+ * Only histories from earlier SDK releases have such steps, and list them in a rerun marker. A replay needs the errors
+ * of these steps to reach the rejection again. It therefore runs them, although it starts no other step while a
+ * rejection is owed.
  */
 
 import { decodeContent } from "../core/values.js";
 import type { History } from "./history.js";
 
-/** The content type of a named step that has succeeded while a rejection was owed. */
+/** The content type that marks the result of a rerun that has succeeded while a rejection was owed. */
 export const RERUN = "application/json; rerun=1";
 
-/** @internal The names in the markers, and the failures of one run of a handler. */
+/** @internal Tracks which steps the rerun markers list, and how those steps end in one run of a handler. */
 export class Reruns {
-  /** The named steps that have returned a result in this run. */
+  /** The names of the listed steps that have returned a result in this run. */
   readonly succeeded: string[] = [];
-  /** By step: the position of the first marker that names it. */
+  /** For each listed step, the position of the first rerun marker that lists it. */
   readonly #named = new Map<string, number>();
-  /** The named steps that have failed in this run. */
+  /** The names of the listed steps that have failed in this run. */
   readonly #failedAgain = new Set<string>();
   #markersRead = 0;
 
   constructor(readonly history: History) {}
 
-  /** Returns the position of the marker that names a step, if an earlier attempt has recorded one. */
+  /** Returns the position of the first rerun marker that lists a step, or undefined if no marker lists the step. */
   markerOf(step: string): number | undefined {
     const { steps, rerunMarkers } = this.history;
     for (; this.#markersRead < rerunMarkers.length; this.#markersRead++) {
@@ -37,11 +38,12 @@ export class Reruns {
   }
 
   /**
-   * Returns the position of a named step's marker, if this call has failed before it in an earlier run. `owed` has the
-   * names of the markers of the owed rejections.
+   * Returns the position after which results have to wait for this call of a listed step. That is the position of the
+   * step's marker, if the same call failed before the marker in an earlier run. Otherwise the result is undefined, as
+   * for a later call in a loop. `owed` has the marker names of the owed rejections.
    *
-   * Later results wait for such a call. They could decide a race, or start new work that takes the permit of a limiter
-   * which the rejection needs. The calls of a loop may have come after the marker.
+   * Later results wait because they could decide a race, or start new work that takes a limiter's permit which the
+   * rejection needs.
    */
   barrier(step: string, owed: string[]): number | undefined {
     const position = this.#named.get(step)!;

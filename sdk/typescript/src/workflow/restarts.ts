@@ -1,4 +1,7 @@
-/** Checking that a restart loses no work, and repeats none. Its input is fixed, so no other branch is waited for. */
+/**
+ * This module checks that a restart neither loses nor repeats work. The restart's input is already fixed, so the check
+ * does not wait for other branches.
+ */
 
 import type { Json } from "../core/values.js";
 import { countReceived, type History, isSignal, keyOf } from "./history.js";
@@ -7,13 +10,19 @@ import { cutOffError, describeAbandoned, type Disagreement, owedDisagreement, re
 import type { Session } from "./session.js";
 import { never } from "./wait.js";
 
-/** A sign that an earlier run has gone further. */
+/**
+ * Evidence that an earlier run has continued past the point of the restart. If `isBinding` is false, it causes only a
+ * warning.
+ */
 interface Finding {
   error: Disagreement;
   isBinding: boolean;
 }
 
-/** @internal Resolves if the handler may restart. `cutOff` is what RequestsInHand returned when the handler asked for the restart. */
+/**
+ * @internal Resolves if the handler may restart, and otherwise fails the attempt. `cutOff` is the result of
+ * `RequestsInHand.cutOff` at the time when the handler requested the restart.
+ */
 export async function checkRestart(session: Session, replay: Replay, cutOff: Json | undefined): Promise<void> {
   const findings = findDisagreements(session, replay.signals.leftBehind());
   const finding = findings.find(({ isBinding }) => isBinding) ?? findings[0];
@@ -41,7 +50,10 @@ function findDisagreements(session: Session, left: Json[]): Finding[] {
   ];
 }
 
-/** Looks for a signal that would be carried over, although work that this run has not reached follows it. */
+/**
+ * Looks for a signal that the restart would deliver again, although an earlier run seems to have handled it. The
+ * evidence is a later step or child task that this run has not reached. `left` has the unreceived signals.
+ */
 function findHandledSignal({ history }: Session, left: Json[]): Finding[] {
   const end = lastUnreachedWork(history);
   const suspects = left.filter((signal) => history.positions.get(keyOf(signal))! < end);
@@ -53,12 +65,12 @@ function findHandledSignal({ history }: Session, left: Json[]): Finding[] {
   if (certain) {
     return [{ error: signalDisagreement(certain, true), isBinding: true }];
   }
-  // If this run has reached later work, its code may only have removed a step.
+  // If this run has reached later work, new code may merely have removed a step, so the finding is not binding.
   const lastReached = history.steps.findLastIndex((step) => !isSignal(step) && history.asked.has(keyOf(step)));
   return [{ error: signalDisagreement(suspects[0], false), isBinding: end > lastReached }];
 }
 
-/** Returns the position of the last step or child task that this run has not asked for, or -1. */
+/** Returns the position of the last step or child task that this run has not requested, or -1 if there is none. */
 function lastUnreachedWork(history: History): number {
   const isUnreached = (step: Json): boolean => ["STEP_RUN", "STEP_FAILURE", "STEP_CALL"].includes(step.kind) && history.expects(step);
   return [...history.open.values()].some(isUnreached) ? history.steps.length : history.steps.findLastIndex(isUnreached);

@@ -1,45 +1,58 @@
-/** The block of a saga: what its branches have started, and whether they may start more. */
+/**
+ * This module defines the block of a saga: the code that runs inside the saga's function, with all its branches.
+ *
+ * A block is stopped when its saga has to compensate. A block is closed if it or an enclosing block is stopped, and a
+ * closed block starts no steps or waits. The saga's marker is the step that records the start of the compensation.
+ */
 
-/** @internal One run of a saga's function. It also holds the waits and compensations of unfinished inner sagas. */
+/**
+ * @internal The state of one call of a saga's function. A block also holds the waits and compensations of its
+ * unfinished inner sagas.
+ */
 export class Block {
-  /** This block and those around it. */
+  /** This block and all enclosing blocks, innermost first. */
   readonly outwards: Block[];
   readonly waits: { abandon(): void; cancel(): void }[] = [];
+  /** The compensations by name, in the order in which they were added. */
   readonly undos = new Map<string, () => unknown>();
+  /** Whether the saga has to compensate, so that the block starts no more steps or waits. */
   stopped = false;
-  /** The error for which an earlier attempt began to compensate. */
+  /** The error text in the saga's marker, if an earlier attempt has begun to compensate. */
   recorded: string | undefined;
-  /** The position of the marker that has this error. */
+  /** The position of the saga's marker, if an earlier attempt has begun to compensate. */
   recordedAt: number | undefined;
-  /** Whether it was still running at the task's cancellation, as a later result or an unsent message shows. */
+  /**
+   * Whether the block was still running when the task was cancelled. A later result, or an unsent value or reply, shows
+   * that.
+   */
   outlastsCancellation = false;
-  /** The latest position that the handler had got when the block was stopped. */
+  /** The highest position whose result the handler had received when the block was stopped. */
   stoppedAt = Infinity;
-  /** Whether its saga has finished waiting for its running steps. */
+  /** Whether the saga has finished waiting for the block's running steps. */
   isCompensating = false;
-  /** Called when `recorded` is set. */
+  /** Is called when the replay finds the saga's marker, and has set `recorded`. */
   resume = (): void => undefined;
 
   constructor(outer: Block | undefined) {
     this.outwards = [this, ...(outer?.outwards ?? [])];
   }
 
-  /** Whether no step or wait may start here. */
+  /** Whether this block or an enclosing block is stopped, so that no step or wait may start here. */
   get closed(): boolean {
     return this.outwards.some((block) => block.stopped);
   }
 
-  /** Whether it is closed, but no run has begun to compensate, so that the result of a step still counts. */
+  /** Whether the block is closed, but no run has begun to compensate yet. The result of a step then still counts. */
   get awaitsSteps(): boolean {
     return this.closed && this.outwards.every((block) => block.recorded === undefined && !block.isCompensating);
   }
 
-  /** What the name of its marker says. */
+  /** The note in the name of the saga's marker. For an inner saga, the note includes the nesting depth. */
   get note(): string {
     return this.outwards.length === 1 ? "compensating" : `compensating ${this.outwards.length}`;
   }
 
-  /** Drops a compensation that has run, or is not needed. */
+  /** Removes a compensation that has run, or is not needed, from this block and all enclosing blocks. */
   forget(name: string): void {
     this.outwards.forEach((block) => block.undos.delete(name));
   }

@@ -1,15 +1,21 @@
-/** The running steps of sagas, which a cancellation does not interrupt. */
+/** This module tracks the running steps of sagas, which a cancellation does not interrupt. */
 
 import type { Owner } from "./protocols.js";
 
-/** @internal The steps of one handler that make its attempt defer a cancellation. */
+/**
+ * @internal Counts the running saga steps of one handler. The attempt defers a cancellation until these steps have
+ * finished.
+ */
 export class SagaSteps {
   running = 0;
   readonly #waiting: (() => void)[] = [];
 
   constructor(readonly attempt: Owner) {}
 
-  /** Resolves when a step may start, or the handler has to stop. With `inSaga`, the caller must call `end` later. */
+  /**
+   * Admits a step. During a deferred cancellation, it returns a promise that resolves once the handler has been told to
+   * stop. Otherwise it returns undefined. If `inSaga` is true, the caller must call `end` later.
+   */
   admit(inSaga: boolean): Promise<void> | undefined {
     const held = this.attempt.admitStep(inSaga);
     const count = (): void => void (this.running += Number(inSaga));
@@ -20,7 +26,7 @@ export class SagaSteps {
     return undefined;
   }
 
-  /** Notes that a step is recorded, or has failed. */
+  /** Records that an admitted saga step has been recorded, or has failed. */
   end(): void {
     this.attempt.endSagaStep();
     if (--this.running === 0) {
@@ -28,12 +34,18 @@ export class SagaSteps {
     }
   }
 
-  /** Reports whether the masters' answer to a request may be due to a cancellation that waits for the running steps. */
+  /**
+   * Reports whether the masters may have rejected a request because of a cancellation that waits for the running saga
+   * steps.
+   */
   mayBeCancellation(outcome: string): boolean {
     return outcome === "STEP_VOID" && this.running > 0 && !this.attempt.stopReason;
   }
 
-  /** Is called when the masters have rejected a request. A cancellation may be the cause, so the steps end first. */
+  /**
+   * Waits until the running saga steps have finished, unless the attempt is already stopped. A caller uses this after
+   * the masters have rejected a request, because a cancellation may be the cause.
+   */
   async outlast(): Promise<void> {
     if (this.running > 0 && !this.attempt.stopReason) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));

@@ -1,4 +1,7 @@
-/** Compensation: undoing earlier steps when a later one fails permanently, or the saga is cancelled. */
+/**
+ * This module runs sagas. A saga compensates, which means that it undoes its earlier steps, when a later step fails
+ * permanently or the saga is cancelled. saga-block.ts explains the terms block, stopped, closed and marker.
+ */
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped, type StopReason } from "../core/errors.js";
@@ -19,13 +22,20 @@ import { type Durable, never } from "./wait.js";
 
 const LOST_ADVICE = "it has compensated, and cannot be awaited again: to let a saga continue beside the winner, call it in an async function";
 
-/** How the function of a saga has ended. */
+/** The outcome of a saga's function: its return value or its error. */
 type Ending = { value: unknown } | { error: unknown };
 
-/** Adds a compensation to a saga. It runs as a step with this name. Throws Permanent if the attempt has used the name. */
+/**
+ * Adds a compensation to a saga. The saga's function gets this callback as its argument. If the saga has to compensate,
+ * its compensations run in reverse order.
+ *
+ * @param name The name of the step as which the compensation runs.
+ * @param undo The function that undoes earlier work. It may be async, and its result is ignored.
+ * @throws Permanent if the attempt has already used the name for a step or a compensation.
+ */
 export type OnFailure = (name: string, undo: () => unknown) => void;
 
-/** @internal The parts of Workflow that a saga uses. Workflow documents the members. */
+/** @internal The members of `Workflow` that a saga uses. They are documented in `Workflow`. */
 export interface SagaHost extends StepHost {
   hasSaga: boolean;
   applyCancels(name: string): Promise<unknown>;
@@ -35,26 +45,33 @@ export interface SagaHost extends StepHost {
 
 type Body = (onFailure: OnFailure) => unknown;
 
-/** @internal One call of `saga`. */
+/** @internal One call of `saga`. `OpenSaga` documents the members that this class implements. */
 export class Saga implements OpenSaga {
   readonly block = new Block(runningBlock());
   readonly isNested = runningStep() !== undefined;
-  /** Why the SDK has made it compensate. */
+  /** The reason why the SDK has made the saga compensate, such as a cancellation or a lost race. */
   #interruption: string | undefined;
   #wake = (): void => undefined;
-  /** Whether the handler has called `cancel`. */
+  /** Whether the handler has called `cancel` on the saga's promise. */
   #isCancelled = false;
-  /** Whether the handler has its outcome, although it may still have to compensate. */
+  /** Whether the saga's outcome is decided for the handler. The saga may still have to compensate afterwards. */
   #hasSettled = false;
-  /** Whether its function has returned in a compensating run, and the handler has not asked for anything since. */
+  /**
+   * Whether the saga's function has returned in a compensating run, and the handler has requested no operation since.
+   */
   #isProvisional = false;
-  /** Where it has completed, if it is provisional and the last saga of a child task. The masters have not learned of that end. */
+  /**
+   * The position at which the saga has completed, if it is provisional and the last saga of a child task. The masters
+   * have not been told of that completion.
+   */
   unreportedAt: number | undefined;
-  /** The rest of the history when it lost its race. */
+  /** The history entries that the run had not reached when the saga lost its race. */
   #frontier: Frontier | undefined;
-  /** Names its marker if it has no compensations. It comes from its first step or wait. */
+  /**
+   * The name for the saga's marker if the saga has no compensations. It is derived from the saga's first step or wait.
+   */
   #name: string | undefined;
-  /** The position of that marker. */
+  /** The position of the marker that is named after `#name`, if the history has that marker. */
   #markerPosition: number | undefined;
 
   constructor(
@@ -122,7 +139,9 @@ export class Saga implements OpenSaga {
     }
   }
 
-  /** Returns the result of the function. The promise of a saga that was cancelled never settles. */
+  /**
+   * Runs the saga's function, and returns the function's result. If the saga is cancelled, the promise never settles.
+   */
   async run(body: Body): Promise<unknown> {
     const { sagas, attempt } = this.flow;
     let ending: Ending;
@@ -153,9 +172,9 @@ export class Saga implements OpenSaga {
     const ending = await this.#runBlock(body);
     const hasFailed = ending !== undefined && "error" in ending && isFinal(ending.error);
     if (ending && "value" in ending && !block.stopped && this.#isTakenOver && block.undos.size > 0 && !this.#hasRecordedUndo) {
-      // Without a marker, a replay would take it for a saga that had completed in time.
+      // Without a marker, a replay would assume that this saga had completed before the outer saga began to compensate.
       const [first] = block.undos.keys();
-      await replay.running(() => this.#mark(first!, CANCELLED));
+      await replay.running(() => this.#recordMarker(first!, CANCELLED));
       return never();
     }
     if (ending && !block.stopped && !hasFailed) {
@@ -179,15 +198,18 @@ export class Saga implements OpenSaga {
     sagas.noteWhetherOpen();
   }
 
-  /** Returns undefined if the saga has to compensate before its function has ended. */
+  /**
+   * Calls the saga's function, and returns its outcome. Returns undefined if the saga has to compensate before the
+   * function has finished.
+   */
   #runBlock(body: Body): Promise<Ending | undefined> {
     const { block } = this;
     const { running } = this.flow.attempt;
-    const call = async (): Promise<unknown> => body((name, undo) => this.#add(name, undo));
+    const call = async (): Promise<unknown> => body((name, undo) => this.#addCompensation(name, undo));
     return new Promise((resolve) => {
       this.#wake = () => resolve(undefined);
-      // In a replay of a failed saga, the function may be left waiting for steps that must not start.
-      block.resume = () => void unobserved(() => this.#settled().then(() => this.#wake()));
+      // In the replay of a failed saga, the function may never finish, because it awaits steps that must not start.
+      block.resume = () => void unobserved(() => this.#awaitCompensationsAdded().then(() => this.#wake()));
       insideBlock(block, () => (running && !this.isNested ? running.sagaIo.watch(call) : call())).then(
         (value) => resolve({ value }),
         (error: unknown) => resolve({ error }),
@@ -199,10 +221,11 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Keeps the compensations of a function that has ended for as long as they may be needed. That is until the run ends after a
-   * retryable error, or if the task was cancelled first. After a lost race, it is until the handler awaits the saga again.
+   * Keeps the saga open after its function has finished, for as long as the compensations may be needed.
    *
-   * A saga that is the last work of a cancelled task also compensates, because the task's caller never gets its result.
+   * After a retryable error, or if the task was cancelled before the function finished, the saga stays open until the
+   * run ends. After a lost race, it stays open until the handler awaits the saga again. A saga that is the last work of
+   * a cancelled task also stays open and compensates, because the task's caller never gets the result.
    */
   async #stayOpen(ending: Ending): Promise<void> {
     const { block, promise } = this;
@@ -234,7 +257,10 @@ export class Saga implements OpenSaga {
     await new Promise<void>((wake) => (this.#wake = wake));
   }
 
-  /** Passes on the outcome of a function. The inner sagas that a success leaves open keep their compensations. */
+  /**
+   * Returns the function's result, or throws its error. A success drops the saga's compensations, except the
+   * compensations of inner sagas that are still open.
+   */
   #complete(ending: Ending): unknown {
     const { block } = this;
     if ("error" in ending) {
@@ -252,7 +278,10 @@ export class Saga implements OpenSaga {
     return ending.value;
   }
 
-  /** Whether an outer saga has begun to compensate by this point of the history. A replay stops the outer block earlier. */
+  /**
+   * Whether an outer saga has begun to compensate by the current point of the history. The flag `stopped` is not
+   * enough, because a replay stops the outer block earlier.
+   */
   get #isTakenOver(): boolean {
     const { given } = this.flow.session.history;
     return this.block.outwards.slice(1).some(({ stopped, recordedAt = -1 }) => stopped && given >= recordedAt);
@@ -262,12 +291,15 @@ export class Saga implements OpenSaga {
     return [...this.block.undos.keys()].some((name) => this.#isRecorded(name));
   }
 
-  /** Returns the position of a block's marker, if the history has it under this name. */
+  /** Returns the position of a block's marker with the given name, or undefined if the history has no such marker. */
   #findMarker(block: Block, name: string): number | undefined {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(name, block.note) }));
   }
 
-  /** Stops a block that has begun to compensate in an earlier attempt. */
+  /**
+   * Stops a block because an earlier attempt has recorded the block's marker at `position`. Does nothing without a
+   * position.
+   */
   #followMarker(block: Block, position: number | undefined): void {
     if (position !== undefined) {
       block.stopped = true;
@@ -277,9 +309,10 @@ export class Saga implements OpenSaga {
     }
   }
 
-  #add(given: string, undo: () => unknown): void {
+  #addCompensation(given: string, undo: () => unknown): void {
     const uses = this.flow.claimCompensation(given);
-    const name = uses > 1 ? markerName(given, String(uses)) : given; // the saga fails, and must still run it
+    // A duplicate name fails the saga, but the compensation must still run.
+    const name = uses > 1 ? markerName(given, String(uses)) : given;
     for (const block of this.block.outwards) {
       block.undos.set(name, undo);
       this.#followMarker(block, this.#findMarker(block, name));
@@ -297,19 +330,22 @@ export class Saga implements OpenSaga {
       return this.#leaveToNextAttempt(flow.attempt.stopping);
     }
     const own = isFinal(error) ? (permanentIn(error) ?? error).message : undefined;
-    // Of a step's own error, a replay has only the text.
+    // If the error comes from a step, a replay has only its text. This run then must not rethrow the original object
+    // either.
     const fromStep = [...flow.permanent.values()].some((failure) => textOfTry(failure.error) === cut(own ?? "", MAX_ERROR));
-    await this.#stop();
+    await this.#stopBlock();
     if (flow.attempt.stopping) {
-      return this.#leaveToNextAttempt(flow.attempt.stopping); // a step may have been cut off, and has to run again first
+      // A step may have been interrupted, and has to run again first.
+      return this.#leaveToNextAttempt(flow.attempt.stopping);
     }
     await this.#recordFailure(own ?? "");
     if (block.undos.size === 0 && flow.cancelling && !this.isNested) {
-      await flow.applyCancels("saga"); // a child that has succeeded unnoticed adds its compensation in the replay
+      // If a child task has succeeded in the meantime, the replay adds its compensation.
+      await flow.applyCancels("saga");
     }
     if (block.undos.size === 0 && this.#interruption !== undefined && this.#name !== undefined && !flow.sagas.closing) {
-      // A replay has to end the block at the same point, although there is nothing to undo.
-      await flow.replay.running(() => this.#mark(this.#name!, this.#interruption!));
+      // There is nothing to undo, but a replay needs the marker to end the block at the same point.
+      await flow.replay.running(() => this.#recordMarker(this.#name!, this.#interruption!));
     }
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
     const texts = [same ? own : block.recorded];
@@ -331,18 +367,21 @@ export class Saga implements OpenSaga {
         failed.push(name);
         block.undos.delete(name);
       }
-      // An inner saga has run this compensation while the block went on, so the replay may add more.
+      // A compensation that is recorded before the marker was run by an inner saga while this block continued. The
+      // replay may therefore still add more compensations.
       if (flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name }))! < (block.recordedAt ?? -1)) {
-        await this.#settled(true);
+        await this.#awaitCompensationsAdded(true);
         pending = [...block.undos];
       }
     }
     if (!block.outwards[1]?.closed) {
-      failed.forEach((name) => block.forget(name)); // an outer saga that has taken over reports them instead
+      // If an outer saga has taken over, that saga reports these failures instead.
+      failed.forEach((name) => block.forget(name));
     }
     const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
     if (texts.length > 1 && (isInterrupted || this.#isUnawaited)) {
-      // No branch would get the saga's error. Lists show the first line, so the failures come first.
+      // No branch would receive the saga's error, so the attempt fails with it. Task lists show only an error's first
+      // line, so the failed compensations come first.
       flow.sagas.failure ??= { error: new Permanent([...texts.slice(1), texts[0]].join("\n")) };
     }
     if (texts[0] === LOST && texts.length === 1) {
@@ -351,7 +390,7 @@ export class Saga implements OpenSaga {
     return same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
   }
 
-  /** Whether the handler has given up the saga, or has ended. */
+  /** Whether no branch will receive the saga's outcome, because the handler has abandoned the saga or has ended. */
   get #isUnawaited(): boolean {
     const { admission, draining } = this.flow;
     return this.#isCancelled || this.#hasLost || admission.isEnding || (draining && !this.isNested);
@@ -363,7 +402,10 @@ export class Saga implements OpenSaga {
     return stopped;
   }
 
-  /** Runs one compensation as a step. Once an outer saga has taken over, this saga only replays its recorded ones. */
+  /**
+   * Runs one compensation as a step. Once an outer saga has taken over, this saga only replays the compensations that
+   * are recorded.
+   */
   #undo(name: string, undo: () => unknown): Promise<unknown> {
     const { flow } = this;
     const started = flow.session.compensations;
@@ -377,8 +419,9 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Whether the history has results before an outer saga's marker that the handler has yet to ask for. They may have followed
-   * this saga's error, since a compensation's permanent failure is not recorded. The outer saga needs their compensations.
+   * Whether the history has results before an outer saga's marker that the handler has not requested yet. The outer
+   * saga may have continued after this saga's error, since the permanent failure of a compensation is not recorded. The
+   * replay has to reach those results, because the outer saga needs their compensations.
    */
   get #hasOuterSagaContinued(): boolean {
     const { history } = this.flow.session;
@@ -390,8 +433,11 @@ export class Saga implements OpenSaga {
     return this.flow.session.history.positions.has(keyOf({ kind: "STEP_RUN", name: step }));
   }
 
-  /** Resolves when the block's branches have added all their compensations, which ordinary I/O may delay. */
-  #settled(again = false): Promise<void> {
+  /**
+   * Resolves when the block's branches have added all their compensations. A branch that awaits ordinary I/O gets a
+   * limited time for that. If `again` is true, the method waits even if the saga is already compensating.
+   */
+  #awaitCompensationsAdded(again = false): Promise<void> {
     const { replay, attempt, session } = this.flow;
     const { undos } = this.block;
     if (this.#markerPosition !== undefined) {
@@ -407,8 +453,8 @@ export class Saga implements OpenSaga {
     });
   }
 
-  /** Ends the block's other branches. */
-  async #stop(): Promise<void> {
+  /** Stops the block, waits for its running steps, and cancels its waits. */
+  async #stopBlock(): Promise<void> {
     const { session, replay } = this.flow;
     const block = this.block;
     block.stopped = true;
@@ -418,33 +464,39 @@ export class Saga implements OpenSaga {
     }
     block.waits.forEach((wait) => wait.abandon());
     if (!this.isNested) {
-      await this.#settled();
+      await this.#awaitCompensationsAdded();
     }
     block.waits.forEach((wait) => wait.cancel());
     block.isCompensating = true;
-    replay.suspender.mustReplay ||= this.flow.cancelling; // only a replay finds a child that has succeeded unnoticed
+    // Only a replay finds out whether a cancelled child task has succeeded after all.
+    replay.suspender.mustReplay ||= this.flow.cancelling;
   }
 
-  /** Records the errors of the block's steps, and that the saga is compensating. */
+  /**
+   * Records the unrecorded permanent errors of steps, and then the saga's marker if there is anything to compensate.
+   */
   async #recordFailure(text: string): Promise<void> {
     const { session, replay, permanent } = this.flow;
     const { block } = this;
     await replay.running(async () => {
-      // A step without a policy could otherwise succeed in a later attempt.
+      // Without a record of its error, a step without a retry policy could succeed in a later attempt.
       for (const [name, failure] of permanent) {
         permanent.delete(name);
         await record(this.flow, failure);
-        session.consume(name + failure.error); // as a replay does
+        session.consume(name + failure.error); // a replay counts this entry too
       }
       const [first] = block.undos.keys();
       if (first !== undefined) {
-        await this.#mark(first, text);
+        await this.#recordMarker(first, text);
       }
     });
   }
 
-  /** Records that the saga is compensating, and why, unless an earlier attempt has done that. */
-  async #mark(name: string, text: string): Promise<void> {
+  /**
+   * Records the marker that shows that the saga is compensating, and why. Does nothing if an earlier attempt has
+   * recorded it.
+   */
+  async #recordMarker(name: string, text: string): Promise<void> {
     const { session, markers } = this.flow;
     const { block } = this;
     if (block.recorded === undefined) {

@@ -1,10 +1,12 @@
-/** Encryption on the handler's side. */
+/** This module encrypts and decrypts the results of a handler and its steps. */
 
 import { CannotDecrypt, Permanent } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Binding, Content, Keys } from "../sealed/keys.js";
 
-/** Encrypts what one attempt leaves behind with the key of its payload, which the producer has too. */
+/**
+ * Encrypts the results of one attempt. It uses the key of the task's payload, because the producer has that key too.
+ */
 export class Sealer {
   constructor(
     readonly keys: Keys,
@@ -12,19 +14,28 @@ export class Sealer {
     readonly key: number,
   ) {}
 
-  /** Encrypts the `result` of a completion or a step. An empty result is encrypted too, so that it cannot be removed. */
+  /**
+   * Encrypts the `result` of a completion or a step. An empty result is encrypted too, so that the removal of a result
+   * is detected.
+   */
   seal(body: Json): Json {
     const { data, type } = this.keys.seal("result", this.task, { data: body.result, type: body.content_type, key: this.key });
     return { ...body, result: data, content_type: type };
   }
 
-  /** Decrypts the result of a recorded step of this task. A signal is decrypted by the wait that gets it. */
+  /**
+   * Decrypts the result of one of this task's recorded steps. Other entries are returned unchanged: a signal, for
+   * example, is decrypted by the wait that receives it.
+   */
   openOwn(step: Json): Json {
     return step.kind === "STEP_RUN" ? openStep(this.keys, this.task, step) : step;
   }
 }
 
-/** Decrypts the result in a step, which the task `of` has left. The step gets the `key` for decodeContent. */
+/**
+ * Returns a copy of a step with its result decrypted, and with the `key` that `decodeContent` needs. `of` is the task
+ * that has produced the result. Throws `Permanent` unless the cause is a missing key, which another worker may have.
+ */
 export function openStep(keys: Keys, of: Binding, step: Json): Json {
   let plain: Content;
   try {

@@ -1,4 +1,4 @@
-/** What a workflow asks of the masters, and the limits that it checks beforehand. */
+/** This module sends a workflow's requests to the masters, and checks the limits on steps and waits beforehand. */
 
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
 import { now } from "../core/pause.js";
@@ -14,30 +14,40 @@ import { SagaSteps } from "./saga-steps.js";
 import { isNewWarning } from "./task-warnings.js";
 import { never } from "./wait.js";
 
-const MAX_STARTS = 1000; // waits in one request
+/** The maximum number of waits that one request starts. */
+const MAX_STARTS = 1000;
 const MAX_START_BYTES = 768 << 10;
-const MAX_REPORTED_BYTES = 192 << 10; // of the waits in a report, which shares its request with others
-const YEAR = 365 * 86400;
+/** The maximum size of the waits in an attempt's report, which shares its request with other reports. */
+const MAX_REPORTED_BYTES = 192 << 10;
+const YEAR_SECONDS = 365 * 86400;
 
-/** Begins the worker's answer to a step whose result can never be uploaded. */
+/** The prefix of the worker's response to a step whose result can never be uploaded. */
 export const REJECTED = "rejected: ";
 
-/** By host: the feature level that its cluster is known to have. A level is never lowered. */
+/**
+ * For each host, the feature level that its cluster is known to have. A level is never lowered, so it can be cached.
+ */
 const levels = new WeakMap<object, number>();
 
-/** The requests of one run of a handler. */
+/** Holds the history of one run of a handler, and makes the run's requests to the worker and the masters. */
 export class Session {
   readonly history = new History();
   readonly consumed = new Consumed();
   readonly requests = new RequestsInHand();
   readonly reruns = new Reruns(this.history);
-  /** When the history was last brought up to date. */
+  /** The time at which the history was last updated from an assignment. */
   updated = now();
-  /** Whether the handler was kept, and has continued in a later attempt. */
+  /** Whether the worker has kept the handler during a suspension, and the handler has continued in a later attempt. */
   hasResumed = false;
-  /** Counts sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it. */
+  /**
+   * The number of sagas that are compensating. A limit of the history may have caused their failure, so compensations
+   * may use the margin that the masters allow beyond the limit.
+   */
   compensating = 0;
-  /** By name: the compensations that have been started. A saga that takes over from an inner one awaits the same step. */
+  /**
+   * The compensations that have been started, by name. A saga that takes over from an inner saga awaits the same
+   * promises.
+   */
   readonly compensations = new Map<string, Promise<unknown>>();
   #flushing: Promise<void> | undefined;
   #sagaSteps: SagaSteps | undefined;
@@ -49,7 +59,7 @@ export class Session {
     this.history.loadedBytes += decodedSize(attempt.assignment.payload);
   }
 
-  /** Continues in the next attempt. */
+  /** Continues the run of a kept handler with the assignment of the next attempt. */
   resume(assignment: Json): void {
     const { sealer } = this.attempt;
     const { steps = [], waits } = assignment;
@@ -59,18 +69,24 @@ export class Session {
     this.updated = now();
   }
 
-  /** Fails the attempt without its handler. Outside the handler, the middleware gets the error with its next step. */
+  /**
+   * Fails the attempt with an error that the handler cannot catch. Outside the handler this does nothing, and
+   * middleware gets the error from its next step.
+   */
   fail(error: unknown): void {
     this.attempt.running?.fail(error);
   }
 
-  /** Describes the oldest rejection that this run has not repeated. */
+  /** Returns the error for the oldest recorded rejection that this run has not repeated. */
   owedError(): Disagreement {
     const [oldest] = this.requests.owed;
     return owedDisagreement(oldest!, this.reruns.succeeded);
   }
 
-  /** Fails the attempt if the history is binding. An older history may contradict itself, so it gets a warning. */
+  /**
+   * Handles a contradiction between the replay and the history. If the history is binding, the attempt fails and the
+   * promise never settles. Otherwise the run gets one warning, because an older history may contradict itself.
+   */
   async disagree(error: Disagreement, isBinding: boolean): Promise<void> {
     if (isBinding) {
       this.fail(error);
@@ -82,7 +98,10 @@ export class Session {
     }
   }
 
-  /** Counts an entry that the handler gets. Callers leave out those inside a step, which a replay does not reach. */
+  /**
+   * Counts an entry that the handler receives towards the history usage. Callers must leave out entries inside a step,
+   * because a replay does not reach them.
+   */
   consume(text: string, payloadBytes = 0, resultBytes = 0): void {
     this.consumed.add(text, payloadBytes, resultBytes);
     if (this.consumed.reaches(3 / 4) && isNewWarning(this.attempt.assignment, NEARLY_FULL)) {
@@ -101,7 +120,10 @@ export class Session {
     this.attempt.host.log(`task ${this.attempt.task}: ${text}`);
   }
 
-  /** Makes one of the requests in worker/workflow-requests.ts. */
+  /**
+   * Sends a request to the worker, and returns the response. Throws if the request is rejected.
+   * worker/workflow-requests.ts lists the requests.
+   */
   async ask(request: Json): Promise<Json> {
     const said: Json = JSON.parse(await this.attempt.request(request));
     if (said.refused) {
@@ -115,7 +137,10 @@ export class Session {
     return (levels.get(this.attempt.host) ?? 0) >= level;
   }
 
-  /** Reports whether the cluster has a feature level. A recent answer is enough. */
+  /**
+   * Reports whether the cluster has a feature level, and asks the worker if necessary. The worker may use a recent
+   * response.
+   */
   async has(level: number): Promise<boolean> {
     if (!this.knows(level)) {
       levels.set(this.attempt.host, (await this.ask({ ask: "level", level })).level);
@@ -123,14 +148,17 @@ export class Session {
     return this.knows(level);
   }
 
-  /** Rejects a duration that the masters would reject. */
+  /** Throws `Permanent` if a wait is longer than the masters accept. */
   async checkWait(name: string, seconds: number): Promise<void> {
-    if (seconds > 100 * YEAR) {
+    if (seconds > 100 * YEAR_SECONDS) {
       throw new Permanent(`wait "${name}" lasts ${Math.round(seconds / 86400)} days, want at most 100 years`);
     }
   }
 
-  /** Makes room for more steps or waits, before any of them has an effect. */
+  /**
+   * Reserves room in the history for `count` more steps or waits, before any of them has an effect. Throws `Permanent`
+   * if the history is full.
+   */
   async reserve(name: string, count: number): Promise<void> {
     const { history } = this;
     const limit = count > 0 && !this.compensating && history.size.exceeded(history.count + count);
@@ -144,7 +172,7 @@ export class Session {
     return (this.#sagaSteps ??= new SagaSteps(this.attempt));
   }
 
-  /** Throws what the masters' answer to a step means, unless it is recorded. */
+  /** Checks the masters' response to a step, and throws the matching error unless the step is recorded. */
   confirm(name: string, answer: string): void {
     switch (answer) {
       case "STEP_RECORDED":
@@ -161,7 +189,10 @@ export class Session {
     }
   }
 
-  /** Tells the masters of an open saga, unless they know of it. It returns the request that is under way, if there is one. */
+  /**
+   * Tells the masters that a saga is open, unless they already know. Returns the request that is in progress, if there
+   * is one.
+   */
   announceSaga(): Promise<void> | undefined {
     if (this.history.lacksSagaWait) {
       this.#announcing = this.#announceSaga().finally(() => (this.#announcing = undefined));
@@ -174,7 +205,8 @@ export class Session {
     open.set(keyOf(SAGA_WAIT), SAGA_WAIT);
     try {
       const { outcome } = await this.ask({ ask: "waits", start: [SAGA_WAIT] });
-      // The masters note the saga of a stopping attempt too. Their stop follows, and waits for the running step.
+      // The masters register the saga even for a stopping attempt. Their stop arrives later, and waits for the running
+      // step.
       if (outcome !== "STEP_VOID" || this.sagaSteps.running === 0) {
         this.confirm(SAGA_WAIT.name, outcome);
       }
@@ -184,7 +216,10 @@ export class Session {
     }
   }
 
-  /** Starts waits while the attempt continues. */
+  /**
+   * Sends the new waits to the masters without suspending the task. Returns the request that is in progress, if there
+   * is one.
+   */
   flush(): Promise<void> | undefined {
     if (this.history.starts.size > 0) {
       this.#flushing ??= this.#flush().finally(() => (this.#flushing = undefined));
@@ -198,7 +233,7 @@ export class Session {
       if (this.history.lacksSagaWait) {
         starts.set(keyOf(SAGA_WAIT), SAGA_WAIT); // a child task may have an effect that the saga has to undo
       }
-      const start = fitting(starts, MAX_START_BYTES);
+      const start = selectWaitsThatFit(starts, MAX_START_BYTES);
       const move = (from: Map<string, Json>, to: Map<string, Json>): void => start.forEach((park) => from.delete(keyOf(park)) && to.set(keyOf(park), park));
       move(starts, open);
       try {
@@ -212,22 +247,25 @@ export class Session {
           starts.forEach((park, key) => park.call && starts.delete(key) && open.set(key, park));
         }
       } catch (e) {
-        move(open, starts); // sending them again does no harm
+        move(open, starts); // sending the waits again does no harm
         throw e;
       }
     }
   }
 
-  /** Returns a request that has to end before a suspension, if there is one: a report has room for few waits. */
+  /**
+   * Returns a request that has to finish before the task is suspended, if there is one. The attempt's report has room
+   * for only a few waits, so a larger number is sent ahead.
+   */
   sendAhead(): Promise<unknown> | undefined {
     const { starts } = this.history;
-    const tooMany = fitting(starts, MAX_REPORTED_BYTES).length < starts.size;
+    const tooMany = selectWaitsThatFit(starts, MAX_REPORTED_BYTES).length < starts.size;
     return tooMany ? this.flush() : this.#flushing;
   }
 }
 
-/** Returns the waits that fit into one request. */
-function fitting(parks: Map<string, Json>, bytes: number): Json[] {
+/** Returns as many of the first waits as fit into one request of `bytes` bytes. The first wait is always included. */
+function selectWaitsThatFit(parks: Map<string, Json>, bytes: number): Json[] {
   const fit: Json[] = [];
   for (const park of parks.values()) {
     bytes -= JSON.stringify(park).length;

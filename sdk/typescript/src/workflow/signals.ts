@@ -1,33 +1,44 @@
-/** Which wait gets which signal, and which signals are left. */
+/**
+ * This module decides which wait gets which signal, and tracks the signals that the handler has not received.
+ *
+ * The signals of one name are numbered by an index. A wait that times out also uses an index, and appears in the
+ * history as a signal with an error.
+ */
 
 import { duration, seconds } from "../core/durations.js";
 import type { Json } from "../core/values.js";
 import { type History, isSignal, keyOf, type Moment, SAGA_WAIT, SIGNAL, sortable } from "./history.js";
 import type { Durable } from "./wait.js";
 
-/** What became of a signal's payload. */
+/** The result of decoding a signal's payload: the value, or the reason why the payload is invalid. */
 export type Decoded = { value: unknown } | { problem: string };
 
-/** @internal A wait for a signal. It gets its index last, so a wait that loses a race leaves the signal to the next one. */
+/**
+ * @internal A wait for a signal. The wait's index is not fixed until delivery, so a wait that loses a race leaves its
+ * signal to the next wait.
+ */
 export interface SignalWait {
   readonly name: string;
   readonly timeout: number | undefined;
   readonly promise: Durable<any>;
   readonly made: Moment;
-  /** It gets a signal that it cannot decode, instead of skipping it. */
+  /** Whether the wait receives a signal that it cannot decode, instead of skipping that signal. */
   readonly takesUndecodable: boolean;
-  /** The index that it was last paired with. */
+  /** The index of the signal with which the wait was last paired. */
   index?: number;
-  /** Returns undefined while an asynchronous schema is at work. */
+  /** Decodes a signal's payload. Returns undefined while an asynchronous schema is still validating the payload. */
   decode(step: Json): Decoded | undefined;
-  /** `skipped` are the signals before it that it could not decode. */
+  /** Gives the wait its signal or its timeout. `skipped` has the earlier signals that the wait could not decode. */
   deliver(step: Json, skipped: Json[]): void;
 }
 
-/** @internal What the history has for a SignalWait: a step's position, or the wait to start, or neither as yet. */
+/**
+ * @internal Pairs a signal wait with the history. `position` is set if the history has the wait's signal or timeout.
+ * `park` is the wait to send to the masters if the history has neither. Both are unset while a signal is being decoded.
+ */
 export interface Match {
   wait: SignalWait;
-  /** Of the signals that it skips, and last its own. */
+  /** The indexes of the signals that the wait skips, followed by the index of its own signal. */
   indexes: number[];
   position?: number;
   park?: Json;
@@ -35,16 +46,22 @@ export interface Match {
 
 /** @internal The signal waits of one run of a handler. */
 export class Signals {
-  /** With their ages. A wait that has lost a race is left out until it is awaited again. */
+  /**
+   * The active waits, each with its creation order. A wait that has lost a race is removed until it is awaited again.
+   */
   readonly #waits = new Map<SignalWait, number>();
-  #made = 0;
-  /** By name: the highest index of a wait that the handler has given up. */
+  #nextSequence = 0;
+  /** For each signal name, the highest index of a wait that the handler has abandoned. */
   readonly #abandoned = new Map<string, number>();
-  /** By name: the lowest index that was not received, and the higher ones that were. */
+  /**
+   * For each signal name, the lowest index that has not been received (`first`), and the higher indexes that have been
+   * (`later`).
+   */
   readonly #received = new Map<string, { first: number; later: Set<number> }>();
   readonly #undecodable = new Set<Json>();
+  /** The names for which `mayFinish` has returned true. The task may succeed only if no such signal is pending. */
   readonly #nonePending = new Set<string>();
-  /** By name: how many signals any wait has looked at, for a replay's report. */
+  /** For each signal name, how many indexes the waits have examined. The report of a replay uses these counts. */
   readonly asked = new Map<string, number>();
 
   constructor(
@@ -53,7 +70,7 @@ export class Signals {
   ) {}
 
   add(wait: SignalWait): void {
-    const age = this.#made++;
+    const age = this.#nextSequence++;
     wait.promise.changed = () => {
       this.#waits.set(wait, age);
       this.changed();
@@ -67,7 +84,7 @@ export class Signals {
     wait.promise.changed();
   }
 
-  /** Reports whether the history has the signal that a new wait would get, or has a wait for that signal. */
+  /** Reports whether the history has the signal that a new wait would get, or has an open wait for that signal. */
   isRecorded(name: string): boolean {
     const earlier = [...this.#waits.keys()].filter((wait) => wait.name === name && wait.promise.awaited).length;
     return this.history.has(keyOf({ kind: SIGNAL, name, index: (this.#received.get(name)?.first ?? 0) + earlier }));
@@ -111,7 +128,7 @@ export class Signals {
     const indexes: number[] = [];
     let left = wait.timeout;
     for (let index = from; ; index++) {
-      if (this.#has(name, index)) {
+      if (this.#isReceived(name, index)) {
         continue;
       }
       indexes.push((wait.index = index));
@@ -122,7 +139,7 @@ export class Signals {
         return { wait, indexes, park: { kind: SIGNAL, name, index: index || undefined, patience } };
       }
       const step = this.history.steps[position]!;
-      const inherited = step.since !== undefined && this.#inherited(wait, step);
+      const inherited = step.since !== undefined && this.#isInheritedTimer(wait, step);
       const decoded = step.error ? undefined : wait.decode(step);
       if (step.error ? !inherited : decoded && ("value" in decoded || wait.takesUndecodable)) {
         return { wait, indexes, position };
@@ -138,34 +155,41 @@ export class Signals {
     }
   }
 
-  /** Returns the seconds of a wait's timeout that had passed when a signal arrived. */
+  /** Returns how many seconds of a wait's timeout had passed when a signal arrived. */
   timeWaited(wait: Pick<SignalWait, "name" | "made">, signal: Json): number {
-    return signal.since && !this.#inherited(wait, signal) ? (Date.parse(signal.time) - Date.parse(signal.since)) / 1000 : 0;
+    return signal.since && !this.#isInheritedTimer(wait, signal) ? (Date.parse(signal.time) - Date.parse(signal.since)) / 1000 : 0;
   }
 
-  #has(name: string, index: number): boolean {
+  #isReceived(name: string, index: number): boolean {
     const received = this.#received.get(name);
     return received !== undefined && (index < received.first || received.later.has(index));
   }
 
-  /** Reports whether a timer belongs to an earlier wait for the signal, which was given up. */
-  #inherited({ name, made }: Pick<SignalWait, "name" | "made">, { since }: Json): boolean {
+  /**
+   * Reports whether the timer in a history entry was started by an earlier wait for the signal, which the handler has
+   * abandoned.
+   */
+  #isInheritedTimer({ name, made }: Pick<SignalWait, "name" | "made">, { since }: Json): boolean {
     return this.#abandoned.has(name) && sortable(since) < this.history.timeOf(made);
   }
 
-  /** Is #inherited for an open timer. Its start alone does not tell, because the race's winner may have arrived before it. */
-  #replaces({ wait, park }: Match, timer: Json): boolean {
+  /**
+   * Reports whether an open timer belongs to an abandoned wait, so that the matched wait needs a new timer. The start
+   * time alone does not show this, because the race's winner may have arrived before the timer started. The durations
+   * are therefore compared too.
+   */
+  #replacesTimer({ wait, park }: Match, timer: Json): boolean {
     const length = timer.until ? (Date.parse(timer.until) - Date.parse(timer.since)) / 1000 : 0;
-    return this.#inherited(wait, timer) || Math.abs(length - seconds(park!.patience)) > 0.002;
+    return this.#isInheritedTimer(wait, timer) || Math.abs(length - seconds(park!.patience)) > 0.002;
   }
 
-  /** Reports whether a signal has ended a wait that this run of the handler has yet to make. */
+  /** Reports whether a recorded signal has ended a wait that this run of the handler has not started yet. */
   expects({ name, index = 0, since }: Json, matches: readonly Match[]): boolean {
-    const settled = this.#has(name, index) || index <= (this.#abandoned.get(name) ?? -1);
+    const settled = this.#isReceived(name, index) || index <= (this.#abandoned.get(name) ?? -1);
     return since !== undefined && name !== SAGA_WAIT.name && !settled && !matches.some(({ wait }) => wait.name === name);
   }
 
-  /** Gives the handler a signal, or its timeout. */
+  /** Gives a wait its signal or its timeout, and marks the matched indexes as received. */
   deliver({ wait, indexes, position }: Match): void {
     const received = this.#received.get(wait.name) ?? { first: 0, later: new Set() };
     this.#received.set(wait.name, received);
@@ -179,13 +203,16 @@ export class Signals {
     wait.deliver(steps[position!]!, passed.filter((step) => !step.error));
   }
 
-  /** Returns the waits that a suspension starts and cancels. A wait that gets a new timer is in both lists. */
+  /**
+   * Returns the signal waits that a suspension has to start and to cancel. A wait that gets a new timer is in both
+   * lists.
+   */
   changes(matches: readonly Match[]): { start: Json[]; cancel: Json[] } {
     const unstarted = new Map(matches.map((match) => [keyOf(match.park!), match]));
     const cancel: Json[] = [];
     for (const [key, timer] of this.history.open) {
       const match = unstarted.get(key);
-      if (timer.kind === SIGNAL && this.#abandoned.has(timer.name) && (!match || this.#replaces(match, timer))) {
+      if (timer.kind === SIGNAL && this.#abandoned.has(timer.name) && (!match || this.#replacesTimer(match, timer))) {
         cancel.push({ kind: SIGNAL, name: timer.name, index: timer.index });
       } else {
         unstarted.delete(key);
@@ -194,45 +221,54 @@ export class Signals {
     return { start: [...unstarted.values()].map(({ park }) => park!), cancel };
   }
 
-  /** Returns for each name how many signals the handler has got. */
+  /** Returns, for each signal name, how many signals the handler has received. */
   received(): Record<string, number> {
     return Object.fromEntries([...this.#received].map(([name, { first }]) => [name, first]));
   }
 
   /**
-   * Returns the signals that the handler has not received. It ignores the names that the handler has not waited for,
-   * because new code may have removed them.
+   * Returns the signals that the handler has not received. Signals with a name that the handler has never waited for
+   * are left out, because new code may have removed those waits.
    */
   leftBehind(): Json[] {
-    return this.history.steps.filter((step) => isSignal(step) && !step.error && this.asked.has(step.name) && !this.#has(step.name, step.index ?? 0));
+    return this.history.steps
+      .filter((step) => isSignal(step) && !step.error && this.asked.has(step.name) && !this.#isReceived(step.name, step.index ?? 0));
   }
 
-  /** Reports whether no signal of a name is left. If so, the task succeeds only while that holds. */
+  /**
+   * Reports whether no signal with this name is pending. After a true result, the masters let the task succeed only if
+   * still no such signal is pending.
+   */
   mayFinish(name: string): boolean {
-    const { left } = this.#read(name);
+    const { left } = this.#findFirstUnread(name);
     this.#nonePending[left ? "delete" : "add"](name);
     return !left;
   }
 
-  /** Whether `summary` has anything. */
+  /** Whether `summary` has anything to report. */
   get reportable(): boolean {
     return this.history.sent.size + this.#nonePending.size > 0;
   }
 
-  /** Returns the `signals` of a completion, and the names of the signals that it would drop. */
+  /**
+   * Returns the field `signals` for the task's completion, and the names of the signals that the completion would drop.
+   */
   summary({ submit_time, round }: Json): { signals: Json[]; dropped: string[] } {
     const names = [...new Set([...this.history.sent.keys(), ...this.#nonePending])];
     // A task that has received no signal passes on only those that came after its submit.
     const passesOnAfter = this.#received.size > 0 || round ? "" : sortable(submit_time);
     return {
-      signals: names.map((name) => ({ name, count: this.#read(name).count, none_pending: this.#nonePending.has(name) })),
-      dropped: names.filter((name) => !this.#nonePending.has(name) && this.#dropsAny(name, passesOnAfter)),
+      signals: names.map((name) => ({ name, count: this.#findFirstUnread(name).count, none_pending: this.#nonePending.has(name) })),
+      dropped: names.filter((name) => !this.#nonePending.has(name) && this.#wouldDropSignal(name, passesOnAfter)),
     };
   }
 
-  /** Reports whether a success would lose a signal. The masters pass those of signal-with-start on to a successor. */
-  #dropsAny(name: string, passesOnAfter: string): boolean {
-    for (let index = this.#read(name).count; index < (this.history.sent.get(name) ?? 0); index++) {
+  /**
+   * Reports whether the task's success would lose a signal with this name. A signal from signal-with-start is not lost
+   * if it came after the time `passesOnAfter`, because the masters pass it on to a successor task.
+   */
+  #wouldDropSignal(name: string, passesOnAfter: string): boolean {
+    for (let index = this.#findFirstUnread(name).count; index < (this.history.sent.get(name) ?? 0); index++) {
       const signal = this.#unreceived(name, index);
       if (signal && !(signal.passes_on && sortable(signal.time) > passesOnAfter)) {
         return true;
@@ -241,15 +277,18 @@ export class Signals {
     return false;
   }
 
-  /** Returns a signal that was sent, and was neither received nor skipped. */
+  /** Returns the signal with this name and index, if it was sent and has been neither received nor skipped. */
   #unreceived(name: string, index: number): Json | undefined {
     const { positions, steps } = this.history;
     const step = steps[positions.get(keyOf({ kind: SIGNAL, name, index })) ?? -1];
-    return step && !step.error && !this.#undecodable.has(step) && !this.#has(name, index) ? step : undefined;
+    return step && !step.error && !this.#undecodable.has(step) && !this.#isReceived(name, index) ? step : undefined;
   }
 
-  /** Returns the index of the first signal that was neither received nor skipped, and whether it has been sent. */
-  #read(name: string): { count: number; left: boolean } {
+  /**
+   * Returns the index of the first signal that was neither received nor skipped (`count`), and whether that signal has
+   * been sent (`left`).
+   */
+  #findFirstUnread(name: string): { count: number; left: boolean } {
     const { sent } = this.history;
     let count = this.#received.get(name)?.first ?? 0;
     for (; count < (sent.get(name) ?? 0); count++) {

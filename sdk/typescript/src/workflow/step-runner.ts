@@ -1,4 +1,10 @@
-/** Running a step: its function, its retry policy, and the record of what it returned. */
+/**
+ * This module runs a step: it calls the step's function, applies the retry policy, and records the result or the
+ * failure.
+ *
+ * A try is one call of a step's function, whereas an attempt belongs to the task. A nested step is a step that is
+ * called inside the function of another step.
+ */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 
@@ -26,23 +32,35 @@ import { type Durable, never } from "./wait.js";
 
 
 /**
- * The retry policy and the timeout of one step. Failed tries are recorded, and do not count as failed attempts of the
- * task. The task is suspended during the backoff, which RetryAfter overrides. After the last try, or Permanent, the
- * step throws StepFailed.
+ * The retry policy and the timeout of one step. A try is one call of the step's function.
+ *
+ * Failed tries are recorded, and do not count as failed attempts of the task. The task is suspended during the backoff
+ * between tries, unless the step is inside another step. The function can throw `RetryAfter` to override the backoff.
+ * The step throws `StepFailed` after its last try, or as soon as the function throws `Permanent`.
  */
 export interface StepPolicy {
-  /** How many tries may fail. Default: 3. */
+  /** The maximum number of tries, including the first try. Default: 3. */
   maxAttempts?: number | undefined;
-  /** The first delay, which doubles after each failure, and the longest one. Default: 1 s and 10 minutes. */
+  /**
+   * The exponential backoff between tries, in seconds or as text such as `"5m"`. `base` is the first delay, which
+   * doubles after each failure up to `max`. Each delay gets ±20 % of jitter. Default: `base` is 1 s, and `max` is 10
+   * minutes, or `base` if that is longer.
+   */
   backoff?: { base?: Duration | undefined; max?: Duration | undefined } | undefined;
-  /** The limit of one try, after which the function's signal is aborted and its result is ignored. Default: none. */
+  /**
+   * The time limit for one try, in seconds or as text such as `"30s"`. When it expires, the try fails, the function's
+   * `signal` is aborted, and the function's result is ignored. Default: no limit.
+   */
   timeout?: Duration | undefined;
 }
 
-/** The function of a step. With a policy, it gets a signal for the timeout and for the end of the attempt. */
+/**
+ * The function of a step. If the step has a retry policy, the function gets a `signal`, which is aborted when the try
+ * times out or the attempt is stopped.
+ */
 export type Act<Result> = (context: { signal: AbortSignal }) => Result | Promise<Result>;
 
-/** @internal The parts of Workflow that a step uses. Workflow documents the members. */
+/** @internal The members of `Workflow` that a step uses. They are documented in `Workflow`. */
 export interface StepHost {
   readonly attempt: Owner;
   readonly session: Session;
@@ -69,24 +87,26 @@ export interface StepHost {
   wait(promise: Durable<any>, name: string, parks: Json[], checked?: Promise<void>): Promise<Json[]>;
 }
 
-/** @internal One call of a step. */
+/** @internal One call of `step`, with all its tries. */
 export class Step {
   readonly #outer = runningStep();
   readonly #nested = this.#outer !== undefined;
-  /** The content type of its result, if that is not plain JSON's. */
+  /** The content type to record for the step's result, or undefined for plain JSON. */
   #contentType: string | undefined = this.#nested ? NESTED : undefined;
-  /** Whether it was called after the handler was told to stop, as for a cleanup. */
-  #afterStop = false;
+  /** Whether the step was called after the handler had been told to stop, as a cleanup step is. */
+  #calledAfterStop = false;
   #defersCancellation = false;
-  /** Whether it belongs to a saga, and an earlier attempt may have been running it. */
+  /** Whether the step belongs to a saga, and an earlier attempt may have been running it. */
   #mayHaveRun = false;
-  /** Whether its next try starts although its saga has failed. */
+  /**
+   * Whether the step's next try has to start although its saga has failed, so that its branch can add a compensation.
+   */
   #isOwedToSaga = false;
-  /** The failed tries that another try has followed. */
+  /** The step's failed tries that were followed by another try. */
   readonly #retried: Json[] = [];
-  /** The position of the marker of reruns.ts that names it. */
-  #marker: number | undefined;
-  /** Whether the history lacks the error that this call throws. */
+  /** The position of the rerun marker that lists this step, if there is one. See reruns.ts. */
+  #rerunMarker: number | undefined;
+  /** Whether an error that this call throws is missing from the history. */
   #lacksRecord = true;
 
   constructor(
@@ -98,7 +118,7 @@ export class Step {
     readonly compensation: boolean,
   ) {}
 
-  /** Returns the recorded result. It runs the function if there is none. */
+  /** Returns the step's recorded result. If the history has no result, the step's function runs first. */
   async run(): Promise<unknown> {
     const { reruns } = this.flow.session;
     try {
@@ -113,11 +133,11 @@ export class Step {
     }
   }
 
-  /** Replays the failed tries, and continues after them. */
+  /** Replays the step's recorded tries, and makes new tries if the history has no final outcome. */
   async #replay(): Promise<unknown> {
     const { flow, name, policy } = this;
     const { positions, steps, asked } = flow.session.history;
-    this.#afterStop = flow.attempt.stopping !== undefined;
+    this.#calledAfterStop = flow.attempt.stopping !== undefined;
     if (!this.#nested) {
       flow.cancellation.noteStep(this.promise);
     }
@@ -126,15 +146,15 @@ export class Step {
     for (let at; (at = positions.get(keyOf({ kind: "STEP_FAILURE", name, index }))) !== undefined; index++) {
       if (steps[at]!.result === FINAL) {
         asked.add(keyOf(steps[at]!));
-        this.#giveUp(await flow.deliver(at));
+        this.#throwFailure(await flow.deliver(at));
       }
       this.#retried.push(steps[at]!);
     }
     const key = keyOf({ kind: "STEP_RUN", name });
     const recorded = positions.get(key);
     asked.add(key);
-    this.#marker = this.#nested ? undefined : flow.session.reruns.markerOf(name);
-    const from = Math.min(flow.markers.failedAt(name) ?? Infinity, this.#marker ?? Infinity);
+    this.#rerunMarker = this.#nested ? undefined : flow.session.reruns.markerOf(name);
+    const from = Math.min(flow.markers.failedAt(name) ?? Infinity, this.#rerunMarker ?? Infinity);
     if (from < Infinity && !(this.promise.block && flow.session.history.compensates)) {
       flow.replay.detours.set(name, { from, to: recorded ?? Infinity });
     }
@@ -145,55 +165,67 @@ export class Step {
     if (policy) {
       check(name, policy);
     }
-    await flow.checkType("STEP_RUN", [name]); // meanwhile, a race around this step subscribes to its members
+    await flow.checkType("STEP_RUN", [name]); // during this await, a race around the step subscribes to its members
     if (policy && index > first) {
-      await this.#wanted();
+      await this.#waitUntilWanted();
       await this.#backOff(index - 1, delay(policy, index - 1 - first));
     }
-    return this.#run(index, first);
+    return this.#runTries(index, first);
   }
 
   /**
-   * Lets a replay pass a rejection if the handler has called the failed step again after it, with success. A loop does
-   * that if it uses one name for all tries to pay. No replay can get the error again, and the result is no effect of the
-   * rejected request.
+   * Waives an owed rejection if an earlier run has called the failed step again after the rejection, and the step has
+   * succeeded. This happens in a loop that uses one step name for all requests, such as requests to pay. No replay can
+   * get the error again, and the result is not an effect of the rejected request.
    */
   #releaseRejection(done: Json): void {
-    if (this.#marker !== undefined && done.content_type !== RERUN) {
+    if (this.#rerunMarker !== undefined && done.content_type !== RERUN) {
       this.flow.session.requests.release();
       this.flow.replay.review();
     }
   }
 
-  /** Reports whether the step runs now, because an owed rejection may need its error. */
+  /**
+   * Waits until the replay reaches the step's rerun marker. Returns true if the step has to run now, because an owed
+   * rejection may need its error.
+   */
   async #awaitRerun(marker: number): Promise<boolean> {
     const { replay } = this.flow;
     await replay.turn(marker);
     return replay.owes && !this.promise.lost;
   }
 
-  /** Reports whether a try can start without `#wanted`, admission and `#reasonToCatchUp`, as most can. */
-  #isClear(): boolean {
+  /**
+   * Reports whether a try can skip `#waitUntilWanted`, admission and `#reasonToCatchUp`. Most tries take this fast
+   * path.
+   */
+  #canStartNow(): boolean {
     const { flow, promise } = this;
     const mayCatchUp = flow.cancelling || flow.stale || this.#followsUnreportedSaga();
     return flow.admission.isOpen && !(flow.replay.behind || flow.replay.owes || promise.lost || promise.block?.closed || mayCatchUp);
   }
 
   /**
-   * Reports whether a child task has yet to tell the masters that its last saga has closed. They would interrupt the step for a
-   * compensating run that has nothing to undo. Another branch may open a saga before each suspension, so a step gets only one.
+   * Reports whether this is a child task whose last saga has closed, and the masters have not been told yet. On a
+   * cancellation, they would interrupt the step for a compensating run that has nothing to undo.
+   *
+   * The task is suspended for this reason at most once for each step, because another branch may open a new saga before
+   * every suspension.
    */
   #followsUnreportedSaga(): boolean {
     const { attempt, session } = this.flow;
     const { history } = session;
-    if (history.inSaga !== false || !history.hasSagaWait || attempt.assignment.is_child !== true || this.#afterStop) {
+    if (history.inSaga !== false || !history.hasSagaWait || attempt.assignment.is_child !== true || this.#calledAfterStop) {
       return false;
     }
     return !history.positions.has(keyOf({ kind: "STEP_SLEEP", name: markerName(this.name, "checking waits") }));
   }
 
-  /** Resolves unless the history shows that the step's race is over, its saga has failed, or its handler has ended. */
-  async #wanted(): Promise<void> {
+  /**
+   * Resolves when the step may start. The promise stays pending while the step has lost a race and nothing awaits it.
+   * It never settles if the step's saga has failed and does not need the step, or if the handler has ended.
+   */
+  async #waitUntilWanted(): Promise<void> {
     const { promise } = this;
     const { replay, attempt, session } = this.flow;
     const { running } = attempt;
@@ -217,7 +249,10 @@ export class Step {
     }
   }
 
-  /** Is called in a replay. It reports whether the step's saga is open here, and an earlier attempt may have got this far. */
+  /**
+   * Reports whether the step's saga is open, and an earlier attempt may have reached this step. It is called only
+   * during a replay.
+   */
   #followsLostAttempt(): boolean {
     const { history, hasResumed } = this.flow.session;
     if (this.promise.block?.closed !== false || hasResumed) {
@@ -227,8 +262,8 @@ export class Step {
   }
 
   /**
-   * Reports whether the step's saga has failed in the replay, and may have been waiting for this step when an attempt was
-   * cut off. The step then runs again, so that its branch can add a compensation.
+   * Reports whether the step's saga has failed in the replay, and may have been waiting for this step when an earlier
+   * attempt was cut off. The step then runs again, so that its branch can add a compensation.
    */
   #isAwaitedBySaga(): boolean {
     const { session, replay } = this.flow;
@@ -241,15 +276,16 @@ export class Step {
   }
 
   /**
-   * Whether the step is repeated although its combinator has settled, as after a failed Promise.all. Its callback may have a
-   * compensation to add. A step that another step or wait has beaten in a race is given up.
+   * Whether the step runs again although its combinator has settled, as after a failed `Promise.all`. The step's `then`
+   * callback may still have to add a compensation. This does not apply if another step or wait has beaten the step in a
+   * race.
    */
   get #outlivesCombinator(): boolean {
     const { promise } = this;
     return this.#mayHaveRun && promise.hasCallback && !promise.beaten && this.flow.sagas.isInOpen(promise.block);
   }
 
-  /** Returns why the task has to be suspended for a moment before a try, if it has to. */
+  /** Returns the reason why the task has to be suspended briefly before a try, or undefined if the try can start. */
   #reasonToCatchUp(): string | undefined {
     const { flow } = this;
     const { replay } = flow;
@@ -257,20 +293,23 @@ export class Step {
       return undefined;
     }
     if (flow.cancelling) {
-      return "after cancelling"; // the child must not run on beside a step that undoes its work
+      return "after cancelling"; // the child task must not keep running during a step that undoes its work
     }
     const mayHaveLost = !this.compensation && flow.stale && replay.onlyWaiting;
     return mayHaveLost || (this.#followsUnreportedSaga() && flow.session.history.hasSpareSagaWait) ? "checking waits" : undefined;
   }
 
-  /** Makes a try, and further ones if the handler lives until their backoff ends. */
-  async #run(index: number, first: number): Promise<unknown> {
+  /**
+   * Makes a try, and returns the step's result. After a failure, further tries follow if the handler is still alive
+   * when the backoff ends. `index` numbers this try in the history, and `first` is the index of this call's first try.
+   */
+  async #runTries(index: number, first: number): Promise<unknown> {
     const { policy } = this;
     const { session, replay, admission } = this.flow;
-    const isDue = this.#marker !== undefined && (await this.#awaitRerun(this.#marker));
-    while (!isDue && !this.#isClear()) {
-      await this.#wanted();
-      if (replay.owes ? this.#marker !== undefined : this.#isOwedToSaga) {
+    const isDue = this.#rerunMarker !== undefined && (await this.#awaitRerun(this.#rerunMarker));
+    while (!isDue && !this.#canStartNow()) {
+      await this.#waitUntilWanted();
+      if (replay.owes ? this.#rerunMarker !== undefined : this.#isOwedToSaga) {
         break;
       }
       if (replay.owes) {
@@ -279,7 +318,7 @@ export class Step {
       }
       if (!this.compensation && !admission.isOpen) {
         await admission.admit(`step "${this.name}"`, this.promise, this.name);
-        await this.#wanted();
+        await this.#waitUntilWanted();
       }
       const reason = this.#isOwedToSaga ? undefined : this.#reasonToCatchUp();
       if (!reason) {
@@ -290,7 +329,7 @@ export class Step {
     if (this.flow.attempt.host.skipsStep) {
       return this.#skip();
     }
-    if (this.#marker !== undefined && replay.owes) {
+    if (this.#rerunMarker !== undefined && replay.owes) {
       this.#contentType = RERUN;
     }
     const barrier = isDue ? session.reruns.barrier(this.name, this.flow.markers.ofOwed()) : undefined;
@@ -299,7 +338,7 @@ export class Step {
     }
     let tried;
     try {
-      tried = await replay.running(() => this.flow.leftovers.during(this.promise, () => this.#try(index, index - first)));
+      tried = await replay.running(() => this.flow.leftovers.during(this.promise, () => this.#runTry(index, index - first)));
     } finally {
       replay.barriers.delete(this.name);
       this.#endDeferral();
@@ -318,16 +357,16 @@ export class Step {
     }
     if (step.result === FINAL) {
       session.history.failures++;
-      this.#giveUp(step, error);
+      this.#throwFailure(step, error);
     }
     this.#retried.push(step);
     const intention = intentionIn(error);
     const requested = intention instanceof RetryAfter ? retrySeconds(intention.seconds) : undefined;
     await this.#backOff(index, requested ?? delay(policy!, index - first));
-    return this.#run(index + 1, first);
+    return this.#runTries(index + 1, first);
   }
 
-  /** Lets a cancellation proceed, as far as this step is concerned. */
+  /** Stops this step from deferring a cancellation. Other saga steps may still defer it. */
   #endDeferral(): void {
     if (this.#defersCancellation) {
       this.#defersCancellation = false;
@@ -335,13 +374,16 @@ export class Step {
     }
   }
 
-  /** In a replay test, a new step is a wait that never ends, so that other branches get as far as they can. */
+  /**
+   * Replaces a new step in a replay test with a wait that never finishes, so that the other branches get as far as they
+   * can.
+   */
   async #skip(): Promise<never> {
     const { flow, name, promise } = this;
     const starts = !promise.block?.closed && (!flow.draining || this.compensation);
     if (starts) {
       flow.attempt.host.skipsStep!(name);
-      flow.replay.hasSkippedRerun ||= this.#marker !== undefined;
+      flow.replay.hasSkippedRerun ||= this.#rerunMarker !== undefined;
     }
     if (starts && flow.attempt.running) {
       await flow.wait(promise, name, [{ kind: "STEP_RUN", name }]);
@@ -349,28 +391,34 @@ export class Step {
     return never();
   }
 
-  /** Calls the function once, and records its result or its failure. It does not if the saga has failed meanwhile. */
-  async #try(index: number, earlier: number): Promise<{ step: Json; turn: Promise<void>; error?: unknown } | undefined> {
+  /**
+   * Calls the step's function once, and records its result or its failure. Returns undefined without calling the
+   * function if the step's saga has failed in the meantime. `earlier` is the number of this call's earlier tries.
+   */
+  async #runTry(index: number, earlier: number): Promise<{ step: Json; turn: Promise<void>; error?: unknown } | undefined> {
     const { flow, name, policy } = this;
     const { session } = flow;
     await session.reserve(name, 1);
     if (session.history.failures > 0) {
       await flow.markers.start(name);
     }
-    // A cancelled task starts no waits, and the error would end the saga's step around this one.
+    // A nested step does not send new waits while saga steps run. The masters reject the waits of a cancelled task, and
+    // that error would end the enclosing saga step.
     const flushing = this.#nested && session.sagaSteps.running > 0 ? undefined : session.flush();
     if (flushing) {
       await flushing;
     }
-    // A saga's first step need not wait for the masters, unless its compensation was added before it.
+    // A saga's first step need not wait until the masters know of the saga, unless a compensation has already been
+    // added.
     const announcing = session.announceSaga();
     if (announcing && flow.sagas.hasCompensations) {
       await announcing;
     } else {
       announcing?.catch(() => undefined); // the next step repeats the request
     }
-    if (this.#afterStop) {
-      // A limiter starts its next step before the error has reached the handler.
+    if (this.#calledAfterStop) {
+      // A concurrency limiter starts its next step before the stop error has reached the handler, so let that error
+      // arrive first.
       await new Promise((resolve) => setImmediate(resolve));
     }
     if (!this.#nested && session.history.hasSagaWait) {
@@ -391,19 +439,20 @@ export class Step {
       session.history.count--;
       throw new Error(`step "${name}" was not started: the handler has failed`);
     }
-    if (flow.attempt.stopping && !this.#afterStop) {
+    if (flow.attempt.stopping && !this.#calledAfterStop) {
       session.history.count--;
       throw new Stopped(flow.attempt.stopping);
     }
     flow.permanent.delete(name);
     const { failed } = flow;
-    let returned = false; // then the step has had its effect, and must not look like a failed try
+    // Once the function has returned, the step has had its effect, and an error must not count as a failed try.
+    let returned = false;
     let step: Json;
     let error: unknown;
     const began = now();
     flow.attempt.noteStep(name, true);
     try {
-      const value = await (policy ? this.#within(policy.timeout) : insideStep(name, this.act as () => unknown));
+      const value = await (policy ? this.#callWithTimeout(policy.timeout) : insideStep(name, this.act as () => unknown));
       returned = true;
       step = this.#encode(value);
     } catch (e) {
@@ -411,7 +460,8 @@ export class Step {
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
       error = e;
-      // Without the result of a repeat, its saga cannot undo the step. So its last try only fails the attempt.
+      // A saga cannot undo a repeated step without its result. The last try of a repeat therefore fails only the
+      // attempt, so that the next attempt runs the step again.
       const isRetriedWithTask = !policy || (last && !(intention instanceof Permanent) && flow.cancellation.isRepeat(this.promise));
       if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
@@ -435,15 +485,21 @@ export class Step {
     return { step, error, ...(await record(flow, step, () => this.#endDeferral())) };
   }
 
-  /** Reports whether the error of a step without a policy is recorded. A replay can make an equal Permanent, but no instance of another class. */
+  /**
+   * Reports whether to record the error of a step that has no retry policy. Only a plain `Permanent` is recorded,
+   * because a replay can recreate that error, but not an instance of another class.
+   */
   #recordsError(error: unknown): boolean {
     const isPlain = error instanceof Permanent && error.name === "Permanent";
     return isPlain && !this.#replaysOldError && !this.flow.attempt.stopping;
   }
 
   /**
-   * Resolves when the rest of the history can only follow this step. I/O may delay another branch on its way to an open wait or
-   * a reply. Until that branch gets there, a Frontier would take its entry for a sign that an earlier run has continued.
+   * Resolves when the other branches have replayed all they can, so that any remaining history entries must follow this
+   * step.
+   *
+   * I/O may delay another branch on its way to an open wait or a reply. A `Frontier` that is created too early would
+   * take that branch's entry as evidence that an earlier run has continued after this step.
    */
   async #otherBranchesCaughtUp(): Promise<void> {
     const { session, replay, attempt } = this.flow;
@@ -453,17 +509,23 @@ export class Step {
     }
   }
 
-  /** Whether a marker of an earlier SDK shows that the history depends on this step's error. A record would come too late. */
+  /**
+   * Whether a marker of an earlier SDK release shows that the history already depends on this step's error. Recording
+   * the error now would put it after the entries that depend on it.
+   */
   get #replaysOldError(): boolean {
     return this.#wasContinued || this.#contentType === RERUN;
   }
 
-  /** Whether an earlier SDK has recorded that the handler continued from this step's error. */
+  /** Whether an earlier SDK release has recorded that the handler continued after this step's error. */
   get #wasContinued(): boolean {
     return this.flow.markers.failedAt(this.name) !== undefined;
   }
 
-  /** Notes a failed try that the history does not get. Without a frontier, the handler may continue from its error. */
+  /**
+   * Does the bookkeeping for a failed try that is not recorded in the history. If `frontier` is undefined, the handler
+   * is allowed to continue after the error.
+   */
   #leaveUnrecorded(failure: Json, error: unknown, frontier: Frontier | undefined): void {
     const { flow, name, promise } = this;
     flow.session.history.count--;
@@ -475,7 +537,8 @@ export class Step {
       flow.permanent.set(name, failure);
     }
     if (frontier && promise.block && flow.attempt.stopReason) {
-      // The error may not reach the handler. A suspension would tell the masters that no step was cut off.
+      // The attempt has to fail even if the error never reaches the handler. A suspension would tell the masters that
+      // no step was cut off.
       flow.sagas.failure ??= { error: new Stopped(flow.attempt.stopReason) };
     }
     if (frontier && !this.#wasContinued) {
@@ -483,7 +546,7 @@ export class Step {
     }
   }
 
-  async #within(timeout: Duration | undefined): Promise<unknown> {
+  async #callWithTimeout(timeout: Duration | undefined): Promise<unknown> {
     const { signal: stopped } = this.flow.session.attempt;
     const controller = new AbortController();
     const stop = (): void => controller.abort(stopped.reason);
@@ -528,10 +591,10 @@ export class Step {
     return { name, result, content_type: this.#contentType ?? (result && CONTENT_TYPE) };
   }
 
-  #giveUp({ index = 0, error }: Json, cause?: unknown): never {
+  #throwFailure({ index = 0, error }: Json, cause?: unknown): never {
     this.#lacksRecord = false;
     this.flow.tries.set(this.name, index + 1);
-    this.#consume(error, 0);
+    this.#countUsage(error, 0);
     if (!this.policy) {
       throw cause ?? new Permanent(textOfTry(error));
     }
@@ -540,19 +603,22 @@ export class Step {
 
   #read(step: Json): unknown {
     this.#lacksRecord = false;
-    this.#consume("", decodedSize(step.result));
+    this.#countUsage("", decodedSize(step.result));
     return read(step);
   }
 
-  /** Counts the step when it ends. Its earlier tries count only now, because a replay does not deliver them. */
-  #consume(error: string, resultBytes: number): void {
+  /**
+   * Counts the finished step and its failed tries towards the history usage. The tries are counted only now, because a
+   * replay does not deliver them separately.
+   */
+  #countUsage(error: string, resultBytes: number): void {
     const { session } = this.flow;
     if (this.#nested) {
       return;
     }
     for (const failure of this.#retried) {
       session.consume(this.name + failure.error);
-      session.consume(this.name); // the backoff
+      session.consume(this.name); // the backoff is an entry of its own
     }
     session.consume(this.name + error, 0, resultBytes);
   }
@@ -561,7 +627,8 @@ export class Step {
     const { flow, name } = this;
     await flow.replay.preparing(flow.session.checkWait(name, seconds));
     if (this.#nested) {
-      await pause(seconds, flow.attempt.signal); // the outer step keeps the task from being suspended
+      // A nested step waits in memory, because the outer step prevents a suspension.
+      await pause(seconds, flow.attempt.signal);
       if (flow.attempt.stopping) {
         throw new Stopped(flow.attempt.stopping);
       }
@@ -573,10 +640,12 @@ export class Step {
 }
 
 /**
- * @internal Has the masters record a step. `turn` resolves when the handler may see it.
+ * @internal Sends a step to the masters to be recorded. The returned `turn` resolves when the handler may see the
+ * step's outcome.
  *
- * The masters record the step of a cancelled task, but answer as if its attempt were lost. That must not stop the running
- * steps of sagas. `endDeferral` takes the calling step out of those.
+ * The masters record the step of a cancelled task, but respond as if the attempt were lost. That response must not stop
+ * the running steps of sagas, so this function first waits for those steps. It calls `endDeferral` beforehand, so that
+ * the calling step does not wait for itself.
  */
 export async function record(flow: StepHost, step: Json, endDeferral?: () => void): Promise<{ turn: Promise<void> }> {
   const { session, replay } = flow;
@@ -597,10 +666,10 @@ export async function record(flow: StepHost, step: Json, endDeferral?: () => voi
     const outcome = await attempt.request(history.weigh(sealed));
     if (session.sagaSteps.mayBeCancellation(outcome)) {
       if (runningStep()) {
-        return { turn: replay.turn(position) }; // the step around this one has to run to its end
+        return { turn: replay.turn(position) }; // the enclosing step has to run to its end
       }
       endDeferral?.();
-      replay.unconfirmed.delete(position); // the nested steps of the others must get their turns
+      replay.unconfirmed.delete(position); // the nested steps inside other running steps must still get their results
       await session.sagaSteps.outlast();
     }
     session.confirm(step.name, outcome);
@@ -614,7 +683,7 @@ function keyOfOwn({ name, index, error }: Json): string {
   return keyOf({ kind: error ? "STEP_FAILURE" : "STEP_RUN", name, index });
 }
 
-/** @internal Returns the result in a step. */
+/** @internal Decodes the result of a recorded step. Throws `Permanent` if the result cannot be decoded. */
 export function read({ name, result, content_type, key }: Json): unknown {
   try {
     return decodeContent({ data: result, type: content_type, key });
@@ -631,7 +700,7 @@ function check(name: string, { maxAttempts = 3, backoff = {}, timeout = 1, ...un
   }
 }
 
-/** Returns the delay after a number of earlier failures, with jitter. */
+/** Returns the backoff in seconds, with jitter, for a try that has failed after `earlier` other failures. */
 function delay({ backoff = {} }: StepPolicy, earlier: number): number {
   const base = toSeconds(backoff.base ?? 1);
   return Math.min(base * 2 ** Math.min(earlier, 64), toSeconds(backoff.max ?? Math.max(base, 600))) * (0.8 + 0.4 * Math.random());

@@ -1,8 +1,11 @@
 /**
- * Suspending a task whose handler awaits something that has not happened.
+ * This module suspends a task whose handler awaits only waits that have not finished.
  *
- * The worker decides whether the handler is kept, and continues in the next attempt, or is dropped. The waits of a
- * dropped handler never settle, but its I/O continues. If it then asks for anything, the task gets a second run.
+ * The worker decides what happens to the handler. A kept handler stays in memory, and continues in the next attempt. A
+ * dropped handler is replayed later. Its waits never settle, but its I/O continues.
+ *
+ * If a dropped handler then requests a step or a wait, or returns, the task gets a second run. A second run is a replay
+ * that gives such I/O more time.
  */
 
 import { Permanent } from "../core/errors.js";
@@ -16,9 +19,10 @@ import type { Match, Signals } from "./signals.js";
 import { TIMES } from "./times.js";
 import type { Durable } from "./wait.js";
 
-/** The part of an attempt's timeout for which a waiting handler may hold its slot. */
+/** The fraction of an attempt's timeout for which a waiting handler may hold its slot. */
 const HOLD_SHARE = 0.9;
 
+/** An unfinished sleep, backoff, child call or fan-out. `parks` has its unfinished waits, in the API's format. */
 interface Blocked {
   name: string;
   promise: Durable<any>;
@@ -26,7 +30,7 @@ interface Blocked {
   ended(): void;
 }
 
-/** The part of Replay that suspensions use. */
+/** The members of `Replay` that a `Suspender` uses. */
 interface Scheduler {
   over: boolean;
   readonly signals: Signals;
@@ -37,20 +41,23 @@ interface Scheduler {
   reached(time: number): boolean;
 }
 
-/** @internal The open sleeps and calls of one run of a handler, and its suspensions. */
+/** @internal Tracks the open sleeps and child calls of one run of a handler, and suspends and wakes the task. */
 export class Suspender {
-  /** Whether the task is suspended, and the handler has no valid attempt. */
+  /** Whether the task is suspended, so that the handler has no valid attempt. */
   suspended = false;
-  /** Whether the handler must not be kept. */
+  /** Whether the next suspension has to drop the handler, so that the task is replayed. */
   mustReplay = false;
   readonly #blocked = new Map<Durable<any>, Blocked>();
   #waitingSince = 0;
-  #hold: number | undefined; // see SuspendAnswer
+  /** The seconds of I/O for which the worker lets the handler hold its slot. See `SuspendAnswer.hold`. */
+  #holdSeconds: number | undefined;
   #resuming = false;
-  #active = false; // the suspended handler may have asked for something
+  /** Whether the handler may have requested an operation since the task was suspended. */
+  #hasNewActivity = false;
   #dropped = false;
   #mayRunAgain = true;
-  #outOfTime = false; // the run has had all the time that a second run can get
+  /** Whether the run has had all the time that a second run can get. */
+  #outOfTime = false;
   readonly #stepsAtStart: number;
 
   constructor(
@@ -61,14 +68,14 @@ export class Suspender {
     this.#stepsAtStart = session.history.steps.length;
   }
 
-  /** Starts waits, and resolves when the history has all their steps. */
+  /** Starts the waits in `parks`, and resolves when the history has a step for each of them. */
   block(promise: Durable<any>, name: string, parks: Json[]): Promise<void> {
-    promise.changed = this.replay.review; // to await a wait again is no new request
+    promise.changed = this.replay.review; // awaiting a wait again does not count as new activity
     this.replay.poke();
-    return new Promise((ended) => this.#update({ name, promise, parks, ended }));
+    return new Promise((ended) => this.#updateWait({ name, promise, parks, ended }));
   }
 
-  /** Forgets a wait that the handler has given up. */
+  /** Stops tracking a wait that the handler has cancelled. */
   cancel(promise: Durable<any>): void {
     this.#blocked.delete(promise);
     this.replay.poke();
@@ -79,7 +86,10 @@ export class Suspender {
     this.#blocked.clear();
   }
 
-  /** Returns a wait that the handler awaits. */
+  /**
+   * Returns any unfinished wait that the handler awaits, or undefined if there is none. Sleeps and calls in `except`
+   * are ignored.
+   */
   awaited(matches: readonly Match[], except?: ReadonlyMap<Durable<unknown>, unknown>): Pick<Blocked, "name" | "promise"> | undefined {
     for (const blocked of this.#blocked.values()) {
       if (blocked.promise.awaited && !except?.has(blocked.promise)) {
@@ -89,7 +99,10 @@ export class Suspender {
     return matches[0]?.wait;
   }
 
-  /** Is called when no step runs and no result is due. It returns false if the attempt continues with I/O. */
+  /**
+   * Starts to suspend the task. The caller must have checked that no step is running and no result is due. Returns
+   * false if the attempt continues, because the handler awaits no wait or holds its slot for I/O.
+   */
   suspend(matches: Match[]): boolean {
     const { session, replay } = this;
     const { running } = session.attempt;
@@ -113,19 +126,25 @@ export class Suspender {
     return true;
   }
 
-  /** Has the task woken if its kept handler needs an attempt. */
+  /**
+   * Asks the worker to wake the task if the kept handler needs an attempt, for example because it has started a new
+   * wait.
+   */
   resumeIfNeeded(needed: boolean, matches: readonly Match[]): void {
     const { starts, cancels, open } = this.session.history;
-    this.#active = needed || starts.size + cancels.length > 0 || matches.some(({ park }) => !open.has(keyOf(park!)));
-    if (this.#active && !this.#resuming) {
+    this.#hasNewActivity = needed || starts.size + cancels.length > 0 || matches.some(({ park }) => !open.has(keyOf(park!)));
+    if (this.#hasNewActivity && !this.#resuming) {
       this.#resuming = true;
       this.session.ask({ ask: "wake" }).catch((e) => this.session.fail(e));
     }
   }
 
-  /** Notes that the handler has asked for something, or has ended. After a drop, that causes a second run. */
+  /**
+   * Records that the handler has requested an operation, or has ended. If the handler has been dropped, this causes a
+   * second run.
+   */
   noteActivity(): void {
-    this.#active = true;
+    this.#hasNewActivity = true;
     if (this.#dropped && this.#mayRunAgain) {
       this.#mayRunAgain = false;
       const { host, task, assignment } = this.session.attempt;
@@ -141,13 +160,15 @@ export class Suspender {
   }
 
   /**
-   * Reports whether a second run that cannot be kept goes on waiting for its I/O. It cannot see its waits end meanwhile,
-   * so it stops once that I/O should be over. If that is too early, its late request earns the next run more time.
+   * Reports whether a second run that cannot be kept should stay in its slot to wait for its I/O.
+   *
+   * Such a run does not notice when its waits finish, so it gives up the slot once the I/O is expected to be over. If
+   * that is too early, the handler's late request gives the next run more time.
    */
   #holdsSlot(running: Run): boolean {
     const { replay } = this;
     const { attempt } = this.session;
-    if (this.#hold === undefined || attempt.stopping) {
+    if (this.#holdSeconds === undefined || attempt.stopping) {
       return false;
     }
     const beforeTimeout = attempt.began + HOLD_SHARE * (attempt.deadline - attempt.began);
@@ -156,10 +177,10 @@ export class Suspender {
       this.#warnOfCutOff(running);
       return false;
     }
-    if (!replay.reached(this.#waitingSince + this.#hold)) {
+    if (!replay.reached(this.#waitingSince + this.#holdSeconds)) {
       return true;
     }
-    return running.io?.busy === true && !replay.stalled(Math.max(TIMES.stall, 2 * this.#hold));
+    return running.io?.busy === true && !replay.stalled(Math.max(TIMES.stall, 2 * this.#holdSeconds));
   }
 
   #warnOfCutOff({ io }: Run): void {
@@ -186,15 +207,15 @@ export class Suspender {
     const request: SuspendRequest = {
       changes: this.#changes(matches),
       bytes: history.loadedBytes + history.recordedBytes,
-      mayStay: !this.mustReplay && this.#hold === undefined,
+      mayStay: !this.mustReplay && this.#holdSeconds === undefined,
     };
     const cancels = history.cancels.splice(0);
     const started = request.changes.start.filter((park) => !history.open.has(keyOf(park)));
     started.forEach((park) => history.open.set(keyOf(park), park));
     history.starts.clear();
     this.suspended = true;
-    this.#active = false;
-    if (this.#hold === undefined) {
+    this.#hasNewActivity = false;
+    if (this.#holdSeconds === undefined) {
       this.#waitingSince = now();
     }
     const { assignment, dropped, outOfTime = false, hold }: SuspendAnswer = await session.ask({ ask: "suspend", ...request });
@@ -205,7 +226,7 @@ export class Suspender {
     }
     this.suspended = false;
     this.#resuming = false;
-    this.#hold = hold;
+    this.#holdSeconds = hold;
     if (assignment) {
       session.resume(assignment);
     } else {
@@ -214,30 +235,38 @@ export class Suspender {
       onAbort(session.attempt.signal, replay.review);
     }
     const unsent = history.starts.size;
-    this.#blocked.forEach((blocked) => this.#update(blocked));
+    this.#blocked.forEach((blocked) => this.#updateWait(blocked));
     history.count += assignment ? history.starts.size - unsent : 0;
     replay.poke();
   }
 
   #drop(running: Run, name: string, suspend: Json): void {
     this.#spareSteps(running);
-    if (!this.#active && this.leftovers.includesAny(this.#blocked.keys())) {
-      this.#mayRunAgain = false; // the handler will react to the step's rejection, and the backoff wakes the task
+    if (!this.#hasNewActivity && this.leftovers.includesAny(this.#blocked.keys())) {
+      // No second run is needed, because the handler's next activity only reacts to the step's rejection, and the
+      // backoff wakes the task.
+      this.#mayRunAgain = false;
     }
     running.suspend(name, { suspend });
     this.#dropped = true;
-    if (this.#active) {
+    if (this.#hasNewActivity) {
       this.noteActivity();
     }
   }
 
-  /** Leaves the steps of a dropped handler unsettled, unless they may hold the permit of a limiter. */
+  /**
+   * Exempts the steps of a dropped handler from rejection, except the steps that may hold a permit of a concurrency
+   * limiter.
+   */
   #spareSteps({ io }: Run): void {
     this.leftovers.spare((step) => !step.forwarded || io?.idle === true);
   }
 
-  /** Ends a wait, or starts those of its parts that the masters do not have, such as calls that had no room. */
-  #update(blocked: Blocked): void {
+  /**
+   * Resolves a blocked operation if all its waits have finished. Otherwise queues the waits that the masters do not
+   * have, such as child calls for which a queue had no room.
+   */
+  #updateWait(blocked: Blocked): void {
     const { positions, open, starts } = this.session.history;
     blocked.parks = blocked.parks.filter((park) => !positions.has(keyOf(park)));
     blocked.parks.forEach((park) => open.has(keyOf(park)) || starts.set(keyOf(park), park));

@@ -1,11 +1,15 @@
-/** The warnings that this process has given about tasks, because every replay finds their causes again. */
+/**
+ * This module remembers the warnings that this process has given about tasks. Every replay finds the cause of a warning
+ * again, and would otherwise repeat the warning.
+ */
 
 import type { Json } from "../core/values.js";
 
-const MAX_WARNINGS = 10_000; // beyond them, warnings may be repeated
+/** How many warnings are remembered. Beyond this number, warnings may be repeated. */
+const MAX_WARNINGS = 10_000;
 const given = new Set<string>();
 
-/** Remembers a warning about the task of an assignment, and reports whether it is the first on its topic. */
+/** Returns true if the assignment's task has had no warning on `topic` yet, and remembers the topic. */
 export function isNewWarning({ task, submit_time }: Json, topic: string): boolean {
   const warning = `${task} ${submit_time} ${topic}`;
   if (given.has(warning)) {

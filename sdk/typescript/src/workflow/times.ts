@@ -1,15 +1,15 @@
-/** The durations of the suspension rule, in seconds. Tests shorten them. */
+/** The time limits that govern suspensions and replays, in seconds. Tests shorten them. */
 export const TIMES = {
-  /** For work outside steps beside a wait. */
+  /** How long work outside steps may continue while the handler waits. */
   firstRun: 60,
-  /** For such work in a second run. */
+  /** How long work outside steps may continue in a second run. */
   secondRun: 600,
-  /** For a second run to get through its queue. */
+  /** How long a second run may take to get through its queue. */
   backlog: 3600,
-  /** For the masters to learn that a handler has settled. */
+  /** The extra time that the masters get to learn that a handler has settled. */
   grace: 10,
-  /** Between two checks whether kept handlers are still needed. */
+  /** The interval at which the worker checks whether its kept handlers are still needed. */
   check: 2,
-  /** For a handler that holds a slot to make its next request, if it may never make one. */
+  /** How long a handler that holds a slot gets for its next request, when it may never make that request. */
   stall: 10,
 };

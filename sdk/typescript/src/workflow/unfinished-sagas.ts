@@ -1,4 +1,4 @@
-/** The unfinished sagas of one run of a handler. */
+/** This module tracks the unfinished sagas of one run of a handler, and makes them compensate when necessary. */
 
 import { Permanent } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
@@ -7,36 +7,48 @@ import type { Session } from "./session.js";
 
 const NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation";
 
-/** Why the SDK makes a saga compensate. The saga's marker records the text. */
+/** The reasons for which the SDK makes a saga compensate. The saga's marker records the text. */
 export const CANCELLED = "the saga was cancelled";
 export const LOST = "the saga has lost a race";
 
-/** @internal The part of a Saga that its owner uses. */
+/** @internal The members of `Saga` that `Sagas` uses. */
 export interface OpenSaga {
   readonly block: Block;
-  /** Whether it runs inside a step, and so ends with that step. */
+  /** Whether the saga runs inside a step, and so ends with that step. */
   readonly isNested: boolean;
-  /** Whether it was cancelled or has lost a race, and has to compensate before the handler continues. */
+  /** Whether the saga was cancelled or has lost a race, and has to compensate before the handler continues. */
   readonly isAbandoned: boolean;
-  /** Whether an earlier SDK has continued without it after a lost race. The handler may have undone its work by hand. */
+  /**
+   * Whether the saga has lost a race, and a run under an earlier SDK release has continued without compensating. The
+   * handler may then have undone the saga's work itself.
+   */
   readonly wasLeftBehind: boolean;
-  /** Whether it has completed, and is kept open only in case it is the last work of a cancelled task. */
+  /** Whether the saga has completed, and stays open only in case it is the last work of a cancelled task. */
   readonly isProvisional: boolean;
-  /** The position at which it has completed, if it is provisional and the last saga of a child task. It then stays open. */
+  /**
+   * The position at which the saga has completed, if it is provisional and the last saga of a child task. Such a saga
+   * stays open.
+   */
   unreportedAt: number | undefined;
-  /** Is called before any step or wait of the handler. `name` is set if the operation belongs to this saga. */
+  /**
+   * Is called before every step or wait of the handler. `name` is the operation's name if the operation belongs to this
+   * saga.
+   */
   noteOperation(name: string | undefined): void;
-  /** Completes it, if it is provisional and has no `unreportedAt`. */
+  /** Completes the saga if it is provisional and has no `unreportedAt`. */
   confirm(): void;
-  /** Makes it compensate. */
+  /** Stops the saga's block, and makes the saga compensate. */
   interrupt(reason: string): void;
 }
 
-/** @internal The sagas that have neither completed nor finished their compensations. The run does not end while one is compensating. */
+/**
+ * @internal The sagas that have neither completed nor finished their compensations. The run does not end while a saga
+ * is compensating.
+ */
 export class Sagas {
-  /** An error that has kept a saga from compensating. The attempt fails with it, whatever the handler does. */
+  /** An error that has kept a saga from compensating. The attempt fails with this error, whatever the handler does. */
   failure: { error: unknown } | undefined;
-  /** The descriptions of permanent failures, by the compensation's name. */
+  /** The error text of each compensation that has failed permanently, by the compensation's name. */
   readonly failedCompensations = new Map<string, string>();
   /** Whether the run is ending, so that every saga has to compensate. */
   closing = false;
@@ -46,7 +58,10 @@ export class Sagas {
 
   constructor(readonly session: Session) {}
 
-  /** The error for a run that would otherwise succeed, restart or finish its cancellation. */
+  /**
+   * The error with which a run has to fail instead of succeeding, restarting or finishing its cancellation. It is
+   * undefined unless a saga has been unable to compensate.
+   */
   get finalFailure(): { error: unknown } | undefined {
     if (this.failure || this.failedCompensations.size === 0) {
       return this.failure;
@@ -54,7 +69,9 @@ export class Sagas {
     return { error: new Permanent([...this.failedCompensations.values(), NOT_UNDONE].join("\n")) };
   }
 
-  /** An inner saga does not count once an outer one has taken over its compensations. */
+  /**
+   * Whether any saga is compensating. An inner saga does not count once an outer saga has taken over its compensations.
+   */
   get compensating(): boolean {
     return this.#some(({ block }) => block.stopped && !block.outwards[1]?.closed);
   }
@@ -67,17 +84,20 @@ export class Sagas {
     return this.#some(mustCompensateFirst);
   }
 
-  /** Whether `closeAll` has anything to do. */
+  /** Whether any saga is open that `closeAll` would make compensate. */
   get hasOpen(): boolean {
     return this.#some(isClosable);
   }
 
-  /** See OpenSaga.unreportedAt. */
+  /**
+   * The completed saga of a child task whose end the masters have not been told of, if any. See
+   * `OpenSaga.unreportedAt`.
+   */
   get unreported(): OpenSaga | undefined {
     return this.#open.values().find((saga) => saga.unreportedAt !== undefined);
   }
 
-  /** Reports whether all other sagas have completed or compensated. */
+  /** Reports whether all sagas other than `saga` have completed or compensated. Sagas inside steps are ignored. */
   isOnlyUnfinished(saga: OpenSaga): boolean {
     return !this.#some((other) => other !== saga && !other.isNested && !other.isProvisional);
   }
@@ -92,7 +112,9 @@ export class Sagas {
     this.noteWhetherOpen();
   }
 
-  /** Forgets a saga, and the inner sagas whose compensations it has taken over. */
+  /**
+   * Removes a saga. If the saga has compensated, the inner sagas whose compensations it has taken over are removed too.
+   */
   remove(saga: OpenSaga): void {
     this.#open.delete(saga);
     if (saga.block.stopped) {
@@ -107,14 +129,14 @@ export class Sagas {
     return [...this.#open].filter((saga) => saga.block !== block && saga.block.outwards.includes(block));
   }
 
-  /** Decides whether the task waits for its cancellation. */
+  /** Updates `History.inSaga`, which decides whether the task tells the masters of an open saga. */
   noteWhetherOpen(): void {
     if (this.session.knows(COMPENSATIONS)) {
       this.session.history.inSaga = this.#some((saga) => !saga.isNested);
     }
   }
 
-  /** Notes that the handler is about to ask for a step or a wait in a block. */
+  /** Tells all open sagas that the handler is about to request a step or a wait in `block`. */
   noteOperation(block: Block | undefined, name: string | undefined): void {
     for (const saga of this.#open) {
       saga.noteOperation(block?.outwards.includes(saga.block) ? name : undefined);
@@ -122,7 +144,7 @@ export class Sagas {
     this.noteChange();
   }
 
-  /** Returns a name for a saga that begins with this operation, which no other saga of the run has. */
+  /** Returns a name for a saga whose first step or wait is `operation`. The name is unique within the run. */
   claimName(operation: string): string {
     const uses = (this.#nameUses.get(operation) ?? 0) + 1;
     this.#nameUses.set(operation, uses);
@@ -139,17 +161,20 @@ export class Sagas {
     return this.#some((saga) => mustCompensateFirst(saga) && block?.outwards.includes(saga.block) === true);
   }
 
-  /** Makes the sagas compensate that have lost a race. */
+  /** Makes every saga that has lost a race compensate. */
   interruptAbandoned(): void {
     [...this.#open].filter(mustCompensateFirst).forEach((saga) => saga.interrupt(LOST));
   }
 
-  /** See OpenSaga.confirm. */
+  /** Completes all provisional sagas that have no `unreportedAt`. */
   confirmAll(): void {
     this.#open.forEach((saga) => saga.confirm());
   }
 
-  /** Makes all sagas compensate, the newest first. An outer saga runs the compensations of those inside it. */
+  /**
+   * Makes all sagas compensate, the newest first, and waits for them. An outer saga runs the compensations of its inner
+   * sagas.
+   */
   async closeAll(): Promise<void> {
     this.closing = true;
     await this.finished();
@@ -161,7 +186,7 @@ export class Sagas {
     }
   }
 
-  /** Resolves when none is compensating. */
+  /** Resolves when no saga is compensating. */
   async finished(): Promise<void> {
     while (this.compensating) {
       await this.changed();

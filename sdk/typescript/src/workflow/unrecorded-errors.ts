@@ -1,4 +1,7 @@
-/** The errors of steps that the history lacks. A replay runs such a step again, so the handler must not continue from its error. */
+/**
+ * This module tracks step errors that are not recorded in the history. A replay runs such a step again, and may get
+ * another outcome, so the handler must not start new operations after the error.
+ */
 
 import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from "../core/errors.js";
 import { intentionIn } from "../core/intentions.js";
@@ -12,7 +15,7 @@ export interface UnrecordedError {
   readonly step: string;
   readonly error: unknown;
   readonly promise: Durable<unknown>;
-  /** The rest of the history when the step failed. */
+  /** The history entries that the run had not reached when the step failed. */
   readonly frontier: Frontier;
 }
 
@@ -26,7 +29,7 @@ export class UnrecordedErrors {
     return this.#byStep.size === 0;
   }
 
-  /** Notes an error, unless its step had already lost a race. A replay does not start such a step. */
+  /** Remembers an error, unless its step had already lost a race. A replay does not start a step that has lost. */
   add(failure: UnrecordedError): void {
     const { step, promise } = failure;
     if (promise.abandoned) {
@@ -40,14 +43,15 @@ export class UnrecordedErrors {
     return this.#byStep.has(step);
   }
 
-  /** Notes that a later call of a step is recorded. */
+  /** Forgets a step's error, because a later call of the step is being recorded. */
   delete(step: string): void {
     this.#byStep.delete(step);
   }
 
   /**
-   * Returns an error that keeps the handler from starting anything new, and forgets the errors that no longer do. An error in
-   * an abandoned saga counts only if the handler awaits that saga again.
+   * Returns an error that keeps the handler from starting new operations, or undefined if there is none. Errors that no
+   * longer block the handler are forgotten. An error in an abandoned saga counts only if the handler awaits that saga
+   * again.
    */
   blocking(): UnrecordedError | undefined {
     for (const failure of this.#byStep.values()) {
@@ -64,11 +68,14 @@ export class UnrecordedErrors {
   }
 }
 
-/** @internal Returns the error of an attempt whose handler has tried to continue from an unrecorded error. `next` describes with what. */
+/**
+ * @internal Returns the error that fails an attempt whose handler has tried to continue after an unrecorded error.
+ * `next` describes the operation that the handler has tried to start.
+ */
 export function explainUnrecorded({ step, error }: UnrecordedError, next: string): unknown {
   const intention = intentionIn(error);
   if ([RetryAfter, Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
-    return error; // it says what becomes of the task
+    return error; // these errors specify what happens to the task, so they are passed on unchanged
   }
   const problem = `step "${step}" failed without a retry policy: ${printed(error)}\nA replay would run it again, so the handler cannot continue with ${next}.`;
   const remedy = "Catch the error inside the step and return a value, or give the step a policy such as { maxAttempts: 1 } and catch StepFailed.";

@@ -1,24 +1,35 @@
-/** The promise of a step or a durable wait, which knows whether the handler still awaits it. */
+/**
+ * This module defines the promise of a step or a durable wait. That promise tracks whether the handler still awaits it.
+ */
 
 import { Combined, isResolver } from "./combined.js";
 import { combinator, noteDurableTurn, own, unobserved } from "./promises.js";
 import { expectRejection } from "./rejections.js";
 import type { Block } from "./saga-block.js";
 
-/** A durable wait. It is an ordinary promise that can also be given up. */
+/**
+ * The promise of a durable wait, such as a sleep, a signal, a child task or a saga. It is an ordinary promise with an
+ * additional method `cancel`.
+ */
 export interface Wait<T> extends Promise<T> {
-  /** Gives the wait up, and cancels its child tasks. A saga compensates. The promise then never settles. */
+  /**
+   * Cancels the wait, together with any child tasks that it has started. A cancelled saga runs its compensations. The
+   * promise of a cancelled wait never settles.
+   */
   cancel(): void;
 }
 
-/** The promises of one `await`, `return`, Promise.race or Promise.any: they share a function that resolves. */
+/**
+ * The promises in one `await`, `return`, `Promise.race` or `Promise.any`. They are recognized by their shared resolve
+ * function.
+ */
 interface Group {
-  /** One of its durable members has decided it. */
+  /** Whether a step or a wait in the group has decided the group's outcome. */
   decided: boolean;
   combined: Combined | undefined;
   reject: unknown;
   members: number;
-  /** Promise.any continues after a rejection. */
+  /** Whether the group is a `Promise.any`, which continues after a member rejects. */
   any: boolean;
 }
 
@@ -26,37 +37,48 @@ const groups = new WeakMap<object, Group>();
 
 const isOver = ({ decided, combined }: Group): boolean => decided || combined?.over === true;
 
-/** @internal */
+/**
+ * @internal The promise of a step or a wait. It observes its subscribers, to know whether it is awaited or has lost a
+ * race.
+ */
 export class Durable<T> extends Promise<T> implements Wait<T> {
   resolve!: (value: T) => void;
   reject!: (error: unknown) => void;
   cancel = (): void => undefined;
-  /** Cancels it for a saga that is about to compensate, unless the history has its result. */
+  /**
+   * Cancels the operation because its saga is about to compensate. Does nothing if the history has the operation's
+   * result.
+   */
   abandon = (): void => undefined;
-  /** The saga in which it was made. */
+  /** The block of the saga in which the operation was started, if any. */
   block: Block | undefined;
-  /** The latest position that the handler had got when its last race ended. */
+  /** The highest position whose result the handler had received when this promise's last race ended. */
   lostAt = -1;
-  /** Whether it may belong to a floating branch that the promise hooks have missed. */
+  /** Whether the operation may belong to a floating branch that the promise hooks have missed. */
   isUntraced = false;
-  /** Called when the handler may have begun to await it. */
+  /** Is called when the handler may have started to await this promise. */
   changed = (): void => undefined;
-  /** Called when a combinator that depends on it has settled. See Trace.onSettled. */
+  /** Is called when a combinator that depends on this promise has settled. `Trace.onSettled` explains the argument. */
   raceEnded = (_isReplayable: boolean): void => undefined;
-  readonly #followers: (Group | Durable<unknown>)[] = []; // the newest last: in a loop, only that one is undecided
+  /**
+   * The groups and derived promises that depend on this promise, newest last. In a loop of races, only the newest is
+   * undecided.
+   */
+  readonly #followers: (Group | Durable<unknown>)[] = [];
   #awaited = false;
-  #lookedUp = false;
+  #constructorWasRead = false;
   #subscribing = false;
-  #quiet = false;
+  #isSilenced = false;
 
   static {
-    // `await` and the combinators first look up the constructor. If it is Promise, `await` does not call `then`, and
-    // the combinators call it directly, with functions that tell which promises belong together.
+    // Both `await` and the combinators first read a promise's `constructor`. If the getter returns `Promise`, `await`
+    // does not call `then`. The combinators then call `then` directly, with resolve functions that reveal which
+    // promises belong together. A read without a following `then` is therefore an `await`.
     Object.defineProperty(this.prototype, "constructor", {
       get(this: object) {
-        if (#lookedUp in this && !this.#subscribing) {
-          this.#awaited ||= this.#lookedUp;
-          this.#lookedUp = true;
+        if (#constructorWasRead in this && !this.#subscribing) {
+          this.#awaited ||= this.#constructorWasRead;
+          this.#constructorWasRead = true;
           this.changed();
         }
         return Promise;
@@ -64,7 +86,10 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     });
   }
 
-  /** Returns a pending promise. Its rejection is no unhandled one: the handler may await it later. */
+  /**
+   * Creates a pending promise. If `quiet` is true, its rejection does not count as unhandled, because the handler may
+   * await it later.
+   */
   static make<T>(quiet = true): Durable<T> {
     return unobserved(() => {
       let settle!: Pick<Durable<T>, "resolve" | "reject">;
@@ -76,49 +101,52 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     });
   }
 
-  /** Whether something depends on it, other than a race that is over. */
+  /** Whether anything still depends on this promise. A race that is over does not count. */
   get awaited(): boolean {
     const wants = (next: Group | Durable<unknown>): boolean => (#followers in next ? next.awaited || next.#followers.length === 0 : !isOver(next));
-    return this.#awaited || this.#lookedUp || this.#followers.findLast(wants) !== undefined;
+    return this.#awaited || this.#constructorWasRead || this.#followers.findLast(wants) !== undefined;
   }
 
-  /** Whether it has been passed to a combinator, or its `then` was called. */
+  /** Whether this promise has been passed to a combinator, or its `then` has been called. */
   get hasFollowers(): boolean {
     return this.#followers.length > 0;
   }
 
-  /** Whether the handler has given it a callback, with `then`, `catch` or `finally`. */
+  /** Whether the handler has attached a callback to this promise with `then`, `catch` or `finally`. */
   get hasCallback(): boolean {
     return this.#followers.some((next) => #followers in next);
   }
 
-  /** Whether it has been in a race that is over. */
+  /** Whether this promise has been in a race that is now over. */
   get lost(): boolean {
     return this.#followers.some((next) => (#followers in next ? next.lost : isOver(next)));
   }
 
-  /** Whether it has lost a race, and nothing else depends on it. */
+  /** Whether this promise has lost a race, and nothing else depends on it. */
   get abandoned(): boolean {
     return this.lost && !this.awaited;
   }
 
-  /** Whether another step or wait has decided its Promise.race or Promise.any, and nothing else depends on it. */
+  /**
+   * Whether another step or wait has decided a `Promise.race` or `Promise.any` that contains this promise, and nothing
+   * else depends on this promise.
+   */
   get beaten(): boolean {
     const isBeatenIn = (next: Group | Durable<unknown>): boolean => (#followers in next ? next.beaten : next.members > 1 && next.decided);
     return this.#followers.some(isBeatenIn) && !this.awaited;
   }
 
-  /** Whether it has been in a Promise.any that a step or a wait has won. */
+  /** Whether this promise has been in a `Promise.any` that a step or a wait has won. */
   get outdone(): boolean {
     return this.#followers.some((next) => (#followers in next ? next.outdone : next.any && next.decided));
   }
 
-  /** Whether another promise was resolved with it, as a limiter does. */
+  /** Whether another promise has been resolved with this promise, as happens in a concurrency limiter. */
   get forwarded(): boolean {
     return this.#followers.some((next) => !(#followers in next) && !next.combined && next.members === 1);
   }
 
-  /** Rejects it, without harm to the process if the handler has left its branch behind. */
+  /** Rejects this promise. The rejection does not end the process, even if the handler no longer awaits the branch. */
   fail(error: unknown): void {
     queueMicrotask(() => {
       expectRejection(error);
@@ -126,7 +154,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     });
   }
 
-  /** Resolves once something depends on it. */
+  /** Resolves once something depends on this promise. */
   wanted(): Promise<void> {
     return new Promise((resolve) => {
       this.changed = () => queueMicrotask(() => this.awaited && resolve());
@@ -146,7 +174,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       next.changed = () => void (next.#followers.length > 0 && this.changed());
       next.raceEnded = (isReplayable) => this.raceEnded(isReplayable);
       const passOn = (error: unknown): never => {
-        if (this.#quiet) {
+        if (this.#isSilenced) {
           next.silence();
         }
         throw error;
@@ -155,7 +183,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       void unobserved(() => derived.then(next.resolve, next.reject));
       return next;
     }
-    const combined = this.#lookedUp ? Combined.of(combinator(), this) : undefined;
+    const combined = this.#constructorWasRead ? Combined.of(combinator(), this) : undefined;
     if (combined) {
       noteDurableTurn(); // a member that has already settled decides the race in every replay
     }
@@ -163,7 +191,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     groups.set(fulfilled, group);
     group.members++;
     group.any ||= group.reject !== rejected;
-    this.#lookedUp = false;
+    this.#constructorWasRead = false;
     this.#followers.push(group);
     void unobserved(() =>
       this.#subscribe(
@@ -181,9 +209,9 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     );
   }
 
-  /** Keeps its rejection from being an unhandled one. */
+  /** Keeps a rejection of this promise from counting as unhandled. */
   silence(): void {
-    this.#quiet = true;
+    this.#isSilenced = true;
     void unobserved(() => this.#subscribe(undefined, () => undefined));
   }
 
@@ -197,5 +225,5 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   }
 }
 
-/** @internal Returns a promise that does not settle. */
+/** @internal Returns a promise that never settles. */
 export const never = (): Promise<never> => new Promise(() => undefined);

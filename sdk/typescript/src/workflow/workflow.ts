@@ -1,4 +1,10 @@
-/** The durable operations of one run of a handler, behind the methods of Attempt. */
+/**
+ * This module implements the durable operations behind the methods of `Attempt`: steps, sleeps, signals, child tasks,
+ * sagas and restarts.
+ *
+ * A run is one call of a handler, from the start of its code. A branch is a part of a run that is concurrent with other
+ * parts, such as a member of `Promise.all`. A park is a wait in the format of the masters' API.
+ */
 
 import { nextTick } from "node:process";
 
@@ -33,66 +39,101 @@ import { TIMES } from "./times.js";
 import { Sagas } from "./unfinished-sagas.js";
 import { Durable, never } from "./wait.js";
 
-/** In seconds. Each look at the waits costs a suspension, so quick steps share one. */
-const STALE = 1;
-/** How many calls a warning names. */
-const MAX_NAMED = 5;
-/** The subject of the errors about an invalid name. */
-const ANY_NAME = "the name of a step, signal or published value";
+/**
+ * How long an attempt may run steps before it checks whether its waits have finished. Each check costs a suspension, so
+ * quick steps share one check.
+ */
+const STALE_SECONDS = 1;
+/** The maximum number of child calls that an error or a warning lists by name. */
+const MAX_NAMED_CALLS = 5;
+/** The words with which the error messages about an invalid name begin. */
+const NAME_SUBJECT = "the name of a step, signal or published value";
 
-/** How to wait for a signal. */
+/** The options of a wait for a signal or a request. */
 export interface SignalOptions<Value> {
-  /** After this time the wait throws NotInTime. Default: none. */
+  /**
+   * How long to wait, in seconds or as text such as `"5m"`. After this time, the wait throws `NotInTime`. Default: no
+   * limit.
+   */
   timeout?: Duration | undefined;
-  /** A schema for the signal's payload. A signal that does not fit is skipped. */
+  /**
+   * A schema that validates the signal's payload. A signal that fails validation is skipped, and such a request is
+   * rejected. Default: no validation.
+   */
   input?: StandardSchema<any, Value> | undefined;
 }
 
 /** A signal that a handler has received. */
 export interface Signal<Value> {
+  /** The signal's payload, decoded and validated by the wait's schema if there is one. */
   value: Value;
-  /** The verified name of the sender's token; empty if it had none. */
+  /** The verified name of the sender's token, or `""` if the sender had no token. */
   sender: string;
-  /** When the cluster accepted it. */
+  /** The time at which the cluster accepted the signal. */
   time: Date;
 }
 
-/** A signal whose sender may wait for an answer. Only the first answer or rejection counts. */
+/**
+ * A request that a handler has received: a signal whose sender may be waiting for an answer. Only the first answer or
+ * rejection counts.
+ */
 export interface IncomingRequest<Value, Answer> extends Signal<Value> {
   /**
-   * Resolves to whether to carry out the request. `check` returns a reason for rejecting it, or undefined.
+   * Decides whether to carry out the request, and records the verdict. A replay gets the recorded verdict without
+   * calling `check`, so new code can change the rules while workflows are running.
    *
-   * The verdict is recorded. A replay gets it without calling `check`, so new code can change the rules while workflows
-   * are running. `check` must have no side effects, steps or waits, and its error fails the attempt. Call `validate` once,
-   * before you answer. An accepted request costs one step, and can still be rejected.
+   * Call `validate` at most once, before you answer. An accepted request costs one step, and can still be rejected
+   * later.
+   *
+   * @param check Gets the request's value, and returns a reason to reject the request, or undefined to accept it. The
+   *   function may be async. It must have no side effects, steps or waits. An error that it throws fails the attempt.
+   * @returns True if the request is accepted, and false if it has been rejected.
+   * @throws Permanent if the request has already been validated or answered.
+   * @throws TypeError if `check` returns a reason that is not a string.
    */
   validate(this: void, check: (value: Value) => string | void | Promise<string | void>): Promise<boolean>;
-  /** Makes the caller's `ask` return a value. It resolves when that is recorded. */
+  /**
+   * Answers the request. The promise resolves when the answer is recorded.
+   *
+   * @param value The value that the sender's `ask` returns.
+   * @throws Permanent if the value cannot be encoded, or is too large.
+   */
   answer(this: void, value: Answer): Promise<void>;
-  /** Makes the caller's `ask` throw RequestRejected. The reason is not encrypted. */
+  /**
+   * Rejects the request, so that the sender's `ask` throws `RequestRejected`. The promise resolves when the rejection
+   * is recorded.
+   *
+   * @param reason The explanation for the sender. It is not encrypted, even if the task is.
+   */
   reject(this: void, reason: string): Promise<void>;
 }
 
-/** How to call child tasks. */
+/** The options for starting child tasks. */
 export interface ChildOptions {
-  /** Whether they take the caller's priority, labels and trace. Default: true. */
+  /** Whether the child tasks inherit the calling task's priority, labels and trace. Default: true. */
   inherit?: boolean | undefined;
   /**
-   * When the caller finishes or cancels the call, a child that has started gets a signal of this name instead of being
-   * cancelled, so that it can compensate.
+   * The name of a signal that replaces the cancellation of a child task, so that the child can compensate. A child that
+   * has started gets this signal when the calling task finishes or cancels the call. Default: none, so the child is
+   * cancelled.
    */
   cancelSignal?: string | undefined;
 }
 
-/** How to fan out. */
+/** The options of `fanOut`, which starts many child tasks and waits for all of them. */
 export interface FanOutOptions extends ChildOptions {
-  /** How many of the child tasks run at once. Default: all. */
+  /** The maximum number of child tasks that run concurrently. Default: no limit. */
   limit?: number | undefined;
-  /** Return what Promise.allSettled does, instead of throwing for a child that did not succeed. */
+  /**
+   * Whether to return each child's outcome in the format of `Promise.allSettled`, instead of throwing if a child has
+   * not succeeded. Default: false.
+   */
   settled?: boolean | undefined;
 }
 
-/** @internal */
+/**
+ * @internal The durable operations of one run of a handler. `Attempt` documents the operations that a handler calls.
+ */
 export class Workflow {
   readonly session: Session;
   readonly replay: Replay;
@@ -103,29 +144,38 @@ export class Workflow {
   readonly branches = new Branches();
   readonly sagas: Sagas;
   readonly cancellation: Cancellation;
-  /** By step: the index of its next failure. */
+  /** For each step name, the index that the step's next failed try gets in the history. */
   readonly tries = new Map<string, number>();
-  /** By step: a permanent error that is not recorded. */
+  /**
+   * For each step name, the failed try with a permanent error that is not recorded yet. A saga records it before
+   * compensating.
+   */
   readonly permanent = new Map<string, Json>();
-  /** How many failed tries it has recorded. */
+  /** The number of failed tries that this run has recorded. */
   failed = 0;
-  /** Whether a saga has begun. */
+  /** Whether this run has started any saga. */
   hasSaga = false;
-  /** Whether the handler has ended, and the attempt waits for the steps or compensations that still run. */
+  /** Whether the handler has ended, and the attempt waits for the steps or compensations that are still running. */
   draining = false;
-  /** The unfinished operations inside steps. They fail when the run ends, so that those steps can clean up. */
+  /**
+   * The unfinished operations inside steps. They are rejected when the run ends, so that the enclosing steps can clean
+   * up.
+   */
   readonly #nested = new Set<Durable<unknown>>();
-  readonly #used = new Set<string>();
+  readonly #usedKeys = new Set<string>();
   readonly #compensations = new Map<string, number>();
   readonly #digests: InputDigests;
-  /** The calls and fan-outs that have neither ended nor been cancelled. Each function returns the unfinished calls. */
+  /**
+   * The child calls and fan-outs that have neither finished nor been cancelled, each with a function that lists its
+   * unfinished calls.
+   */
   readonly #openCalls = new Map<Durable<unknown>, () => Json[]>();
-  /** The calls that no result and no I/O has followed. They cannot have lost a race yet. */
+  /** The child calls since whose start no result and no I/O has arrived. These calls cannot have lost a race yet. */
   readonly #newCalls = new Set<Durable<unknown>>();
 
   constructor(readonly attempt: Owner) {
     this.session = new Session(attempt);
-    this.#digests = new InputDigests(this.session, this.#used);
+    this.#digests = new InputDigests(this.session, this.#usedKeys);
     this.replay = new Replay(this.session, this.leftovers);
     this.replay.over = attempt.finished;
     this.sagas = new Sagas(this.session);
@@ -135,12 +185,12 @@ export class Workflow {
   }
 
   step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation = false): Durable<any> {
-    const step = this.#work("step", name, async (promise) => {
-      const key = this.#take("STEP_RUN", name);
+    const step = this.#startTracked("step", name, async (promise) => {
+      const key = this.#claimName("STEP_RUN", name);
       try {
         return await new Step(this, promise, name, act, policy, compensation).run();
       } catch (e) {
-        this.#used.delete(key); // the handler may try it again
+        this.#usedKeys.delete(key); // the handler may call the failed step again
         throw e;
       }
     });
@@ -151,7 +201,7 @@ export class Workflow {
     return step;
   }
 
-  /** Returns the idempotency key of the step in which it is called, or that of the whole task. */
+  /** Returns the idempotency key of the calling step. Outside a step, returns the key of the whole task. */
   key(): string {
     const { task, submit_time, round, revision } = this.attempt.assignment;
     const [head, fraction = ""] = submit_time.replace("Z", "").split(".");
@@ -162,8 +212,8 @@ export class Workflow {
   }
 
   sleep(name: string, time: Duration): Durable<any> {
-    return this.#work("wait", name, async (promise) => {
-      this.#take("STEP_SLEEP", name);
+    return this.#startTracked("wait", name, async (promise) => {
+      this.#claimName("STEP_SLEEP", name);
       const seconds = toSeconds(time);
       const park = { kind: "STEP_SLEEP", name, patience: duration(Math.max(seconds, 0)) };
       await this.wait(promise, name, [park], this.session.checkWait(name, seconds));
@@ -171,7 +221,7 @@ export class Workflow {
   }
 
   signal(name: string, { timeout, input }: SignalOptions<unknown>, convert: (signal: Signal<unknown>) => unknown): Durable<any> {
-    return this.#work("wait", name, async (promise) => {
+    return this.#startTracked("wait", name, async (promise) => {
       const { step, decoded } = await this.#receive(promise, name, timeout, input, false);
       return convert(toSignal(step, decoded));
     });
@@ -202,7 +252,10 @@ export class Workflow {
     }, name);
   }
 
-  /** Waits for the next signal. `waited` is the seconds of the timeout that it has used. */
+  /**
+   * Waits for the next signal with this name. In the result, `waited` is how many seconds of the timeout the wait has
+   * used.
+   */
   async #receive(
     promise: Durable<any>,
     name: string,
@@ -210,7 +263,7 @@ export class Workflow {
     input: StandardSchema<any, unknown> | undefined,
     isRequest: boolean,
   ): Promise<{ step: Json; decoded: Decoded; waited: number }> {
-    this.#check(SIGNAL, name);
+    this.#checkOperation(SIGNAL, name);
     const { session, replay } = this;
     const decoded = new Map<Json, Decoded | undefined>();
     const seconds = timeout === undefined ? undefined : toSeconds(timeout);
@@ -246,19 +299,22 @@ export class Workflow {
 
   publish(name: string, value: unknown): Durable<any> {
     return this.#sideOperation(async () => {
-      this.#check("STEP_RUN", name);
+      this.#checkOperation("STEP_RUN", name);
       await this.publisher.publish(name, value);
     });
   }
 
   mayFinish(name: string): Durable<any> {
     return this.#sideOperation(async () => {
-      this.#check(SIGNAL, name);
+      this.#checkOperation(SIGNAL, name);
       return this.replay.signals.mayFinish(name);
     });
   }
 
-  /** Has the completion say how far the handler has read its signals, and warns of the rest. */
+  /**
+   * Adds to the task's completion how many signals the handler has received, and warns of signals that would be
+   * dropped.
+   */
   reportSignals(): void {
     const { attempt, session } = this;
     const { signals, dropped } = this.replay.signals.summary(attempt.assignment);
@@ -269,8 +325,9 @@ export class Workflow {
   }
 
   /**
-   * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. It only
-   * warns of an older call if its branch may have lost a race.
+   * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. If
+   * the branch of an older call may have lost a race, there is no error, and a handler that returns gets a warning
+   * instead.
    */
   checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
     const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
@@ -303,12 +360,15 @@ export class Workflow {
     return new Permanent(`${problem}: await the function, and replace forEach with a for loop or with Promise.all and map`);
   }
 
-  /** Puts a signal's value, or its problem, into a map. A schema that throws, or a key that is missing, fails the attempt. */
+  /**
+   * Decodes and validates a signal's payload, and stores the value or the problem in `into`. A schema that throws, or a
+   * missing decryption key, fails the attempt.
+   */
   #decode(step: Json, schema: StandardSchema<any, unknown> | undefined, into: Map<Json, Decoded | undefined>, isRequest: boolean): void {
     const skip = (problem: string): void => {
       into.set(step, { problem });
       const subject = `${isRequest && step.request_id ? "rejected request" : "skipped signal"} "${step.name}" number ${(step.index ?? 0) + 1}`;
-      // A restart uses the numbers again.
+      // The topic includes the time, because signal numbers begin again after a restart.
       if (isNewWarning(this.attempt.assignment, `${subject} ${step.time}`)) {
         this.attempt.write(`${subject}, which cannot be decoded: ${problem}\n`);
       }
@@ -342,21 +402,21 @@ export class Workflow {
   }
 
   callTask(name: string, call: Call<unknown>, { inherit = true, cancelSignal }: ChildOptions): Durable<any> {
-    return this.#work("child task", name, async (promise) => {
+    return this.#startTracked("child task", name, async (promise) => {
       const [done] = await this.#call(promise, name, [[name, call]], { no_inherit: !inherit || undefined, cancel_signal: cancelSignal });
-      return this.#called(done!, call);
+      return this.#childResult(done!, call);
     });
   }
 
   fanOut(name: string, given: Iterable<Call<unknown>>, { limit = 0, inherit = true, cancelSignal, settled }: FanOutOptions): Durable<any> {
-    return this.#work("child task", name, async (promise) => {
+    return this.#startTracked("child task", name, async (promise) => {
       const calls = [...given];
       if (!(limit >= 0) || (limit !== Infinity && !Number.isInteger(limit))) {
         throw new Permanent(`the limit of fan-out "${name}" is ${limit}, want a whole number`);
       }
       const options = { group: name, limit: Math.min(limit, calls.length), no_inherit: !inherit || undefined, cancel_signal: cancelSignal };
       const steps = await this.#call(promise, name, calls.map((call, i) => [fanOutName(name, i), call]), options);
-      const result = (done: Json, i: number): unknown => this.#called(done, calls[i]!);
+      const result = (done: Json, i: number): unknown => this.#childResult(done, calls[i]!);
       return settled ? Promise.allSettled(steps.map(async (done, i) => result(done, i))) : steps.map(result);
     });
   }
@@ -365,7 +425,7 @@ export class Workflow {
     const { session, replay } = this;
     const { sealer } = this.attempt;
     const digests = calls.map(([each, call]) => {
-      this.#check("STEP_CALL", each);
+      this.#checkOperation("STEP_CALL", each);
       return call.digest(call.keys ?? sealer?.keys, sealer?.key);
     });
     if (options.group === undefined) {
@@ -375,7 +435,7 @@ export class Workflow {
     }
     const parks = calls.map(([given, call], i): Json => {
       const each = this.#digests.recordedName(given);
-      const key = this.#take("STEP_CALL", each);
+      const key = this.#claimName("STEP_CALL", each);
       const input_digest = digests[i]!;
       this.#digests.check(each, input_digest, call);
       return { kind: "STEP_CALL", name: each, ...(session.history.has(key) ? {} : { call: this.attempt.callSpec(call), input_digest, ...options }) };
@@ -403,8 +463,11 @@ export class Workflow {
     return steps;
   }
 
-  /** Returns the result of a child task, or throws why it has none. */
-  #called(done: Json, call: Call<unknown>): unknown {
+  /**
+   * Returns the result of a finished child task. Throws `TaskDead`, `TaskCancelled` or `TaskFailed` if there is no
+   * result.
+   */
+  #childResult(done: Json, call: Call<unknown>): unknown {
     if (!done.error) {
       return read(this.attempt.openCall(done, call));
     }
@@ -413,7 +476,10 @@ export class Workflow {
     throw new (state === "DEAD" ? TaskDead : state === "CANCELLED" ? TaskCancelled : TaskFailed)(child);
   }
 
-  /** Starts sleeps, backoffs or calls once `checked` has passed, and returns their steps when all of them have ended. */
+  /**
+   * Starts the sleeps, backoffs or child calls in `parks`, and returns their steps when all of them have finished. If
+   * `checked` is set, nothing starts until that promise has resolved.
+   */
   async wait(promise: Durable<any>, name: string, parks: Json[], checked?: Promise<void>): Promise<Json[]> {
     const { session, replay } = this;
     const { history } = session;
@@ -437,7 +503,7 @@ export class Workflow {
         giveUp(session.knows(COMPENSATIONS) && !promise.beaten);
       }
     };
-    checked?.catch(() => undefined); // it is awaited below
+    checked?.catch(() => undefined); // `checked` is awaited below, and must not be an unhandled rejection until then
     if (fresh[0]?.call) {
       await this.checkType("STEP_CALL", fresh.map((park) => park.name));
       if (replay.owes) {
@@ -473,7 +539,10 @@ export class Workflow {
     return at.map((position) => steps[position]!);
   }
 
-  /** Fails the task before new steps or calls repeat what the history has under their names as the other type. */
+  /**
+   * Fails the task if a new step has the name of a recorded child call, or a new child call has the name of a recorded
+   * step. The work would otherwise be done twice.
+   */
   async checkType(kind: "STEP_RUN" | "STEP_CALL", names: string[]): Promise<void> {
     const { session, replay } = this;
     const [other, was, is] = kind === "STEP_RUN" ? ["STEP_CALL", "child task", "step"] : ["STEP_RUN", "step", "child task"];
@@ -481,7 +550,7 @@ export class Workflow {
       const key = keyOf({ kind: other, name });
       const unasked = (): boolean => session.history.has(key) && !session.history.asked.has(key);
       if (unasked() && this.attempt.running) {
-        // The handler may use the name for both.
+        // The handler may use the name for both a step and a child call, so it gets time to request the recorded entry.
         await replay.until(({ quiet }) => !unasked() || (quiet && replay.idle) || replay.stalled(TIMES.stall / 2));
         if (unasked()) {
           const advice = "restore the old code for this task, or use another name to do it again";
@@ -492,27 +561,36 @@ export class Workflow {
     }
   }
 
-  /** Suspends the task for a moment: the masters get its cancels, and it gets the waits that have ended. */
+  /**
+   * Suspends the task briefly. The masters then receive the handler's cancellations, and the handler receives its
+   * finished waits.
+   */
   catchUp(promise: Durable<any>, name: string, note: string): Promise<unknown> {
     return this.wait(promise, name, [{ kind: "STEP_SLEEP", name: this.markers.fresh("STEP_SLEEP", name, note), patience: duration(0) }]);
   }
 
-  /** Whether the masters have yet to learn that a child task is cancelled. */
+  /** Whether the handler has cancelled a child task, and the masters have not been told yet. */
   get cancelling(): boolean {
     return this.session.history.cancels.some(({ kind }) => kind === "STEP_CALL");
   }
 
-  /** Whether the attempt has run steps for so long that its waits may have ended unnoticed. */
+  /** Whether the attempt has been running steps for so long that some of its waits may have finished unnoticed. */
   get stale(): boolean {
-    return this.session.history.recorded > 0 && now() - this.session.updated > STALE;
+    return this.session.history.recorded > 0 && now() - this.session.updated > STALE_SECONDS;
   }
 
-  /** Catches up, outside a step. */
+  /**
+   * Suspends the task briefly, so that the masters receive the handler's cancellations. It is for callers outside a
+   * step.
+   */
   applyCancels(name: string): Promise<unknown> {
     return this.#operation((promise) => this.catchUp(promise, name, "after cancelling"));
   }
 
-  /** Resolves when the steps that run beside the handler's error are recorded. Otherwise a retry would repeat them. */
+  /**
+   * Resolves when the steps that were still running when the handler failed are recorded. A retry would otherwise
+   * repeat them.
+   */
   async drain(): Promise<void> {
     if (!this.replay.over) {
       this.draining = true;
@@ -522,14 +600,19 @@ export class Workflow {
     }
   }
 
-  /** Resolves when the compensations that the handler has left behind have run. Other branches start no step. */
+  /**
+   * Resolves when the sagas that are compensating have finished. The handler's other branches start no steps meanwhile.
+   */
   async finishSagas(): Promise<void> {
     this.draining = true;
     await this.sagas.finished();
     this.draining = false;
   }
 
-  /** Resolves when the sagas that a handler leaves open have compensated. It rejects if the attempt is stopped before that. */
+  /**
+   * Makes the sagas that the handler has left open compensate, and waits for them. Throws `Stopped` if the attempt is
+   * stopped first.
+   */
   async closeSagas(): Promise<void> {
     this.draining = true;
     await this.sagas.closeAll();
@@ -539,12 +622,15 @@ export class Workflow {
     }
   }
 
-  /** Resolves when a handler that has returned has repeated its rejections, in branches that it has not awaited. */
+  /**
+   * Resolves when the run has repeated its owed rejections. The handler has returned, but branches that it has not
+   * awaited may still reject requests.
+   */
   finishRejections(): Promise<unknown> {
     return unobserved(() => this.replay.rejectionsRepeated());
   }
 
-  /** Returns the step at a position when it is the handler's turn to see it. */
+  /** Waits until the step at `position` is next in the recorded order, and returns that step. */
   async deliver(position: number): Promise<Json> {
     const { history } = this.session;
     await this.replay.turn(position);
@@ -555,7 +641,7 @@ export class Workflow {
   restart(input: unknown): Promise<unknown> {
     return this.#operation(async () => {
       const { attempt, session, replay } = this;
-      this.#check("STEP_RESTART", "restart");
+      this.#checkOperation("STEP_RESTART", "restart");
       if (session.history.cancelledAt !== undefined) {
         this.cancellation.reach();
         return never();
@@ -575,7 +661,8 @@ export class Workflow {
         await replay.until(() => true);
       }
       await checkRestart(session, replay, cutOff);
-      const received = replay.signals.received(); // the input lacks the signals that other branches get from now on
+      // The restart's input does not reflect the signals that other branches receive from now on.
+      const received = replay.signals.received();
       await this.closeSagas().catch((e: unknown) => session.fail(e));
       const { finalFailure } = this.sagas;
       if (finalFailure) {
@@ -592,7 +679,8 @@ export class Workflow {
     do {
       const { records, next } = await unobserved(() => this.replay.running(() => listInputs(this.session, token)));
       for (const one of records.filter(({ kind = "", unavailable }) => !task || unavailable || kind === task.kind)) {
-        const download = (): Promise<Json> => fetchBlobs(this.session, one.id, { ...one }); // the page must not keep it in memory
+        // The blobs go into a copy, so that the page does not keep them in memory.
+        const download = (): Promise<Json> => fetchBlobs(this.session, one.id, { ...one });
         yield new Input(one.payload_blob || one.result_blob ? await unobserved(() => this.replay.running(download)) : one, keys);
       }
       token = next;
@@ -605,7 +693,10 @@ export class Workflow {
     return saga;
   }
 
-  /** Ends the run, after its middleware. */
+  /**
+   * Ends the run, and rejects the steps that are left unsettled. It is called when the run fails, or after its
+   * middleware has finished.
+   */
   close(): void {
     this.replay.close();
     this.#nested.forEach((promise) => promise.fail(new Stopped("lost")));
@@ -613,15 +704,18 @@ export class Workflow {
     this.leftovers.close();
   }
 
-  /** Claims the name of a compensation, and returns how many steps and compensations now have it. */
+  /** Claims the name of a compensation, and returns how many steps and compensations now have that name. */
   claimCompensation(name: string): number {
-    const uses = (this.#compensations.get(name) ?? Number(this.#used.has(keyOf({ kind: "STEP_RUN", name })))) + 1;
+    const uses = (this.#compensations.get(name) ?? Number(this.#usedKeys.has(keyOf({ kind: "STEP_RUN", name })))) + 1;
     this.#compensations.set(name, uses);
     return uses;
   }
 
-  /** Is `#operation` for a step or a wait that is part of the work for a request in hand, if there is one. */
-  #work(kind: "step" | "child task" | "wait", name: string, run: (promise: Durable<unknown>) => Promise<unknown>): Durable<any> {
+  /**
+   * Starts a step or a wait with `#operation`. Outside steps, the operation is also assigned to the running branch's
+   * pending request, and the races of a step or a child call are tracked.
+   */
+  #startTracked(kind: "step" | "child task" | "wait", name: string, run: (promise: Durable<unknown>) => Promise<unknown>): Durable<any> {
     if (runningStep()) {
       return this.#operation(run);
     }
@@ -640,12 +734,18 @@ export class Workflow {
     }, name);
   }
 
-  /** Is `#operation` for a call that is no work of the handler, and so has no bearing on which sagas compensate. */
+  /**
+   * Starts an operation that does not count as work of the handler, such as publishing a value. Such an operation does
+   * not affect which sagas compensate.
+   */
   #sideOperation(run: () => Promise<unknown>): Durable<any> {
     return this.#operation(run, undefined, false);
   }
 
-  /** `name` is that of a step or a wait of the handler. */
+  /**
+   * Runs `run` as an operation, and returns the promise that the handler gets. If the operation is a step or a wait of
+   * the handler, `name` is its name.
+   */
   #operation(run: (promise: Durable<unknown>) => Promise<unknown>, name?: string, isWork = true): Durable<any> {
     const { running } = this.attempt;
     const { history } = this.session;
@@ -660,7 +760,7 @@ export class Workflow {
       this.close();
       return promise;
     }
-    // The branches that a handler leaves behind do not continue.
+    // A branch that is still waiting when the run has settled does not continue.
     const continues = (): boolean => this.#nested.delete(promise) || !(running?.settled || this.replay.over);
     const settle = (act: () => void): void => {
       if (continues()) {
@@ -675,7 +775,8 @@ export class Workflow {
       }
     };
     if (isWork || !(this.admission.isEnding || promise.block?.closed)) {
-      this.replay.progress(); // otherwise, a loop that only publishes would keep the sagas from compensating
+      // Without the condition, a loop that only publishes would keep the sagas from compensating.
+      this.replay.progress();
     }
     if (isWork && this.hasSaga) {
       this.sagas.noteOperation(promise.block, name);
@@ -689,17 +790,17 @@ export class Workflow {
     return promise;
   }
 
-  /** Rejects a step or a wait that cannot be made here. */
-  #check(kind: string, name: string): void {
+  /** Throws `Permanent` if an operation's name is invalid, or if the operation is not allowed in the calling code. */
+  #checkOperation(kind: string, name: string): void {
     const size = Buffer.byteLength(name);
     if (size < 1 || size > MAX_NAME) {
-      throw new Permanent(`${ANY_NAME} has 1 to ${MAX_NAME} bytes, got ${size}`);
+      throw new Permanent(`${NAME_SUBJECT} has 1 to ${MAX_NAME} bytes, got ${size}`);
     }
     if (/[^ -~\u0080-\uffff]/.test(name)) {
-      throw new Permanent(`${ANY_NAME} has no control characters, got ${JSON.stringify(name)}`);
+      throw new Permanent(`${NAME_SUBJECT} has no control characters, got ${JSON.stringify(name)}`);
     }
     if (/\p{Surrogate}/u.test(name)) {
-      throw new Permanent(`${ANY_NAME} has no lone surrogates, got ${JSON.stringify(name)}`);
+      throw new Permanent(`${NAME_SUBJECT} has no lone surrogates, got ${JSON.stringify(name)}`);
     }
     if (runningStep() === VALIDATOR) {
       throw new Permanent(`"${name}" is inside ${VALIDATOR}, which a replay skips: put steps and waits before validate`);
@@ -709,19 +810,25 @@ export class Workflow {
     }
   }
 
-  /** Claims a name. If it were used twice, the second step would get the first one's result. */
-  #take(kind: string, name: string): string {
-    this.#check(kind, name);
+  /**
+   * Claims the name of a step or a wait, and returns its history key. Throws `Permanent` if the name is already used,
+   * because the second step would get the first step's result.
+   */
+  #claimName(kind: string, name: string): string {
+    this.#checkOperation(kind, name);
     const key = keyOf({ kind, name });
-    if (this.#used.has(key)) {
+    if (this.#usedKeys.has(key)) {
       throw new Permanent(`step "${name}" is used twice in one attempt`);
     }
-    this.#used.add(key);
+    this.#usedKeys.add(key);
     return key;
   }
 }
 
-/** Reports whether the handler has asked for a wait. The SDK's own are its markers, and the steps that a replay test skips. */
+/**
+ * Reports whether a wait comes from the handler. The SDK's own waits are its markers, and the steps that a replay test
+ * skips.
+ */
 function isHandlerWait({ kind, name }: Json): boolean {
   return kind !== "STEP_RUN" && !isMarker(name);
 }
@@ -730,8 +837,8 @@ function describeOpenCalls(ending: string, calls: Json[]): string | undefined {
   if (calls.length === 0) {
     return undefined;
   }
-  const names = JSON.stringify(calls.slice(0, MAX_NAMED).map(({ name }) => name));
-  const more = calls.length > MAX_NAMED ? ` and ${calls.length - MAX_NAMED} more` : "";
+  const names = JSON.stringify(calls.slice(0, MAX_NAMED_CALLS).map(({ name }) => name));
+  const more = calls.length > MAX_NAMED_CALLS ? ` and ${calls.length - MAX_NAMED_CALLS} more` : "";
   const remedy = "await them, call their cancel(), or submit a task inside a step so that it outlives its parent";
   return `the handler has ${ending} without awaiting the child tasks ${names}${more}, which are cancelled or never start: ${remedy}`;
 }
