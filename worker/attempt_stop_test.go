@@ -70,10 +70,10 @@ func TestHandlerThatOutlivesItsTimeout(t *testing.T) {
 
 // A resumed handler can return before the goroutine of its slot has done anything else.
 func TestResumedHandlerReportsAStopThatItMayHaveNoticed(t *testing.T) {
-	k := &keptHandler{history: new(history), ctx: t.Context(), expiryTimer: time.NewTimer(time.Hour), suspended: true}
+	k := &keptHandler{workflow: new(workflowRun), ctx: t.Context(), expiryTimer: time.NewTimer(time.Hour), suspended: true}
 	k.setAttempt(&attempt{task: Task{ID: 1, Fence: 1}})
 	next := &attempt{task: Task{ID: 1, Fence: 2}}
-	if !k.resume(next, &history{resumedFence: 1}) {
+	if !k.resume(next, &workflowRun{resumedFence: 1}) {
 		t.Fatal("the handler was not resumed")
 	}
 	next.ctx.cancelWith(ErrCancelled)

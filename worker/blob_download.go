@@ -45,12 +45,12 @@ func (a *attempt) loadBlobs(ctx context.Context) (err error) {
 	if a.payloadBlob != "" && len(a.task.Payload) == 0 {
 		a.task.Payload, err = downloadBlob(ctx, 0, a.payloadBlob)
 	}
-	h := existingHistory(ctx)
-	if h == nil || err != nil {
+	wf := existingRun(ctx)
+	if wf == nil || err != nil {
 		return err
 	}
 	var large []*taskraftv1.Step
-	for _, s := range h.steps {
+	for _, s := range wf.history.steps {
 		if s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetResultBlob() != "" && len(s.GetResult()) == 0 {
 			large = append(large, s)
 		}

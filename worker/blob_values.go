@@ -95,7 +95,7 @@ func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (
 
 // uploadStepIfLarge uploads a large step result as a blob, and replaces the result in step with the
 // reference.
-func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDone) error {
+func (wf *workflowRun) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDone) error {
 	if len(step.GetResult()) <= maxInlineStepBytes {
 		return nil
 	}

@@ -38,7 +38,7 @@ func StartTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) *Future
 // A replay may pass the tasks in a different order, because results are matched to tasks by kind
 // and payload. Definition.FanOut in package task is the typed form.
 func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, limit int) []*Future[Result] {
-	_, err := ensureHistory(ctx)
+	_, err := ensureRun(ctx)
 	if err == nil && limit < 0 {
 		err = Permanent(fmt.Errorf("the limit of fan-out %q is %d, want 0 or more", name, limit))
 	}
@@ -83,20 +83,20 @@ func failedFutures(n int, err error) []*Future[Result] {
 // wait for one child. If any of them is invalid, startCalls starts none, and every future fails
 // with that error.
 func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*Future[Result] {
-	h, err := ensureHistory(ctx)
+	wf, err := ensureRun(ctx)
 	inputs := make([][]byte, len(parks)) // the payloads before encryption
 	for i := 0; i < len(parks) && err == nil; i++ {
 		inputs[i] = parks[i].GetCall().GetPayload()
 		err = prepareCall(ctx, parks[i])
 	}
 	if err == nil {
-		err = h.claimCalls(parks)
+		err = wf.claimCalls(parks)
 	}
 	for i := 0; i < len(parks) && err == nil; i++ {
-		err = h.checkCallAgainstHistory(ctx, parks[i], inputs[i])
+		err = wf.checkCallAgainstHistory(ctx, parks[i], inputs[i])
 	}
 	if err == nil {
-		err = h.queueWaits(ctx, name, parks...)
+		err = wf.queueWaits(ctx, name, parks...)
 	}
 	if err != nil {
 		return failedFutures(len(parks), err)
@@ -104,13 +104,13 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 	sealer := sealerFrom(ctx)
 	futures := make([]*Future[Result], len(parks))
 	for i, p := range parks {
-		futures[i] = Then(h.newFuture(p), func(ctx context.Context, done *taskraftv1.Step) (res Result, err error) {
-			b, err := h.callingBranch(ctx)
+		futures[i] = Then(wf.newFuture(p), func(ctx context.Context, done *taskraftv1.Step) (res Result, err error) {
+			b, err := wf.callingBranch(ctx)
 			if err != nil {
 				return Result{}, err
 			}
 			err = b.keepTurn(ctx, func(ctx context.Context) error {
-				result, err := h.childResult(ctx, done)
+				result, err := wf.childResult(ctx, done)
 				if err == nil {
 					res, err = sealer.OpenCall(p.GetCall(), result)
 				}
@@ -150,13 +150,13 @@ func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 // records under its name. Unless the child has already finished, it also checks that the child's
 // queue is in the same cluster. p must already have its name in the history, which claimCalls
 // assigns.
-func (h *history) checkCallAgainstHistory(ctx context.Context, p *taskraftv1.Park, input []byte) error {
-	if err := h.checkInput(ctx, p, input); err != nil {
+func (wf *workflowRun) checkCallAgainstHistory(ctx context.Context, p *taskraftv1.Park, input []byte) error {
+	if err := wf.checkInput(ctx, p, input); err != nil {
 		return err
 	}
-	h.mu.Lock()
-	done, _ := h.find(parkID(p))
-	h.mu.Unlock()
+	wf.mu.Lock()
+	done, _ := wf.history.find(parkID(p))
+	wf.mu.Unlock()
 	if done != nil {
 		return nil
 	}
@@ -164,14 +164,14 @@ func (h *history) checkCallAgainstHistory(ctx context.Context, p *taskraftv1.Par
 }
 
 // childResult returns the result of a finished child task, or its CallError.
-func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Result, error) {
+func (wf *workflowRun) childResult(ctx context.Context, done *taskraftv1.Step) (Result, error) {
 	if !done.GetOmitted() {
 		if done.GetError() != "" {
 			return Result{}, &CallError{Task: done.GetTask(), Text: done.GetError()}
 		}
 		return Result{Data: done.GetResult(), ContentType: done.GetContentType()}, nil
 	}
-	child, err := h.fetchOmitted(ctx, done)
+	child, err := wf.fetchOmitted(ctx, done)
 	switch {
 	case err != nil:
 		return Result{}, err
@@ -185,35 +185,35 @@ func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Resul
 		return Result{}, &CallError{Task: done.GetTask(), Text: child.GetState().String() + ": " + reason}
 	}
 	data, err := loadValue(ctx, child.GetId(), child.GetResult(), child.GetResultBlob())
-	h.mu.Lock()
-	h.childBytes += len(data)
-	h.mu.Unlock()
+	wf.mu.Lock()
+	wf.childBytes += len(data)
+	wf.mu.Unlock()
 	return Result{Data: data, ContentType: child.GetResultContentType()}, err
 }
 
 // fetchOmitted reads a child task whose result did not fit into the history. It prefetches the next
 // omitted results in the same request, because the handler is about to need them.
-func (h *history) fetchOmitted(ctx context.Context, done *taskraftv1.Step) (*taskraftv1.Input, error) {
-	h.fetchMu.Lock()
-	defer h.fetchMu.Unlock()
-	if child := h.fetched[done.GetTask()]; child != nil {
+func (wf *workflowRun) fetchOmitted(ctx context.Context, done *taskraftv1.Step) (*taskraftv1.Input, error) {
+	wf.fetchMu.Lock()
+	defer wf.fetchMu.Unlock()
+	if child := wf.fetched[done.GetTask()]; child != nil {
 		return child, nil
 	}
 	ids := []uint64{done.GetTask()}
-	h.mu.Lock()
-	for ; len(h.omitted) > 0 && len(ids) < inputsPageSize; h.omitted = h.omitted[1:] {
-		if id := h.omitted[0]; id != ids[0] && h.fetched[id] == nil {
+	wf.mu.Lock()
+	for ; len(wf.history.omitted) > 0 && len(ids) < inputsPageSize; wf.history.omitted = wf.history.omitted[1:] {
+		if id := wf.history.omitted[0]; id != ids[0] && wf.fetched[id] == nil {
 			ids = append(ids, id)
 		}
 	}
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	for child, err := range listInputs(ctx, ids) {
 		if err != nil {
 			return nil, err
 		}
-		mapPut(&h.fetched, child.GetId(), child)
+		mapPut(&wf.fetched, child.GetId(), child)
 	}
-	if child := h.fetched[done.GetTask()]; child != nil {
+	if child := wf.fetched[done.GetTask()]; child != nil {
 		return child, nil
 	}
 	return nil, fmt.Errorf("read the result of call %q: the masters did not return task %d", done.GetName(), done.GetTask())

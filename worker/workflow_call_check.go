@@ -18,7 +18,7 @@ import (
 const maxCallsInError = 5
 
 // childTaskChecks is the part of a history that detects child tasks whose inputs are mixed up in a
-// replay, and child tasks that the handler never waits for. It is guarded by history.mu.
+// replay, and child tasks that the handler never waits for. It is guarded by workflowRun.mu.
 type childTaskChecks struct {
 	inputDigests  map[string]uint64 // by call name: the digest of the input that started the call
 	changedInputs map[recordedInputKey]changedInputCall
@@ -68,73 +68,73 @@ func unorderedDigest(input []byte) (digest uint64) {
 // One case is an error. A loop that names its children by their positions may visit its items in
 // another order in a replay. It would then start a recorded item again under a new name, and skip
 // another item. The run then stops, as with checkStepType.
-func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
-	warn, err := h.compareInput(p, input)
+func (wf *workflowRun) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
+	warn, err := wf.compareInput(p, input)
 	if warn {
 		fmt.Fprintf(Output(ctx, Stderr), "call %q has another input in this replay, and gets the result of the recorded input\n", p.GetName())
 	}
 	return err
 }
 
-// compareInput is the part of checkInput that holds h.mu. warn is true only the first time in a run
+// compareInput is the part of checkInput that holds wf.mu. warn is true only the first time in a run
 // of the handler that an input differs from the recorded one.
-func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (wf *workflowRun) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err error) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	name, digest := p.GetName(), p.GetInputDigest()
-	recorded := h.inputDigests[name]
+	recorded := wf.inputDigests[name]
 	// Once its waits have returned ErrParked, a handler may build inputs from their zero results,
 	// so such inputs are not compared.
-	if recorded == digest || h.dropped {
+	if recorded == digest || wf.dropped {
 		return false, nil
 	}
 	if recorded != 0 {
-		warn = len(h.changedInputs) == 0
-		mapPut(&h.changedInputs, recordedInputKey{nameStem(name), recorded}, changedInputCall{name, unorderedDigest(input)})
+		warn = len(wf.changedInputs) == 0
+		mapPut(&wf.changedInputs, recordedInputKey{nameStem(name), recorded}, changedInputCall{name, unorderedDigest(input)})
 		return warn, nil
 	}
-	done, _ := h.find(parkID(p))
+	done, _ := wf.history.find(parkID(p))
 	// The child task was started earlier, but the history has no digest of its input to compare
 	// with.
-	if _, open := h.openWaits[parkID(p)]; open || done != nil {
+	if _, open := wf.openWaits[parkID(p)]; open || done != nil {
 		return false, nil
 	}
-	first, repeated := h.changedInputs[recordedInputKey{nameStem(name), digest}]
+	first, repeated := wf.changedInputs[recordedInputKey{nameStem(name), digest}]
 	if repeated && first.contentDigest != unorderedDigest(input) {
-		h.stopErr = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
+		wf.stopErr = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
 			"name calls after their items instead of their positions, or fix the order in a step", name, first.name))
 		return false, &parkError{name: name}
 	}
-	mapPut(&h.inputDigests, name, digest)
+	mapPut(&wf.inputDigests, name, digest)
 	return false, nil
 }
 
 // markCallAwaited records that the handler has waited for or cancelled the child task id, or that
-// the child has finished. It does nothing if id is another kind of step. The caller must hold h.mu.
-func (h *history) markCallAwaited(id stepID) {
+// the child has finished. It does nothing if id is another kind of step. The caller must hold wf.mu.
+func (wf *workflowRun) markCallAwaited(id stepID) {
 	if id.kind == taskraftv1.StepKind_STEP_CALL {
-		delete(h.unawaited, id.name)
+		delete(wf.unawaited, id.name)
 	}
 }
 
 // markCasesAwaited records that the handler waits for the futures of a Select, which may be a race.
-func (h *history) markCasesAwaited(cases []selectCase) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (wf *workflowRun) markCasesAwaited(cases []selectCase) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	for _, c := range cases {
 		for _, p := range c.parts {
-			h.markCallAwaited(parkID(p.park))
+			wf.markCallAwaited(parkID(p.park))
 		}
 	}
 }
 
 // unawaitedCallsError returns the error of a handler that finishes or restarts without having waited for
-// all its child tasks, or nil. The success of the parent would cancel them. The caller must hold h.mu.
-func (h *history) unawaitedCallsError() error {
-	if len(h.unawaited) == 0 {
+// all its child tasks, or nil. The success of the parent would cancel them. The caller must hold wf.mu.
+func (wf *workflowRun) unawaitedCallsError() error {
+	if len(wf.unawaited) == 0 {
 		return nil
 	}
-	names := slices.Sorted(maps.Keys(h.unawaited))
+	names := slices.Sorted(maps.Keys(wf.unawaited))
 	return Permanent(fmt.Errorf("the handler has not waited for %d of its child tasks, which would be cancelled: %q; "+
 		"call Get or Cancel on their futures, or submit a task that outlives its parent inside a step", len(names), names[:min(len(names), maxCallsInError)]))
 }

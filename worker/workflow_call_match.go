@@ -15,7 +15,7 @@ import (
 // call swaps names with the call that is recorded with its input. A swap neither adds nor removes a
 // name, so no input runs twice.
 
-// childTaskMatcher is the part of a history that finds recorded calls by their inputs. It is guarded by history.mu.
+// childTaskMatcher is the part of a history that finds recorded calls by their inputs. It is guarded by workflowRun.mu.
 type childTaskMatcher struct {
 	// toHistoryName maps the name that the handler gave a child task to the child's name in the
 	// history. A name without an entry maps to itself.
@@ -43,52 +43,52 @@ func nameStem(name string) string {
 // claimCalls prepares the waits for a single child task, or for all children of a fan-out. It
 // replaces the name of each with the name under which the history records its input, and marks that
 // name as used. It returns an error if the handler has already used the name.
-func (h *history) claimCalls(calls []*taskraftv1.Park) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (wf *workflowRun) claimCalls(calls []*taskraftv1.Park) error {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	if len(calls) > 0 && calls[0].GetGroup() != "" {
-		h.matchFanOut(calls)
+		wf.matchFanOut(calls)
 	} else if len(calls) > 0 {
-		h.matchLoopCall(calls[0])
+		wf.matchLoopCall(calls[0])
 	}
 	for _, p := range calls {
-		p.Name = h.recordedName(p.GetName())
-		if err := h.claim(parkID(p)); err != nil {
+		p.Name = wf.recordedName(p.GetName())
+		if err := wf.claim(parkID(p)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (h *history) recordedName(name string) string { return cmp.Or(h.toHistoryName[name], name) }
+func (wf *workflowRun) recordedName(name string) string { return cmp.Or(wf.toHistoryName[name], name) }
 
 // swapNames exchanges the history names of two child tasks. The child that the handler knows as
 // name gets the history name recorded, which the handler must not have used yet. The child that had
 // that history name gets the first child's former one.
-func (h *history) swapNames(name, recorded string) {
-	owner := cmp.Or(h.toHandlerName[recorded], recorded)
-	vacated := h.recordedName(name)
-	mapPut(&h.toHistoryName, owner, vacated)
-	mapPut(&h.toHandlerName, vacated, owner)
-	mapPut(&h.toHistoryName, name, recorded)
-	mapPut(&h.toHandlerName, recorded, name)
+func (wf *workflowRun) swapNames(name, recorded string) {
+	owner := cmp.Or(wf.toHandlerName[recorded], recorded)
+	vacated := wf.recordedName(name)
+	mapPut(&wf.toHistoryName, owner, vacated)
+	mapPut(&wf.toHandlerName, vacated, owner)
+	mapPut(&wf.toHistoryName, name, recorded)
+	mapPut(&wf.toHandlerName, recorded, name)
 }
 
 // matchFanOut handles a replay that passes the child tasks of a fan-out in another order. It gives
 // each child that has moved the name under which the history records its input. Children with new
 // inputs get the remaining names.
-func (h *history) matchFanOut(calls []*taskraftv1.Park) {
+func (wf *workflowRun) matchFanOut(calls []*taskraftv1.Park) {
 	var moved []*taskraftv1.Park
 	unmatched := make(map[uint64][]string) // recorded names by digest
 	for i := 0; ; i++ {
-		name := h.recordedName(fanOutName(calls[0].GetGroup(), i))
-		digest := h.inputDigests[name]
+		name := wf.recordedName(fanOutName(calls[0].GetGroup(), i))
+		digest := wf.inputDigests[name]
 		// Stop only at the end of both lists, because the history may record more children for this
 		// fan-out than the replay passes.
 		if i >= len(calls) && digest == 0 {
 			break
 		}
-		if h.claimed[callID(name)] {
+		if wf.claimed[callID(name)] {
 			continue
 		}
 		if i < len(calls) {
@@ -103,7 +103,7 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	}
 	for _, p := range moved {
 		if names := unmatched[p.GetInputDigest()]; len(names) > 0 {
-			h.swapNames(p.GetName(), names[0])
+			wf.swapNames(p.GetName(), names[0])
 			unmatched[p.GetInputDigest()] = names[1:]
 		}
 	}
@@ -116,39 +116,39 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 // Both children must have been started at the same time. In a loop that starts one child after
 // another, the inputs may contain the current time, and could then equal the recorded input of a
 // later child by chance.
-func (h *history) matchLoopCall(p *taskraftv1.Park) {
-	own := h.recordedName(p.GetName())
-	if digest := h.inputDigests[own]; digest == 0 || digest == p.GetInputDigest() || h.claimed[callID(own)] {
+func (wf *workflowRun) matchLoopCall(p *taskraftv1.Park) {
+	own := wf.recordedName(p.GetName())
+	if digest := wf.inputDigests[own]; digest == 0 || digest == p.GetInputDigest() || wf.claimed[callID(own)] {
 		return
 	}
-	if h.loopCalls == nil {
-		h.indexLoopCalls()
+	if wf.loopCalls == nil {
+		wf.indexLoopCalls()
 	}
-	key := h.makeLoopCallKey(own, p.GetInputDigest())
-	for len(h.loopCalls[key]) > 0 {
-		name := h.loopCalls[key][0]
-		h.loopCalls[key] = h.loopCalls[key][1:]
-		if !h.claimed[callID(name)] {
-			h.swapNames(p.GetName(), name)
+	key := wf.makeLoopCallKey(own, p.GetInputDigest())
+	for len(wf.loopCalls[key]) > 0 {
+		name := wf.loopCalls[key][0]
+		wf.loopCalls[key] = wf.loopCalls[key][1:]
+		if !wf.claimed[callID(name)] {
+			wf.swapNames(p.GetName(), name)
 			return
 		}
 	}
 }
 
-func (h *history) indexLoopCalls() {
-	h.loopCalls = make(map[loopCallKey][]string)
-	for name, digest := range h.inputDigests {
-		key := h.makeLoopCallKey(name, digest)
-		h.loopCalls[key] = append(h.loopCalls[key], name)
+func (wf *workflowRun) indexLoopCalls() {
+	wf.loopCalls = make(map[loopCallKey][]string)
+	for name, digest := range wf.inputDigests {
+		key := wf.makeLoopCallKey(name, digest)
+		wf.loopCalls[key] = append(wf.loopCalls[key], name)
 	}
-	for _, names := range h.loopCalls {
+	for _, names := range wf.loopCalls {
 		slices.Sort(names) // makes the matching independent of map order
 	}
 }
 
-func (h *history) makeLoopCallKey(name string, digest uint64) loopCallKey {
-	since := h.openWaits[callID(name)].GetSince()
-	if done, _ := h.find(callID(name)); done != nil {
+func (wf *workflowRun) makeLoopCallKey(name string, digest uint64) loopCallKey {
+	since := wf.openWaits[callID(name)].GetSince()
+	if done, _ := wf.history.find(callID(name)); done != nil {
 		since = done.GetSince()
 	}
 	return loopCallKey{stem: nameStem(name), startTime: since.AsTime().UnixNano(), digest: digest}

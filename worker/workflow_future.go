@@ -25,9 +25,9 @@ type Waitable interface {
 	partsOrError() ([]*futurePart, error)
 }
 
-// futurePart is a single wait within a Future. It is guarded by history.mu.
+// futurePart is a single wait within a Future. It is guarded by workflowRun.mu.
 type futurePart struct {
-	history   *history
+	workflow  *workflowRun
 	park      *taskraftv1.Park
 	signal    *signalWait      // nil unless the wait is for a signal
 	done      *taskraftv1.Step // the step that finished the wait; nil until the handler has received it
@@ -40,11 +40,11 @@ type futurePart struct {
 func FailedFuture[T any](err error) *Future[T] { return &Future[T]{err: err} }
 
 // newFuture returns a Future for the wait p. Its result is the step that finishes the wait.
-func (h *history) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
-	part := &futurePart{history: h, park: p}
+func (wf *workflowRun) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
+	part := &futurePart{workflow: wf, park: p}
 	return &Future[*taskraftv1.Step]{parts: []*futurePart{part}, read: func(context.Context) (*taskraftv1.Step, error) {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+		wf.mu.Lock()
+		defer wf.mu.Unlock()
 		if part.done == nil {
 			return nil, fmt.Errorf("wait for %q: %w", p.GetName(), context.Canceled)
 		}
@@ -70,7 +70,7 @@ func (f *Future[T]) Get(ctx context.Context) (value T, err error) {
 // task is next suspended or finishes.
 func (f *Future[T]) Cancel() {
 	for _, p := range f.parts {
-		p.history.cancelPart(p)
+		p.workflow.cancelPart(p)
 	}
 }
 

@@ -64,22 +64,22 @@ func (z historySize) exceededLimit(count int) string {
 
 // reserveSteps reserves capacity in the history for n more steps or waits. Callers use it before
 // any of those has an effect. The limits do not apply while a saga compensates.
-func (h *history) reserveSteps(ctx context.Context, name string, n int) error {
-	h.mu.Lock()
-	exempt := h.compensating > 0
-	h.stepCount += n
-	count, size := h.stepCount, h.size
-	h.mu.Unlock()
+func (wf *workflowRun) reserveSteps(ctx context.Context, name string, n int) error {
+	wf.mu.Lock()
+	exempt := wf.compensating > 0
+	wf.stepCount += n
+	count, size := wf.stepCount, wf.size
+	wf.mu.Unlock()
 	if exempt {
 		return nil
 	}
-	h.warnIfNearlyFull(ctx)
+	wf.warnIfNearlyFull(ctx)
 	limit := size.exceededLimit(count)
 	if limit == "" {
 		return nil
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.stepCount -= n
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.stepCount -= n
 	return Permanent(fmt.Errorf("step %q was not started: a task can have %s; continue with a restart", name, limit))
 }

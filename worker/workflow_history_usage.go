@@ -16,17 +16,17 @@ import (
 // at the same point of every replay. That includes the branches of a [Workflow], but not plain
 // goroutines. Steps and waits inside a step are not counted, because a replay skips them.
 func ShouldRestart(ctx context.Context) bool {
-	h, err := ensureHistory(ctx)
+	wf, err := ensureRun(ctx)
 	if err != nil {
 		return false
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.askedToRestart = true
-	if len(h.inHand) > 0 { // a restart would drop these requests, so wait a while for a better moment
-		return h.consumed.reaches(5, 8)
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.askedToRestart = true
+	if len(wf.inHand) > 0 { // a restart would drop these requests, so wait a while for a better moment
+		return wf.consumed.reaches(5, 8)
 	}
-	return h.consumed.reaches(1, 2)
+	return wf.consumed.reaches(1, 2)
 }
 
 // historyUsage measures a part of a history against each of its limits.
@@ -61,50 +61,50 @@ func (u *historyUsage) addWait(s *taskraftv1.Step) {
 
 // consumeWaits counts the waits of a future that the handler has selected, and the signals that
 // they have skipped. A future counts once, however often it is selected.
-func (h *history) consumeWaits(c *selectCase) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (wf *workflowRun) consumeWaits(c *selectCase) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	for _, p := range c.parts {
 		if p.done != nil && !p.consumed {
 			p.consumed = true
-			h.consumed.addWait(p.done)
+			wf.consumed.addWait(p.done)
 		}
 	}
 	for _, skipped := range c.skipped {
-		h.consumed.addWait(skipped.step)
+		wf.consumed.addWait(skipped.step)
 	}
 }
 
 // consumeStep counts a step that has returned err or a result of resultBytes, with the tries that
 // have failed from firstTry on. It ignores an outcome that is not recorded.
-func (h *history) consumeStep(name string, firstTry uint32, resultBytes int, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (wf *workflowRun) consumeStep(name string, firstTry uint32, resultBytes int, err error) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	failed, isStepError := errors.AsType[*StepError](err)
 	switch {
 	case err == nil:
-		h.consumed.add(len(name), resultBytes)
+		wf.consumed.add(len(name), resultBytes)
 	case isStepError && failed.Step == name:
-		h.consumed.add(len(name)+len(failed.Text), 0)
+		wf.consumed.add(len(name)+len(failed.Text), 0)
 	default:
 		return
 	}
 	for index := firstTry; ; index++ {
-		failure, _ := h.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
+		failure, _ := wf.history.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
 		if failure == nil || string(failure.GetResult()) == finalFailureResult {
 			return
 		}
-		h.consumed.add(len(name)+len(failure.GetError()), 0)
-		h.consumed.add(len(name), 0) // the backoff
+		wf.consumed.add(len(name)+len(failure.GetError()), 0)
+		wf.consumed.add(len(name), 0) // the backoff
 	}
 }
 
 // warnIfNearlyFull warns once about a history that has passed three quarters of a limit. A full
 // history rejects the signal that its workflow waits for, which then cannot reach its restart.
-func (h *history) warnIfNearlyFull(ctx context.Context) {
-	h.mu.Lock()
-	count, size := h.stepCount, h.size
-	h.mu.Unlock()
+func (wf *workflowRun) warnIfNearlyFull(ctx context.Context) {
+	wf.mu.Lock()
+	count, size := wf.stepCount, wf.size
+	wf.mu.Unlock()
 	// Signals that arrive before their waits have separate limits of the same size.
 	early := historyUsage{entries: size.earlySignalCount, bytes: size.earlySignalBytes}
 	rest := historyUsage{

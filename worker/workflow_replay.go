@@ -88,7 +88,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	}()
 	select {
 	case r := <-done:
-		return masters.buildReplayReport(r, a.history.Load()), nil
+		return masters.buildReplayReport(r, a.workflow.Load()), nil
 	case <-ctx.Done():
 		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), context.Cause(ctx))
 	}
@@ -158,31 +158,31 @@ func (h History) checkComplete(a *taskraftv1.Assignment) error {
 
 // simulateStep replaces a step's function during a [Replay]. It behaves like a wait that never
 // finishes, so that the handler's other goroutines can continue.
-func (h *history) simulateStep(ctx context.Context, name string) error {
+func (wf *workflowRun) simulateStep(ctx context.Context, name string) error {
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
-	if err := h.checkStepType(ctx, id, 0); err != nil {
+	if err := wf.checkStepType(ctx, id, 0); err != nil {
 		return err
 	}
-	return h.suspendFor(ctx, id.toPark())
+	return wf.suspendFor(ctx, id.toPark())
 }
 
 // unusedSteps returns the names of the recorded steps, sleeps, child tasks and signals that the
 // handler has not used.
-func (h *history) unusedSteps(sealer Sealer) (names []string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, s := range h.steps {
-		if h.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
+func (wf *workflowRun) unusedSteps(sealer Sealer) (names []string) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	for _, s := range wf.history.steps {
+		if wf.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
 			names = append(names, s.GetName())
 		}
 	}
-	for _, w := range h.waits {
-		if h.isUnused(w.GetKind(), w.GetName()) {
+	for _, w := range wf.history.waits {
+		if wf.isUnused(w.GetKind(), w.GetName()) {
 			names = append(names, w.GetName())
 		}
 	}
 	listed := make(map[string]bool)
-	return slices.DeleteFunc(append(names, h.unusedSignals()...), func(name string) bool {
+	return slices.DeleteFunc(append(names, wf.unusedSignals()...), func(name string) bool {
 		repeated := listed[name]
 		listed[name] = true
 		return repeated
@@ -191,8 +191,8 @@ func (h *history) unusedSteps(sealer Sealer) (names []string) {
 
 // isUnused reports whether the handler never reached a recorded step, sleep or child task. It
 // returns false for other kinds of steps, and for the steps that the SDK adds by itself. The caller
-// must hold h.mu.
-func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
+// must hold wf.mu.
+func (wf *workflowRun) isUnused(kind taskraftv1.StepKind, name string) bool {
 	switch kind {
 	case taskraftv1.StepKind_STEP_FAILURE:
 		kind = taskraftv1.StepKind_STEP_RUN
@@ -200,7 +200,7 @@ func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
 	default:
 		return false
 	}
-	_, claimed := h.claimed[stepID{kind: kind, name: name}]
+	_, claimed := wf.claimed[stepID{kind: kind, name: name}]
 	return !claimed && !markerSuffix.MatchString(name)
 }
 

@@ -111,29 +111,29 @@ func (r *replayEnv) addDisagreement(reason error) {
 
 // recordOwedRejection reports a rejection that the handler has not repeated when it returns. A
 // replay runs no step, so it cannot reach an answer that follows a new step.
-func (r *replayEnv) recordOwedRejection(h *history) {
-	h.mu.Lock()
-	reason := h.owedRejectionError()
-	h.mu.Unlock()
+func (r *replayEnv) recordOwedRejection(wf *workflowRun) {
+	wf.mu.Lock()
+	reason := wf.owedRejectionError()
+	wf.mu.Unlock()
 	if reason != nil {
 		r.addDisagreement(reason)
 	}
 }
 
-// recordUnused records which steps of h the handler has not used. It is called after the handler
+// recordUnused records which steps of wf the handler has not used. It is called after the handler
 // returns.
-func (r *replayEnv) recordUnused(h *history) {
+func (r *replayEnv) recordUnused(wf *workflowRun) {
 	r.mu.Lock()
 	sealer := r.sealer
 	r.mu.Unlock()
-	unused := h.unusedSteps(sealer)
+	unused := wf.unusedSteps(sealer)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unused = unused
 }
 
-// buildReplayReport builds the result of a replay from the report of its attempt. h may be nil.
-func (r *replayEnv) buildReplayReport(last report, h *history) ReplayReport {
+// buildReplayReport builds the result of a replay from the report of its attempt. wf may be nil.
+func (r *replayEnv) buildReplayReport(last report, wf *workflowRun) ReplayReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := ReplayReport{Outcome: ReplayPending, WouldPublish: r.published, Unused: r.unused, Disagreements: r.disagreements}
@@ -145,7 +145,7 @@ func (r *replayEnv) buildReplayReport(last report, h *history) ReplayReport {
 		}
 	}
 	switch {
-	case last.complete != nil && h != nil && h.isCancelled():
+	case last.complete != nil && wf != nil && wf.isCancelled():
 		out.Outcome = ReplayCompensated
 	case last.complete != nil:
 		out.Outcome = ReplayReturned

@@ -13,15 +13,15 @@ import (
 // keys.
 
 // checkLeftBehind detects a restart before a signal that an earlier run has handled.
-func (h *history) checkLeftBehind(ctx context.Context) error {
-	h.mu.Lock()
-	left := h.unreceivedSignals()
+func (wf *workflowRun) checkLeftBehind(ctx context.Context) error {
+	wf.mu.Lock()
+	left := wf.unreceivedSignals()
 	request := findAnswered(left)
-	signal, certain := h.findHandled(left, sealerFrom(ctx))
-	h.mu.Unlock()
+	signal, certain := wf.findHandled(left, sealerFrom(ctx))
+	wf.mu.Unlock()
 	if request != nil {
 		reason := disagreement(request, "answered", "restarts before it", restoreRemedy)
-		if err := h.disagree(ctx, request, request.GetOutcomeBinding(), reason); err != nil {
+		if err := wf.disagree(ctx, request, request.GetOutcomeBinding(), reason); err != nil {
 			return err
 		}
 	}
@@ -33,17 +33,17 @@ func (h *history) checkLeftBehind(ctx context.Context) error {
 		was = "was"
 	}
 	reason := fmt.Errorf("signal %q number %d %s handled, but this replay restarts before it: %s", signal.GetName(), signal.GetIndex()+1, was, restoreRemedy)
-	return h.disagree(ctx, signal, true, reason)
+	return wf.disagree(ctx, signal, true, reason)
 }
 
 // unreceivedSignals returns the signals that a restart would carry over. It ignores the names that
-// this run has not waited for, because new code may have removed them. The caller must hold h.mu.
-func (h *history) unreceivedSignals() (left []*taskraftv1.Step) {
-	for _, s := range h.steps {
+// this run has not waited for, because new code may have removed them. The caller must hold wf.mu.
+func (wf *workflowRun) unreceivedSignals() (left []*taskraftv1.Step) {
+	for _, s := range wf.history.steps {
 		name := s.GetName()
-		unreceived := h.examinedSignals[name] > 0 && s.GetIndex() >= h.received[name]
+		unreceived := wf.examinedSignals[name] > 0 && s.GetIndex() >= wf.received[name]
 		// A wait rejects a request that it cannot decode, even if it receives nothing.
-		if isSignal(s.GetKind()) && s.GetError() == "" && unreceived && !h.replied[requestID(s)] {
+		if isSignal(s.GetKind()) && s.GetError() == "" && unreceived && !wf.replied[requestID(s)] {
 			left = append(left, s)
 		}
 	}
@@ -63,14 +63,14 @@ func findAnswered(signals []*taskraftv1.Step) (found *taskraftv1.Step) {
 
 // findHandled returns one of these signals that has no answer, and is followed by work that this
 // run has not reached. certain means that an earlier run has received it. Otherwise new code may
-// only have removed a step. The caller must hold h.mu.
-func (h *history) findHandled(signals []*taskraftv1.Step, sealer Sealer) (found *taskraftv1.Step, certain bool) {
+// only have removed a step. The caller must hold wf.mu.
+func (wf *workflowRun) findHandled(signals []*taskraftv1.Step, sealer Sealer) (found *taskraftv1.Step, certain bool) {
 	if len(signals) == 0 {
 		return nil, false
 	}
-	end, received := h.lastUnreachedWork(sealer), h.receivedSignalCounts()
+	end, received := wf.lastUnreachedWork(sealer), wf.receivedSignalCounts()
 	for _, s := range signals {
-		_, position := h.find(requestID(s))
+		_, position := wf.history.find(requestID(s))
 		switch {
 		case s.GetAnswered() || position >= end:
 		case s.GetIndex() < received[s.GetName()]:
@@ -83,15 +83,15 @@ func (h *history) findHandled(signals []*taskraftv1.Step, sealer Sealer) (found 
 }
 
 // lastUnreachedWork returns the position of the last step or child task that this run has not asked
-// for, or -1. The caller must hold h.mu.
-func (h *history) lastUnreachedWork(sealer Sealer) int {
+// for, or -1. The caller must hold wf.mu.
+func (wf *workflowRun) lastUnreachedWork(sealer Sealer) int {
 	isUnreached := func(kind taskraftv1.StepKind, name string) bool {
-		return kind != taskraftv1.StepKind_STEP_SLEEP && h.isUnused(kind, name)
+		return kind != taskraftv1.StepKind_STEP_SLEEP && wf.isUnused(kind, name)
 	}
-	if slices.ContainsFunc(h.waits, func(w *taskraftv1.StepWait) bool { return isUnreached(w.GetKind(), w.GetName()) }) {
-		return len(h.steps)
+	if slices.ContainsFunc(wf.history.waits, func(w *taskraftv1.StepWait) bool { return isUnreached(w.GetKind(), w.GetName()) }) {
+		return len(wf.history.steps)
 	}
-	for position, s := range slices.Backward(h.steps) {
+	for position, s := range slices.Backward(wf.history.steps) {
 		if isUnreached(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
 			return position
 		}

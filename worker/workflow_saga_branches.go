@@ -18,15 +18,15 @@ func (b *branch) trackWork(ctx context.Context) (finish func()) {
 	if inner == nil {
 		return func() {}
 	}
-	h := b.scheduler.history
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	wf := b.scheduler.workflow
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	for s := range inner.selfAndOuter {
 		s.unfinishedWork++
 	}
 	return func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+		wf.mu.Lock()
+		defer wf.mu.Unlock()
 		for s := range inner.selfAndOuter {
 			s.unfinishedWork--
 		}
@@ -46,18 +46,18 @@ func liveSagas(ctx context.Context) (live []*Saga) {
 // markOvertaken is called when the branch gets an outcome that a cancellation does not interrupt. live
 // is the result of liveSagas from before the branch gave up the turn.
 func (b *branch) markOvertaken(live []*Saga) {
-	h := b.scheduler.history
+	wf := b.scheduler.workflow
 	for _, s := range live {
 		if b.scheduler.isCancelledByHandler(s.ctx) {
-			h.mu.Lock()
+			wf.mu.Lock()
 			s.isOvertaken = true
-			h.mu.Unlock()
+			wf.mu.Unlock()
 		}
 	}
 }
 
 // overtakingCause returns the reason why a saga must compensate although its block has succeeded, or
-// nil. The caller must hold history.mu.
+// nil. The caller must hold workflowRun.mu.
 func (s *Saga) overtakingCause() error {
 	if !s.isOvertaken || len(s.compensations) == 0 {
 		return nil
@@ -79,8 +79,8 @@ func (s *Saga) overtakingCause() error {
 
 // isTakenOver reports whether an outer saga has stopped, and so runs the compensations of s.
 func (s *Saga) isTakenOver() bool {
-	s.history.mu.Lock()
-	defer s.history.mu.Unlock()
+	s.workflow.mu.Lock()
+	defer s.workflow.mu.Unlock()
 	for outer := range s.outer.selfAndOuter {
 		if outer.stoppedInThisRun {
 			return true
@@ -92,20 +92,20 @@ func (s *Saga) isTakenOver() bool {
 // awaitBranches stops the saga, and lets other branches get the outcomes of its running steps, add
 // their compensations, and finish the compensations of inner sagas.
 func (s *Saga) awaitBranches(b *branch) {
-	h := s.history
+	wf := s.workflow
 	isSettled := func() bool {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+		wf.mu.Lock()
+		defer wf.mu.Unlock()
 		return s.unfinishedWork == 0 || b.scheduler.isClosing // no other branch follows the closing one
 	}
 	if isSettled() {
 		return
 	}
-	h.mu.Lock()
+	wf.mu.Lock()
 	s.stopped = true
 	s.stoppedInThisRun = true
-	h.wakeAll()
-	h.mu.Unlock()
+	wf.wakeAll()
+	wf.mu.Unlock()
 	b.yield(noPosition, isSettled)
 }
 
@@ -115,7 +115,7 @@ func (s *Saga) detachFromOuter(ctx context.Context) context.Context {
 	if s.outer == nil {
 		return ctx
 	}
-	return context.WithValue(ctx, sagaKey{}, &Saga{history: s.history})
+	return context.WithValue(ctx, sagaKey{}, &Saga{workflow: s.workflow})
 }
 
 // runCompensation runs u as a step of the branch, which may be nil.
@@ -127,16 +127,16 @@ func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 	if b == nil {
 		return u.runAsStep(ctx)
 	}
-	s, h := b.scheduler, b.scheduler.history
+	s, wf := b.scheduler, b.scheduler.workflow
 	markerID := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(u.name, "runs again")}
-	h.mu.Lock()
-	marker, position := h.find(markerID)
-	h.mu.Unlock()
+	wf.mu.Lock()
+	marker, position := wf.history.find(markerID)
+	wf.mu.Unlock()
 	if marker != nil {
 		return b.replayStep(ctx, position, func(ctx context.Context) error {
 			ctx, release := s.stepContext(ctx)
 			defer release()
-			return h.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
+			return wf.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
 		})
 	}
 	err := u.runAsStep(ctx)
@@ -144,17 +144,17 @@ func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 	if _, isRecorded := errors.AsType[*StepError](err); isRecorded || !IsPermanent(err) {
 		return err
 	}
-	h.mu.Lock()
+	wf.mu.Lock()
 	needsMarker := len(s.branches) > 1 && !s.isClosing
 	if needsMarker {
-		h.stepCount++
+		wf.stepCount++
 	}
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	if !needsMarker {
 		return err
 	}
 	if markerErr := b.keepTurn(ctx, func(ctx context.Context) (err error) {
-		position, err = h.recordStep(ctx, &taskraftv1.StepDone{Name: markerID.name})
+		position, err = wf.recordStep(ctx, &taskraftv1.StepDone{Name: markerID.name})
 		return err
 	}); markerErr != nil {
 		return errors.Join(err, markerErr)

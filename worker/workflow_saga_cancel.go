@@ -30,7 +30,7 @@ var (
 	errCompensated = fmt.Errorf("the sagas have compensated: %w", ErrCancelled)
 )
 
-// sagaState is the part of a history that tracks its sagas. It is guarded by history.mu.
+// sagaState is the part of a history that tracks its sagas. It is guarded by workflowRun.mu.
 type sagaState struct {
 	cancellation *taskraftv1.Step // the signal cancellationID, or nil; it never changes during a run
 	wasCutOff    bool             // an attempt before the cancellation may have run steps without recording them
@@ -56,79 +56,79 @@ type completedSaga struct {
 
 // keepIfLastWork is called when a saga succeeds in branch b, which may be nil.
 func (s *Saga) keepIfLastWork(b *branch, compensations []*compensation) {
-	h := s.history
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if b == nil || s.outer != nil || !h.isCancelled() {
+	wf := s.workflow
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	if b == nil || s.outer != nil || !wf.isCancelled() {
 		return
 	}
 	completed := completedSaga{s, compensations, b.scheduler.cursor}
-	h.lastSagas = append(h.lastSagas, completed)
-	if attemptFrom(s.ctx).isChild && len(h.openSagas) == 1 {
-		h.unreportedSaga = &completed
+	wf.lastSagas = append(wf.lastSagas, completed)
+	if attemptFrom(s.ctx).isChild && len(wf.openSagas) == 1 {
+		wf.unreportedSaga = &completed
 	}
 }
 
-// reopenSaga makes a saga compensate that has succeeded. The caller must hold h.mu.
-func (h *history) reopenSaga(completed completedSaga) {
-	if !slices.Contains(h.openSagas, completed.saga) {
+// reopenSaga makes a saga compensate that has succeeded. The caller must hold wf.mu.
+func (wf *workflowRun) reopenSaga(completed completedSaga) {
+	if !slices.Contains(wf.openSagas, completed.saga) {
 		completed.saga.compensations = slices.Concat(completed.compensations, completed.saga.compensations)
-		h.openSagas = append(h.openSagas, completed.saga)
+		wf.openSagas = append(wf.openSagas, completed.saga)
 	}
 }
 
 // reopenLastSagas is called when the handler of a cancelled task succeeds. The task's caller never gets that
 // result, and so cannot undo it. The sagas that were the handler's last work therefore compensate. The caller
-// must hold history.mu.
+// must hold workflowRun.mu.
 func (s *scheduler) reopenLastSagas() {
-	h := s.history
-	for _, last := range h.lastSagas {
+	wf := s.workflow
+	for _, last := range wf.lastSagas {
 		if last.cursor == s.cursor {
-			h.reopenSaga(last)
+			wf.reopenSaga(last)
 		}
 	}
 }
 
 // isCancelled reports whether the task runs only to compensate. It needs no lock.
-func (h *history) isCancelled() bool { return h.cancellation != nil }
+func (wf *workflowRun) isCancelled() bool { return wf.cancellation != nil }
 
 // hasCompensated reports whether the run of a cancelled task has undone all its work.
-func (h *history) hasCompensated() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.scheduler != nil && h.scheduler.err == errCompensated
+func (wf *workflowRun) hasCompensated() bool {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	return wf.scheduler != nil && wf.scheduler.err == errCompensated
 }
 
-func (h *history) addOpenSaga(ctx context.Context, s *Saga) {
+func (wf *workflowRun) addOpenSaga(ctx context.Context, s *Saga) {
 	reportsSagas := recorderFrom(ctx).hadFeatureLevel(feature.Compensations)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.openSagas = append(h.openSagas, s)
-	h.unreportedSaga = nil
-	h.reportsSagas = reportsSagas
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.openSagas = append(wf.openSagas, s)
+	wf.unreportedSaga = nil
+	wf.reportsSagas = reportsSagas
 }
 
 // removeOpenSaga notes that s has succeeded or has compensated. In the latter case, it has also run the
 // compensations of the sagas inside it.
-func (h *history) removeOpenSaga(s *Saga) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.openSagas = slices.DeleteFunc(h.openSagas, func(other *Saga) bool {
+func (wf *workflowRun) removeOpenSaga(s *Saga) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.openSagas = slices.DeleteFunc(wf.openSagas, func(other *Saga) bool {
 		return other == s || (s.stopped && slices.Contains(slices.Collect(other.selfAndOuter), s))
 	})
 }
 
 // noteFailedCompensation stores the permanent error of a compensation, which the handler may drop.
-func (h *history) noteFailedCompensation(err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.failedCompensations = append(h.failedCompensations, err)
+func (wf *workflowRun) noteFailedCompensation(err error) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.failedCompensations = append(wf.failedCompensations, err)
 }
 
 // withFailedCompensations returns the error with which a run ends: err, which may be nil, and the errors of
-// failed compensations that err lacks. The caller must hold h.mu.
-func (h *history) withFailedCompensations(err error) error {
-	missing := slices.DeleteFunc(slices.Clone(h.failedCompensations), func(failure error) bool { return errors.Is(err, failure) })
+// failed compensations that err lacks. The caller must hold wf.mu.
+func (wf *workflowRun) withFailedCompensations(err error) error {
+	missing := slices.DeleteFunc(slices.Clone(wf.failedCompensations), func(failure error) bool { return errors.Is(err, failure) })
 	if len(missing) == 0 {
 		return err
 	}
@@ -136,50 +136,50 @@ func (h *history) withFailedCompensations(err error) error {
 }
 
 // queueSagaWait tells the masters of an open saga before the next step, or with the next suspension.
-func (h *history) queueSagaWait() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.openSagas) == 0 || !h.reportsSagas || h.isCancelled() {
+func (wf *workflowRun) queueSagaWait() {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	if len(wf.openSagas) == 0 || !wf.reportsSagas || wf.isCancelled() {
 		return
 	}
-	_, isOpen := h.openWaits[cancellationID]
-	isQueued := slices.ContainsFunc(h.pendingStarts, func(p *taskraftv1.Park) bool { return parkID(p) == cancellationID })
+	_, isOpen := wf.openWaits[cancellationID]
+	isQueued := slices.ContainsFunc(wf.pendingStarts, func(p *taskraftv1.Park) bool { return parkID(p) == cancellationID })
 	if !isOpen && !isQueued {
-		h.pendingStarts = append(h.pendingStarts, cancellationID.toPark())
+		wf.pendingStarts = append(wf.pendingStarts, cancellationID.toPark())
 	}
 }
 
 // cancelSagaWaitIfClosed lets a suspension tell the masters that no saga is open any more. The caller
-// must hold h.mu.
-func (h *history) cancelSagaWaitIfClosed() {
-	if h.hasSpareSagaWait() {
-		h.pendingCancels = append(h.pendingCancels, cancellationID.toPark())
+// must hold wf.mu.
+func (wf *workflowRun) cancelSagaWaitIfClosed() {
+	if wf.hasSpareSagaWait() {
+		wf.pendingCancels = append(wf.pendingCancels, cancellationID.toPark())
 	}
 }
 
 // hasSpareSagaWait reports whether the masters believe a saga to be open, although none is. The caller must
-// hold h.mu.
-func (h *history) hasSpareSagaWait() bool {
-	_, isOpen := h.openWaits[cancellationID]
-	return isOpen && len(h.openSagas) == 0 && h.scheduler != nil
+// hold wf.mu.
+func (wf *workflowRun) hasSpareSagaWait() bool {
+	_, isOpen := wf.openWaits[cancellationID]
+	return isOpen && len(wf.openSagas) == 0 && wf.scheduler != nil
 }
 
 // repeatedStepKey is the context key for the name of a step that runs again because it may have been cut off.
 type repeatedStepKey struct{}
 
-// mayStartWork reports whether the caller may start a step, a wait or a reply. The caller must hold h.mu.
-func (h *history) mayStartWork(ctx context.Context) bool {
-	if !h.isScheduled() || !h.scheduler.isWindingDown {
+// mayStartWork reports whether the caller may start a step, a wait or a reply. The caller must hold wf.mu.
+func (wf *workflowRun) mayStartWork(ctx context.Context) bool {
+	if !wf.isScheduled() || !wf.scheduler.isWindingDown {
 		return true
 	}
 	return ctx.Value(compensationKey{}) != nil || ctx.Value(repeatedStepKey{}) != nil || ctx.Value(stepNameKey{}) != nil
 }
 
 func (b *branch) mayStartWork(ctx context.Context) bool {
-	h := b.scheduler.history
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.mayStartWork(ctx)
+	wf := b.scheduler.workflow
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	return wf.mayStartWork(ctx)
 }
 
 // blockIfWindingDown is called before a branch starts something new. If it may not, the branch does not
@@ -207,33 +207,33 @@ func ignoreLossInSaga(ctx context.Context, err error) error {
 }
 
 // mayHaveBeenCutOff reports whether a new step of a cancelled task belongs to a saga, and may have been
-// running in an attempt that was cut off. The caller must hold history.mu.
+// running in an attempt that was cut off. The caller must hold workflowRun.mu.
 func (s *scheduler) mayHaveBeenCutOff(ctx context.Context) bool {
 	saga := sagaFrom(ctx)
-	return s.history.wasCutOff && saga != nil && !saga.isStopped() && !s.hasPassedCancellation()
+	return s.workflow.wasCutOff && saga != nil && !saga.isStopped() && !s.hasPassedCancellation()
 }
 
 // hasPassedCancellation reports whether the handler has got a result that followed the cancellation of
 // its task. A saga that ends only now was therefore still open then.
 func (s *scheduler) hasPassedCancellation() bool {
-	cancellation, position := s.history.find(cancellationID)
+	cancellation, position := s.workflow.history.find(cancellationID)
 	return cancellation != nil && position < s.cursor
 }
 
 // hasUnreachedWorkBeforeCancellation reports whether an earlier run has got further than this one. The
-// caller must hold h.mu.
-func (h *history) hasUnreachedWorkBeforeCancellation(sealer Sealer) bool {
-	_, end := h.find(cancellationID)
-	return h.firstUnreached(h.steps[:end], sealer) != nil
+// caller must hold wf.mu.
+func (wf *workflowRun) hasUnreachedWorkBeforeCancellation(sealer Sealer) bool {
+	_, end := wf.history.find(cancellationID)
+	return wf.firstUnreached(wf.history.steps[:end], sealer) != nil
 }
 
 // stopIfCancelledBeyondReach is called when no branch of a cancelled task can continue. If changed code has
 // ended the replay before the history does, the run may lack compensations.
 func (s *scheduler) stopIfCancelledBeyondReach() {
-	h := s.history
-	_, end := h.find(cancellationID)
-	if next := h.firstUnreached(h.steps[min(s.cursor, end):end], sealerFrom(s.outerCtx)); next != nil && s.phase == phaseRunning {
-		h.failForDisagreement(fmt.Errorf("the task was cancelled, but this replay does not get to %q, and may lack compensations: "+
+	wf := s.workflow
+	_, end := wf.history.find(cancellationID)
+	if next := wf.firstUnreached(wf.history.steps[min(s.cursor, end):end], sealerFrom(s.outerCtx)); next != nil && s.phase == phaseRunning {
+		wf.failForDisagreement(fmt.Errorf("the task was cancelled, but this replay does not get to %q, and may lack compensations: "+
 			"%s and retry it, or undo its work by hand", next.GetName(), restoreRemedy))
 		s.stopIfInterrupted()
 	}
@@ -246,10 +246,10 @@ func (s *Saga) hasLostRace(b *branch, err error) bool {
 }
 
 // markLostSagas marks the open sagas that the workflow has gone on without, now that the branch with the
-// turn finishes the task. The caller must hold history.mu.
+// turn finishes the task. The caller must hold workflowRun.mu.
 func (s *scheduler) markLostSagas() {
-	h := s.history
-	for _, saga := range h.openSagas {
+	wf := s.workflow
+	for _, saga := range wf.openSagas {
 		isInProgress := saga.branch != s.holder && slices.Contains(s.branches, saga.branch)
 		if isInProgress || saga.isAbandoned {
 			saga.isLost = true
@@ -257,20 +257,20 @@ func (s *scheduler) markLostSagas() {
 			saga.stoppedInThisRun = true
 		}
 	}
-	h.wakeAll() // ends the waits and backoffs of those sagas
+	wf.wakeAll() // ends the waits and backoffs of those sagas
 }
 
 // windDownLostSagas ends the run of a handler that has succeeded, after its lost sagas have compensated.
 // A saga of the handler's branch without a call of Finish counts as successful.
 func (s *scheduler) windDownLostSagas() {
-	h := s.history
+	wf := s.workflow
 	if s.phase != phaseRunning {
 		return
 	}
 	s.markLostSagas()
-	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isLost })
-	if len(h.openSagas) == 0 {
-		s.stop(h.withFailedCompensations(nil))
+	wf.openSagas = slices.DeleteFunc(wf.openSagas, func(saga *Saga) bool { return !saga.isLost })
+	if len(wf.openSagas) == 0 {
+		s.stop(wf.withFailedCompensations(nil))
 		return
 	}
 	s.isWindingDown = true
@@ -281,15 +281,15 @@ func (b *branch) compensateLostSagas() {
 	if b == nil {
 		return
 	}
-	h := b.scheduler.history
-	h.mu.Lock()
-	h.openSagas = slices.DeleteFunc(h.openSagas, func(saga *Saga) bool { return !saga.isAbandoned })
-	h.mu.Unlock()
+	wf := b.scheduler.workflow
+	wf.mu.Lock()
+	wf.openSagas = slices.DeleteFunc(wf.openSagas, func(saga *Saga) bool { return !saga.isAbandoned })
+	wf.mu.Unlock()
 	err := b.compensateOpenSagas(errLostRace)
 	if err == nil {
-		h.mu.Lock()
-		err = h.withFailedCompensations(nil)
-		h.mu.Unlock()
+		wf.mu.Lock()
+		err = wf.withFailedCompensations(nil)
+		wf.mu.Unlock()
 	}
 	if err != nil {
 		b.exit(err)
@@ -299,12 +299,12 @@ func (b *branch) compensateLostSagas() {
 // startClosingBranch is called when no branch of a run that winds down can continue. It adds a branch
 // that compensates the open sagas and ends the run. The other branches only get unwound.
 func (s *scheduler) startClosingBranch() {
-	h := s.history
+	wf := s.workflow
 	s.stopIfRejectionIsOwed()
 	if s.isClosing {
 		s.stop(errDeadlock)
 	}
-	if h.isCancelled() {
+	if wf.isCancelled() {
 		s.stopIfCancelledBeyondReach()
 		s.reopenUnreportedSaga()
 	}
@@ -313,14 +313,14 @@ func (s *scheduler) startClosingBranch() {
 		s.queue, s.ready = nil, nil
 		s.spawn(func() {
 			cause, result := errLostRace, error(nil)
-			if h.isCancelled() {
+			if wf.isCancelled() {
 				cause, result = errSagaCancelled, errCompensated
 			}
 			err := s.closingBranch().compensateOpenSagas(cause)
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			if len(h.failedCompensations) > 0 && (err == nil || IsPermanent(err)) {
-				err = h.withFailedCompensations(cause)
+			wf.mu.Lock()
+			defer wf.mu.Unlock()
+			if len(wf.failedCompensations) > 0 && (err == nil || IsPermanent(err)) {
+				err = wf.withFailedCompensations(cause)
 			}
 			s.stop(cmp.Or(err, result))
 		})
@@ -328,22 +328,22 @@ func (s *scheduler) startClosingBranch() {
 	s.dispatch()
 }
 
-// closingBranch returns the branch that startClosingBranch has added. The caller must not hold history.mu.
+// closingBranch returns the branch that startClosingBranch has added. The caller must not hold workflowRun.mu.
 func (s *scheduler) closingBranch() *branch {
-	s.history.mu.Lock()
-	defer s.history.mu.Unlock()
+	s.workflow.mu.Lock()
+	defer s.workflow.mu.Unlock()
 	return s.holder
 }
 
 // compensateOpenSagas compensates the open sagas, the youngest first. An outer saga also runs the
 // compensations of the sagas inside it.
 func (b *branch) compensateOpenSagas(cause error) error {
-	h := b.scheduler.history
-	h.mu.Lock()
-	outermost := slices.DeleteFunc(slices.Clone(h.openSagas), func(saga *Saga) bool {
-		return slices.ContainsFunc(slices.Collect(saga.outer.selfAndOuter), func(outer *Saga) bool { return slices.Contains(h.openSagas, outer) })
+	wf := b.scheduler.workflow
+	wf.mu.Lock()
+	outermost := slices.DeleteFunc(slices.Clone(wf.openSagas), func(saga *Saga) bool {
+		return slices.ContainsFunc(slices.Collect(saga.outer.selfAndOuter), func(outer *Saga) bool { return slices.Contains(wf.openSagas, outer) })
 	})
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	var failures []error
 	for _, saga := range slices.Backward(outermost) {
 		err := saga.compensate(b, cause)

@@ -13,33 +13,33 @@ import (
 
 // reportClosedSagas suspends a child task briefly before a step, if its last saga has closed. Another branch
 // may open a saga before each such suspension, so a step gets only one.
-func (h *history) reportClosedSagas(ctx context.Context, step string) error {
+func (wf *workflowRun) reportClosedSagas(ctx context.Context, step string) error {
 	const note = "checking waits"
 	if !attemptFrom(ctx).isChild || ctx.Value(stepNameKey{}) != nil {
 		return nil
 	}
-	h.mu.Lock()
-	isDue := h.isScheduled() && h.hasSpareSagaWait()
+	wf.mu.Lock()
+	isDue := wf.isScheduled() && wf.hasSpareSagaWait()
 	if isDue {
-		marker, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_SLEEP, name: markerName(step, note)})
+		marker, _ := wf.history.find(stepID{kind: taskraftv1.StepKind_STEP_SLEEP, name: markerName(step, note)})
 		isDue = marker == nil
 	}
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	if !isDue {
 		return nil
 	}
-	return h.catchUp(ctx, step, note)
+	return wf.catchUp(ctx, step, note)
 }
 
 // reopenUnreportedSaga is called when no branch of a cancelled task can continue. It makes the last saga of a
-// child task compensate, or stops the task if other work has followed that saga. The caller must hold history.mu.
+// child task compensate, or stops the task if other work has followed that saga. The caller must hold workflowRun.mu.
 func (s *scheduler) reopenUnreportedSaga() {
-	h, last := s.history, s.history.unreportedSaga
+	wf, last := s.workflow, s.workflow.unreportedSaga
 	if last == nil {
 		return
 	}
-	_, end := h.find(cancellationID)
-	for _, later := range h.steps[min(last.cursor, end):end] {
+	_, end := wf.history.find(cancellationID)
+	for _, later := range wf.history.steps[min(last.cursor, end):end] {
 		isWork := later.GetKind() == taskraftv1.StepKind_STEP_RUN || later.GetKind() == taskraftv1.StepKind_STEP_CALL
 		if isWork && !markerSuffix.MatchString(later.GetName()) {
 			s.stop(Permanent(fmt.Errorf("the child task was cancelled after its saga had completed and %q had ended, "+
@@ -47,5 +47,5 @@ func (s *scheduler) reopenUnreportedSaga() {
 			return
 		}
 	}
-	h.reopenSaga(*last)
+	wf.reopenSaga(*last)
 }

@@ -28,7 +28,7 @@ import (
 //     youngest first, to run their deferred calls with runtime.Goexit.
 //  7. A run that winds down starts only compensations (workflow_saga_cancel.go).
 //
-// Only the branch with the turn evaluates conditions, and it does so without history.mu.
+// Only the branch with the turn evaluates conditions, and it does so without workflowRun.mu.
 
 const (
 	anyPosition = -1          // the position of a branch that can continue
@@ -44,10 +44,10 @@ var (
 		"and put slow work into steps")
 )
 
-// scheduler is one run of a Workflow. It is guarded by history.mu, which the callers of its methods
+// scheduler is one run of a Workflow. It is guarded by workflowRun.mu, which the callers of its methods
 // must hold unless a method says otherwise.
 type scheduler struct {
-	history  *history
+	workflow *workflowRun
 	outerCtx context.Context         // the context that the middleware has passed
 	cancel   context.CancelCauseFunc // cancels the handler's context
 	done     chan struct{}           // closed when all branches have ended
@@ -79,9 +79,9 @@ const (
 	phaseEnded
 )
 
-// isScheduled reports whether a Workflow is running. The caller must hold h.mu.
-func (h *history) isScheduled() bool {
-	return h.scheduler != nil && h.scheduler.phase != phaseEnded
+// isScheduled reports whether a Workflow is running. The caller must hold wf.mu.
+func (wf *workflowRun) isScheduled() bool {
+	return wf.scheduler != nil && wf.scheduler.phase != phaseEnded
 }
 
 // stop begins to end the run with err. Only the first call has an effect.
@@ -94,12 +94,12 @@ func (s *scheduler) stop(err error) {
 
 // stopIfInterrupted stops the run if its attempt has ended, or its task is being suspended.
 func (s *scheduler) stopIfInterrupted() {
-	switch h := s.history; {
-	case h.stopErr != nil:
-		s.stop(h.stopErr)
+	switch wf := s.workflow; {
+	case wf.stopErr != nil:
+		s.stop(wf.stopErr)
 	case s.outerCtx.Err() != nil:
 		s.stop(context.Cause(s.outerCtx))
-	case h.dropped:
+	case wf.dropped:
 		s.stop(&parkError{name: "its waits"})
 	}
 }
@@ -107,7 +107,7 @@ func (s *scheduler) stopIfInterrupted() {
 // dispatch makes the next move. It must be called after every change of the turn, the history or
 // the running operations.
 func (s *scheduler) dispatch() {
-	h := s.history
+	wf := s.workflow
 	s.idle = false
 	s.stopIfInterrupted()
 	switch {
@@ -115,12 +115,12 @@ func (s *scheduler) dispatch() {
 	case s.holder != nil && !s.holder.isBlockedInTurn():
 	case s.phase != phaseRunning:
 		s.unwindNext()
-	case h.kept != nil && h.kept.suspended:
+	case wf.kept != nil && wf.kept.suspended:
 	default:
 		if s.holder == nil {
 			s.passTurn()
 		}
-		if h.busyCount == 0 && (s.holder == nil || s.holder.isBlockedInTurn()) {
+		if wf.busyCount == 0 && (s.holder == nil || s.holder.isBlockedInTurn()) {
 			s.becomeIdle()
 		}
 	}
@@ -161,7 +161,7 @@ func (s *scheduler) nextTicket() int {
 func (s *scheduler) updatePositions() {
 	for _, b := range s.queue {
 		if b.wait != nil {
-			b.position = s.history.positionOf(b.wait)
+			b.position = s.workflow.positionOf(b.wait)
 		}
 	}
 	s.dispatch()
@@ -169,8 +169,8 @@ func (s *scheduler) updatePositions() {
 
 // becomeIdle suspends the task (rule 5), or stops the run if a suspension would be wrong.
 func (s *scheduler) becomeIdle() {
-	h := s.history
-	if s.isWindingDown && len(h.blocked) == 0 {
+	wf := s.workflow
+	if s.isWindingDown && len(wf.blocked) == 0 {
 		s.startClosingBranch()
 		return
 	}
@@ -179,8 +179,8 @@ func (s *scheduler) becomeIdle() {
 		if b.wait == nil || s.isWindingDown {
 			continue
 		}
-		h.positionOf(b.wait) // finds the signals that are missing now
-		if s.holder == nil && h.hasUnreportedSkips(b.wait.cases) {
+		wf.positionOf(b.wait) // finds the signals that are missing now
+		if s.holder == nil && wf.hasUnreportedSkips(b.wait.cases) {
 			b.position = anyPosition // the branch reports them, and waits again
 			s.passTurn()
 			return
@@ -188,7 +188,7 @@ func (s *scheduler) becomeIdle() {
 		waits = append(waits, b.wait)
 	}
 	s.stopIfRejectionIsOwed()
-	if len(waits)+len(h.blocked) == 0 {
+	if len(waits)+len(wf.blocked) == 0 {
 		s.stop(errDeadlock)
 	}
 	if err := checkSignalTimers(waits); err != nil {
@@ -199,29 +199,29 @@ func (s *scheduler) becomeIdle() {
 		return
 	}
 	for _, w := range waits {
-		h.registerSignalWaits(w.cases, w.saga)
+		wf.registerSignalWaits(w.cases, w.saga)
 	}
 	s.idle = true
-	h.becomeIdle()
+	wf.becomeIdle()
 }
 
 // stopIfRejectionIsOwed is called when the run cannot continue without adding to the history.
 // Unchanged code has repeated all recorded rejections by then. A handler usually acts before it
 // answers, so checkReply would notice changed code too late.
 func (s *scheduler) stopIfRejectionIsOwed() {
-	reason := s.history.owedRejectionError()
+	reason := s.workflow.owedRejectionError()
 	if reason != nil && s.phase == phaseRunning {
-		s.history.failForDisagreement(reason)
+		s.workflow.failForDisagreement(reason)
 		s.stopIfInterrupted()
 	}
 }
 
 // unwindNext makes the next move of a run that is stopping (rule 6).
 func (s *scheduler) unwindNext() {
-	switch h := s.history; {
-	case h.busyCount > 0:
-	case len(h.blocked) > 0: // waits inside steps
-		h.drop()
+	switch wf := s.workflow; {
+	case wf.busyCount > 0:
+	case len(wf.blocked) > 0: // waits inside steps
+		wf.drop()
 	case len(s.branches) > 0:
 		s.phase = phaseUnwinding
 		s.giveTurn(s.branches[len(s.branches)-1])
@@ -240,12 +240,12 @@ func (s *scheduler) remove(b *branch) {
 }
 
 // supervise returns the result of the run when all branches have ended. It stops the run when the
-// attempt ends, or when a branch stalls the others. The caller must not hold history.mu.
+// attempt ends, or when a branch stalls the others. The caller must not hold workflowRun.mu.
 func (s *scheduler) supervise() error {
-	h := s.history
+	wf := s.workflow
 	stopWatching := context.AfterFunc(s.outerCtx, func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+		wf.mu.Lock()
+		defer wf.mu.Unlock()
 		s.dispatch()
 	})
 	defer stopWatching()
@@ -256,9 +256,9 @@ func (s *scheduler) supervise() error {
 		case <-s.done:
 			return s.err
 		case <-ticker.C:
-			h.mu.Lock()
+			wf.mu.Lock()
 			suspectTurn = s.checkStall(suspectTurn)
-			h.mu.Unlock()
+			wf.mu.Unlock()
 		}
 	}
 }
@@ -267,7 +267,7 @@ func (s *scheduler) supervise() error {
 // otherwise 0. If the previous check has found the same turn, checkStall abandons its branch, which
 // is probably blocked on a mutex or a channel of another branch.
 func (s *scheduler) checkStall(suspectTurn int) int {
-	if s.holder == nil || len(s.branches) < 2 || s.history.busyCount > 0 {
+	if s.holder == nil || len(s.branches) < 2 || s.workflow.busyCount > 0 {
 		return 0
 	}
 	if s.turns != suspectTurn {

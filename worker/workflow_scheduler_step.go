@@ -11,23 +11,23 @@ import (
 // step runs a step of a branch, and returns in the turn of the step's outcome. call replays or runs
 // the step.
 func (b *branch) step(ctx context.Context, name string, call func(context.Context) error) error {
-	s, h := b.scheduler, b.scheduler.history
+	s, wf := b.scheduler, b.scheduler.workflow
 	defer b.trackWork(ctx)()
 	defer b.markOvertaken(liveSagas(ctx))
-	h.mu.Lock()
-	position := h.outcomePosition(name)
-	h.mu.Unlock()
+	wf.mu.Lock()
+	position := wf.outcomePosition(name)
+	wf.mu.Unlock()
 	if position != noPosition {
 		return b.replayStep(ctx, position, call)
 	}
-	if h.owesRejection() { // see stopIfRejectionIsOwed
-		b.yield(noPosition, func() bool { return !h.owesRejection() })
+	if wf.owesRejection() { // see stopIfRejectionIsOwed
+		b.yield(noPosition, func() bool { return !wf.owesRejection() })
 	}
-	h.mu.Lock()
+	wf.mu.Lock()
 	closing := sagaFrom(ctx).closingPosition()
 	running := s.stepping[name] != nil
 	isRepeat := s.mayHaveBeenCutOff(ctx)
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	switch {
 	case running:
 		return errStepUsedTwice(name)
@@ -47,10 +47,10 @@ func errSagaClosed(step string) error {
 }
 
 // outcomePosition returns the position of a step's result or final failure, as runTries finds them.
-// The caller must hold h.mu.
-func (h *history) outcomePosition(name string) int {
-	for index := h.nextTryIndex[name]; ; index++ {
-		failure, position := h.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
+// The caller must hold wf.mu.
+func (wf *workflowRun) outcomePosition(name string) int {
+	for index := wf.nextTryIndex[name]; ; index++ {
+		failure, position := wf.history.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
 		if failure == nil {
 			break
 		}
@@ -58,35 +58,35 @@ func (h *history) outcomePosition(name string) int {
 			return position
 		}
 	}
-	if done, position := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}); done != nil {
+	if done, position := wf.history.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}); done != nil {
 		return position
 	}
 	return noPosition
 }
 
 func (b *branch) replayStep(ctx context.Context, position int, call func(context.Context) error) error {
-	h := b.scheduler.history
+	wf := b.scheduler.workflow
 	b.yield(position, nil)
-	h.mu.Lock()
-	h.markDelivered(position)
-	if done := h.steps[position]; done.GetKind() == taskraftv1.StepKind_STEP_RUN {
-		h.advanceSeen(done)
+	wf.mu.Lock()
+	wf.markDelivered(position)
+	if done := wf.history.steps[position]; done.GetKind() == taskraftv1.StepKind_STEP_RUN {
+		wf.advanceSeen(done)
 	}
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	return b.keepTurn(ctx, call)
 }
 
 // runNewStep calls a step's function while other branches have the turn.
 func (b *branch) runNewStep(ctx context.Context, name string, call func(context.Context) error) error {
-	s, h := b.scheduler, b.scheduler.history
+	s, wf := b.scheduler, b.scheduler.workflow
 	err := b.runWithoutTurn(ctx, name, call)
 	b.awaitTurn()
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	delete(s.stepping, name)
-	h.markDelivered(b.position)
+	wf.markDelivered(b.position)
 	if err == nil {
-		h.lastRecordedName = name
+		wf.lastRecordedName = name
 	}
 	return err
 }
@@ -94,14 +94,14 @@ func (b *branch) runNewStep(ctx context.Context, name string, call func(context.
 // runWithoutTurn gives up the turn, and runs a step. Afterwards the branch has a position in the
 // queue, or the run is stopping.
 func (b *branch) runWithoutTurn(ctx context.Context, name string, call func(context.Context) error) (err error) {
-	s, h := b.scheduler, b.scheduler.history
+	s, wf := b.scheduler, b.scheduler.workflow
 	ready := b.findReady()
 	b.exitIfStopping()
-	op := h.beginOperation(ctx) // keeps the run from becoming idle
-	h.mu.Lock()
+	op := wf.beginOperation(ctx) // keeps the run from becoming idle
+	wf.mu.Lock()
 	mapPut(&s.stepping, name, b)
 	b.release(noPosition, nil, ready)
-	h.mu.Unlock()
+	wf.mu.Unlock()
 
 	returned := false
 	defer func() {
@@ -120,7 +120,7 @@ func (b *branch) runWithoutTurn(ctx context.Context, name string, call func(cont
 	}()
 	stepCtx, release := s.stepContext(op.innerContext(ctx))
 	defer release()
-	err = h.recordPermanentError(stepCtx, name, call(stepCtx))
+	err = wf.recordPermanentError(stepCtx, name, call(stepCtx))
 	returned = true
 	return err
 }
@@ -128,9 +128,9 @@ func (b *branch) runWithoutTurn(ctx context.Context, name string, call func(cont
 // settleStep decides how a branch continues after its new step has ended with err, and returns the
 // error for the handler. It is called without the turn.
 func (b *branch) settleStep(ctx context.Context, name string, err error) error {
-	s, h := b.scheduler, b.scheduler.history
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	s, wf := b.scheduler, b.scheduler.workflow
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	_, resultLost := errors.AsType[*encodeError](err)
 	switch {
 	case err == nil:
@@ -151,24 +151,24 @@ func (b *branch) settleStep(ctx context.Context, name string, err error) error {
 
 // recordPermanentError records the permanent error of a step without a policy, because the handler
 // may react to it. It returns the error that a replay will get, or any other err unchanged.
-func (h *history) recordPermanentError(ctx context.Context, name string, err error) error {
+func (wf *workflowRun) recordPermanentError(ctx context.Context, name string, err error) error {
 	if _, resultLost := errors.AsType[*encodeError](err); err == nil || resultLost {
 		return err
 	}
-	h.mu.Lock()
-	text, unrecorded := h.permanentErrors[name]
-	index := h.nextTryIndex[name]
+	wf.mu.Lock()
+	text, unrecorded := wf.permanentErrors[name]
+	index := wf.nextTryIndex[name]
 	if unrecorded {
-		delete(h.permanentErrors, name)
+		delete(wf.permanentErrors, name)
 	}
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	if !unrecorded || ctx.Value(compensationKey{}) != nil { // a manual retry runs a failed compensation again
 		return err
 	}
-	if err := h.recordFailure(ctx, name, index, text, true); err != nil {
+	if err := wf.recordFailure(ctx, name, index, text, true); err != nil {
 		return err
 	}
-	return h.failStep(name, index, text, len(h.steps))
+	return wf.failStep(name, index, text, len(wf.history.steps))
 }
 
 // assignPosition gives the branch of a new step the position at which its outcome is being recorded
@@ -204,10 +204,10 @@ func (s *scheduler) stepContext(ctx context.Context) (context.Context, func()) {
 }
 
 // firstUnreached returns the first of steps that this run of the handler has not asked for, or nil. The
-// caller must hold h.mu.
-func (h *history) firstUnreached(steps []*taskraftv1.Step, sealer Sealer) *taskraftv1.Step {
+// caller must hold wf.mu.
+func (wf *workflowRun) firstUnreached(steps []*taskraftv1.Step, sealer Sealer) *taskraftv1.Step {
 	for _, s := range steps {
-		if s.GetKind() != taskraftv1.StepKind_STEP_FAILURE && h.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
+		if s.GetKind() != taskraftv1.StepKind_STEP_FAILURE && wf.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
 			return s
 		}
 	}
@@ -215,9 +215,9 @@ func (h *history) firstUnreached(steps []*taskraftv1.Step, sealer Sealer) *taskr
 }
 
 // explainUnreachedStep adds a remedy to the retryable error of a step, if an earlier run has got past that
-// step without a record of it. The caller must hold history.mu.
+// step without a record of it. The caller must hold workflowRun.mu.
 func (s *scheduler) explainUnreachedStep(ctx context.Context, err error) error {
-	next := s.history.firstUnreached(s.history.steps, sealerFrom(ctx))
+	next := s.workflow.firstUnreached(s.workflow.history.steps, sealerFrom(ctx))
 	if len(s.branches) > 1 || next.GetKind() != taskraftv1.StepKind_STEP_RUN {
 		return err
 	}

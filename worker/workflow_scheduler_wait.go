@@ -17,17 +17,17 @@ type branchWait struct {
 }
 
 // positionOf evaluates the cases of a wait, and returns the position that ends the wait. It marks
-// nothing as received. The caller must hold h.mu.
-func (h *history) positionOf(w *branchWait) int {
-	return min(h.winningPosition(w), w.saga.closingPosition())
+// nothing as received. The caller must hold wf.mu.
+func (wf *workflowRun) positionOf(w *branchWait) int {
+	return min(wf.winningPosition(w), w.saga.closingPosition())
 }
 
 // winningPosition is like positionOf, but ignores the failure of the wait's saga.
-func (h *history) winningPosition(w *branchWait) int {
+func (wf *workflowRun) winningPosition(w *branchWait) int {
 	position := noPosition
 	for i := range w.cases {
 		c := &w.cases[i]
-		h.evaluateCase(c)
+		wf.evaluateCase(c)
 		if !c.incomplete {
 			position = min(position, c.position)
 		}
@@ -35,14 +35,14 @@ func (h *history) winningPosition(w *branchWait) int {
 	return position
 }
 
-// awaitWinner is history.awaitWinner for a branch. It returns context.Canceled if the handler
+// awaitWinner is workflowRun.awaitWinner for a branch. It returns context.Canceled if the handler
 // cancels ctx or the saga fails before one of the futures has finished, except as
 // stopChildrenOfEndingSaga describes.
 func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, error) {
-	s, h := b.scheduler, b.scheduler.history
+	s, wf := b.scheduler, b.scheduler.workflow
 	w := &branchWait{cases: cases, saga: sagaFrom(ctx)}
 	// A result that the handler has already received stays available after a cancellation.
-	cancellable := !h.hasSettledCase(cases)
+	cancellable := !wf.hasSettledCase(cases)
 	if cancellable {
 		b.checkDeadline(ctx)
 	}
@@ -59,8 +59,8 @@ func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, erro
 		}
 		b.yield(position, isCancelled)
 	}
-	isSagaEnding := (isCancelled() && isInEndingSaga(ctx)) || h.isLeftBehind(w)
-	if isSagaEnding && h.stopChildrenOfEndingSaga(w) {
+	isSagaEnding := (isCancelled() && isInEndingSaga(ctx)) || wf.isLeftBehind(w)
+	if isSagaEnding && wf.stopChildrenOfEndingSaga(w) {
 		cancellable = false
 		b.markOvertaken(live)
 		for position, visible := b.lookUp(ctx, w); !visible; position, visible = b.lookUp(ctx, w) {
@@ -69,17 +69,17 @@ func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, erro
 	}
 
 	cancelled := isCancelled()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if cancelled || h.winningPosition(w) >= s.cursor {
-		h.abandonSignals(cases)
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	if cancelled || wf.winningPosition(w) >= s.cursor {
+		wf.abandonSignals(cases)
 		return -1, fmt.Errorf("wait for %q: %w", cases[0].parts[0].park.GetName(), context.Canceled)
 	}
-	winner := h.chooseWinner(cases)
-	h.markDelivered(cases[winner].position)
+	winner := wf.chooseWinner(cases)
+	wf.markDelivered(cases[winner].position)
 	for _, p := range cases[winner].parts {
 		if p.done != nil {
-			h.advanceSeen(p.done)
+			wf.advanceSeen(p.done)
 		}
 	}
 	return winner, nil
@@ -87,8 +87,8 @@ func (b *branch) awaitWinner(ctx context.Context, cases []selectCase) (int, erro
 
 func (b *branch) setWait(w *branchWait) {
 	s := b.scheduler
-	s.history.mu.Lock()
-	defer s.history.mu.Unlock()
+	s.workflow.mu.Lock()
+	defer s.workflow.mu.Unlock()
 	b.wait = w
 	b.ticket = s.nextTicket()
 }
@@ -96,12 +96,12 @@ func (b *branch) setWait(w *branchWait) {
 // lookUp returns the position that ends a wait, and whether the cursor has passed it. It reports
 // the signals that the wait skips because they cannot be decoded.
 func (b *branch) lookUp(ctx context.Context, w *branchWait) (position int, visible bool) {
-	h := b.scheduler.history
-	h.mu.Lock()
-	position = h.positionOf(w)
+	wf := b.scheduler.workflow
+	wf.mu.Lock()
+	position = wf.positionOf(w)
 	visible = position < b.scheduler.cursor
-	skipped := h.takeSkipped(w.cases)
-	h.mu.Unlock()
+	skipped := wf.takeSkipped(w.cases)
+	wf.mu.Unlock()
 	if len(skipped) == 0 {
 		return position, visible
 	}
@@ -112,28 +112,28 @@ func (b *branch) lookUp(ctx context.Context, w *branchWait) (position int, visib
 	return position, visible
 }
 
-// hasUnreportedSkips reports whether takeSkipped would return a signal. The caller must hold h.mu.
-func (h *history) hasUnreportedSkips(cases []selectCase) bool {
-	isUnreported := func(s skippedSignal) bool { return !h.reportedSkips[s.step] }
+// hasUnreportedSkips reports whether takeSkipped would return a signal. The caller must hold wf.mu.
+func (wf *workflowRun) hasUnreportedSkips(cases []selectCase) bool {
+	isUnreported := func(s skippedSignal) bool { return !wf.reportedSkips[s.step] }
 	return slices.ContainsFunc(cases, func(c selectCase) bool { return slices.ContainsFunc(c.skipped, isUnreported) })
 }
 
 // hasSettledCase reports whether one of the futures has nothing left to wait for, because the
 // handler has received its results or has cancelled it.
-func (h *history) hasSettledCase(cases []selectCase) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (wf *workflowRun) hasSettledCase(cases []selectCase) bool {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	isOpen := func(p *futurePart) bool { return p.done == nil && !p.cancelled }
 	return slices.ContainsFunc(cases, func(c selectCase) bool { return !slices.ContainsFunc(c.parts, isOpen) })
 }
 
 // abandonSignals lets later waits start new timers for the signals of these cases. The caller must
-// hold h.mu.
-func (h *history) abandonSignals(cases []selectCase) {
+// hold wf.mu.
+func (wf *workflowRun) abandonSignals(cases []selectCase) {
 	for _, c := range cases {
 		for _, p := range c.parts {
 			if p.signal != nil {
-				mapPut(&h.abandonedSignals, p.park.GetName(), true)
+				mapPut(&wf.abandonedSignals, p.park.GetName(), true)
 			}
 		}
 	}
@@ -148,15 +148,15 @@ func (s *scheduler) isCancelledByHandler(ctx context.Context) bool {
 // checkDeadline ends the run if the handler has added a deadline to the context of a wait. Such a
 // deadline would expire at another point in every replay.
 func (b *branch) checkDeadline(ctx context.Context) {
-	s, h := b.scheduler, b.scheduler.history
+	s, wf := b.scheduler, b.scheduler.workflow
 	outer, outerLimited := s.outerCtx.Deadline() // read first, because an upload can extend it
 	deadline, limited := ctx.Deadline()
 	if limited && (!outerLimited || deadline.Before(outer)) {
 		b.exit(errWaitDeadline)
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.limitKeepTime(s.outerCtx)
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.limitKeepTime(s.outerCtx)
 }
 
 // checkSignalTimers returns an error if two branches wait for the same signal, and one of them has
@@ -185,7 +185,7 @@ func checkSignalTimers(waits []*branchWait) error {
 
 // closingPosition returns the position from which no step or wait may start in s, which may be nil.
 // A replay must first come as far as the run that failed, or it would miss compensations. The
-// caller must hold history.mu.
+// caller must hold workflowRun.mu.
 func (s *Saga) closingPosition() int {
 	position := noPosition
 	for saga := range s.selfAndOuter {
@@ -193,7 +193,7 @@ func (s *Saga) closingPosition() int {
 		case saga.stoppedInThisRun:
 			return anyPosition
 		case saga.recordedMarker != nil:
-			_, marker := saga.history.find(stepID{kind: saga.recordedMarker.GetKind(), name: saga.marker})
+			_, marker := saga.workflow.history.find(stepID{kind: saga.recordedMarker.GetKind(), name: saga.marker})
 			position = min(position, marker)
 		case saga.stopped: // it was invalid
 			return anyPosition

@@ -49,7 +49,7 @@ func NextSignal[T any](ctx context.Context, name string, timeout time.Duration) 
 // rejectInvalid is set and the sender of a skipped signal is waiting for an answer, that sender
 // gets an error.
 func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejectInvalid bool) *Future[*taskraftv1.Step] {
-	h, err := ensureHistory(ctx)
+	wf, err := ensureRun(ctx)
 	if err == nil {
 		err = errors.Join(checkStepName(name), checkWaitDuration(name, timeout))
 	}
@@ -68,10 +68,10 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 		_, err = decodeSignal[T](data)
 		return handlerinfo.Redact(ctx, err)
 	}
-	f := h.newFuture(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	f.parts[0].signal = &signalWait{timeout: timeout, createdAt: h.lastSeenTime, precedingStep: h.lastRecordedName, check: check, rejectInvalid: rejectInvalid}
+	f := wf.newFuture(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	f.parts[0].signal = &signalWait{timeout: timeout, createdAt: wf.lastSeenTime, precedingStep: wf.lastRecordedName, check: check, rejectInvalid: rejectInvalid}
 	return Then(f, func(ctx context.Context, done *taskraftv1.Step) (*taskraftv1.Step, error) {
 		if done.GetError() != "" {
 			return nil, ErrNotInTime
@@ -148,33 +148,33 @@ type skippedSignal struct {
 
 // isTimerOfAbandonedWait reports whether a timeout belongs to an earlier wait for the signal called
 // name, which the handler has abandoned, rather than to the current wait. since is when the timeout
-// started, and createdAt is when the handler created the current wait. The caller must hold h.mu.
-func (h *history) isTimerOfAbandonedWait(name string, since, createdAt time.Time) bool {
-	return h.abandonedSignals[name] && since.Before(createdAt)
+// started, and createdAt is when the handler created the current wait. The caller must hold wf.mu.
+func (wf *workflowRun) isTimerOfAbandonedWait(name string, since, createdAt time.Time) bool {
+	return wf.abandonedSignals[name] && since.Before(createdAt)
 }
 
 // findNextSignal searches the history for the step that finishes the signal wait p, and returns the
 // step and its position. The step is either a signal that can be decoded, or a timeout. If the
 // history has neither, findNextSignal returns nil, and adds the awaited signal to c.signals. The
-// caller must hold h.mu.
-func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
-	ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.precedingStep})
+// caller must hold wf.mu.
+func (wf *workflowRun) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
+	ran, _ := wf.history.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.precedingStep})
 	if ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
 		// A handler that stays alive learns the recording time of its own step only in its next
 		// attempt. Correct createdAt now, so that it has the value that a replay would compute.
 		p.signal.createdAt = ran.GetTime().AsTime()
 	}
 	createdAt := p.signal.createdAt
-	if h.scheduler != nil && ran == nil && p.signal.precedingStep != "" {
+	if wf.scheduler != nil && ran == nil && p.signal.precedingStep != "" {
 		// This attempt has recorded the preceding step. A replay will find that step later than
 		// every timer that exists now, and this run must decide in the same way.
 		createdAt = afterAllTimers
 	}
 	id, remaining := parkID(p.park), p.signal.timeout
-	for id.index = max(h.received[id.name], c.nextIndex[id.name]); ; id.index++ {
+	for id.index = max(wf.received[id.name], c.nextIndex[id.name]); ; id.index++ {
 		mapPut(&c.nextIndex, id.name, id.index+1)
-		mapPut(&h.examinedSignals, id.name, max(h.examinedSignals[id.name], id.index+1))
-		s, position := h.find(id)
+		mapPut(&wf.examinedSignals, id.name, max(wf.examinedSignals[id.name], id.index+1))
+		s, position := wf.history.find(id)
 		if s == nil {
 			park := id.toPark()
 			if p.signal.timeout > 0 {
@@ -184,7 +184,7 @@ func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step
 			return nil, 0
 		}
 		timed := s.GetSince() != nil
-		inherited := timed && h.isTimerOfAbandonedWait(id.name, s.GetSince().AsTime(), createdAt)
+		inherited := timed && wf.isTimerOfAbandonedWait(id.name, s.GetSince().AsTime(), createdAt)
 		if s.GetError() != "" {
 			if inherited {
 				continue
@@ -203,12 +203,12 @@ func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step
 }
 
 // takeSkipped returns the signals that the cases have skipped and that no earlier call has
-// returned. The caller must hold h.mu.
-func (h *history) takeSkipped(cases []selectCase) (fresh []skippedSignal) {
+// returned. The caller must hold wf.mu.
+func (wf *workflowRun) takeSkipped(cases []selectCase) (fresh []skippedSignal) {
 	for _, c := range cases {
 		for _, s := range c.skipped {
-			if !h.reportedSkips[s.step] {
-				mapPut(&h.reportedSkips, s.step, true)
+			if !wf.reportedSkips[s.step] {
+				mapPut(&wf.reportedSkips, s.step, true)
 				fresh = append(fresh, s)
 			}
 		}

@@ -64,22 +64,22 @@ func rejectRequest(ctx context.Context, signal *taskraftv1.Step, reason string) 
 // reply records the answer that fill builds. If the request already has an answer, reply only
 // compares the outcomes.
 func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.RequestOutcome, fill func(*taskraftv1.StepDone) error) error {
-	h, err := ensureHistory(ctx)
+	wf, err := ensureRun(ctx)
 	if err != nil && !awaitsAnswer(request) { // a repeated reply needs no handler's context
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	b, err := h.replyingBranch(ctx)
+	b, err := wf.replyingBranch(ctx)
 	if err != nil {
 		return err
 	}
-	h.mu.Lock()
-	delete(h.inHand, requestID(request))
-	h.mu.Unlock()
+	wf.mu.Lock()
+	delete(wf.inHand, requestID(request))
+	wf.mu.Unlock()
 	if !awaitsAnswer(request) {
-		return b.exitUnlessRepeatable(h.checkReply(ctx, request, outcome))
+		return b.exitUnlessRepeatable(wf.checkReply(ctx, request, outcome))
 	}
 	if b.isInUndoneSaga(ctx) {
 		return nil
@@ -96,7 +96,7 @@ func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.Req
 		}
 		inStep := ctx.Value(stepNameKey{}) != nil // a replay skips such a reply
 		answer.Binding = !inStep
-		return h.recordPublished(ctx, answer)
+		return wf.recordPublished(ctx, answer)
 	})
 }
 
@@ -112,15 +112,15 @@ func interruption(ctx context.Context) error {
 
 // replyingBranch is callingBranch for a reply or a verdict. A Workflow cannot make those inside a
 // step, because a replay would skip them and so could not repeat a rejection.
-func (h *history) replyingBranch(ctx context.Context) (*branch, error) {
-	h.mu.Lock()
-	inStep := h.isScheduled() && ctx.Value(stepNameKey{}) != nil
+func (wf *workflowRun) replyingBranch(ctx context.Context) (*branch, error) {
+	wf.mu.Lock()
+	inStep := wf.isScheduled() && ctx.Value(stepNameKey{}) != nil
 	if inStep {
-		h.scheduler.stop(errReplyInStep)
+		wf.scheduler.stop(errReplyInStep)
 	}
-	h.mu.Unlock()
+	wf.mu.Unlock()
 	if inStep {
 		return nil, errReplyInStep
 	}
-	return h.callingBranch(ctx)
+	return wf.callingBranch(ctx)
 }

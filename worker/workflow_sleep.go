@@ -22,20 +22,20 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 // finished. In a [Select], it acts as a durable timeout for the other futures.
 func StartSleep(ctx context.Context, name string, d time.Duration) *Future[time.Time] {
 	p := &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SLEEP, Name: name, Patience: durationpb.New(max(d, 0))}
-	h, err := ensureHistory(ctx)
+	wf, err := ensureRun(ctx)
 	if err == nil {
 		err = checkWaitDuration(name, d)
 	}
 	if err == nil {
-		_, err = h.claimAndFind(parkID(p))
+		_, err = wf.claimAndFind(parkID(p))
 	}
 	if err == nil {
-		err = h.queueWaits(ctx, name, p)
+		err = wf.queueWaits(ctx, name, p)
 	}
 	if err != nil {
 		return FailedFuture[time.Time](err)
 	}
-	return Then(h.newFuture(p), func(_ context.Context, done *taskraftv1.Step) (time.Time, error) {
+	return Then(wf.newFuture(p), func(_ context.Context, done *taskraftv1.Step) (time.Time, error) {
 		return done.GetTime().AsTime(), nil
 	})
 }

@@ -26,7 +26,7 @@ type stepTry struct {
 }
 
 // stepTries is the part of a history that holds details of tries which the masters do not record.
-// Reports use them to name the failed step and its duration. It is guarded by history.mu.
+// Reports use them to name the failed step and its duration. It is guarded by workflowRun.mu.
 type stepTries struct {
 	failedTries  []stepTry                // oldest first
 	timedOutTry  stepTry                  // the oldest try that was running when the attempt timed out
@@ -34,16 +34,16 @@ type stepTries struct {
 }
 
 // callStep calls a step's function, and records its duration and its error or panic.
-func (h *history) callStep(ctx context.Context, name string, fn func(context.Context) error) (err error) {
+func (wf *workflowRun) callStep(ctx context.Context, name string, fn func(context.Context) error) (err error) {
 	try := stepTry{name: name, startTime: time.Now(), err: errPanicked}
 	try.outer, _ = ctx.Value(stepNameKey{}).(string)
 	handlerCtx := handlerContext(ctx)
 	startedInTime := handlerCtx.Err() == nil
 	defer func() {
 		timedOut := startedInTime && context.Cause(handlerCtx) == ErrTimedOut
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.finishTry(try, timedOut)
+		wf.mu.Lock()
+		defer wf.mu.Unlock()
+		wf.finishTry(try, timedOut)
 	}()
 	try.err = fn(context.WithValue(ctx, stepNameKey{}, name))
 	return try.err
@@ -74,7 +74,7 @@ func (s *stepTries) removeFailure(name string) {
 
 // setElapsed sets step.Elapsed to the duration of the latest call of the step's function. The step
 // is about to be recorded, so setElapsed also removes that call from s. The caller must hold
-// history.mu.
+// workflowRun.mu.
 func (s *stepTries) setElapsed(step *taskraftv1.StepDone) {
 	if took, ran := s.tryDurations[step.GetName()]; ran {
 		step.Elapsed = durationpb.New(took)
@@ -85,11 +85,11 @@ func (s *stepTries) setElapsed(step *taskraftv1.StepDone) {
 
 // setFailedStep adds to f the step that was running when the attempt timed out or, if there is
 // none, the step that caused err.
-func (h *history) setFailedStep(f *taskraftv1.Failure, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	culprit := h.timedOutTry
-	for _, try := range slices.Backward(h.failedTries) {
+func (wf *workflowRun) setFailedStep(f *taskraftv1.Failure, err error) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	culprit := wf.timedOutTry
+	for _, try := range slices.Backward(wf.failedTries) {
 		if culprit.name == "" && errors.Is(err, try.err) {
 			culprit = try
 		}

@@ -7,19 +7,19 @@ import "context"
 const nestedStepContentType = "application/json; nested=1"
 
 // recordWhetherNested records whether the handler is calling the named step inside another step.
-func (h *history) recordWhetherNested(ctx context.Context, name string) {
+func (wf *workflowRun) recordWhetherNested(ctx context.Context, name string) {
 	nested := ctx.Value(stepNameKey{}) != nil
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
 	if nested {
-		mapPut(&h.nestedSteps, name, true)
+		mapPut(&wf.nestedSteps, name, true)
 	} else {
-		delete(h.nestedSteps, name)
+		delete(wf.nestedSteps, name)
 	}
 }
 
-func (h *history) isNested(name string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.nestedSteps[name]
+func (wf *workflowRun) isNested(name string) bool {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	return wf.nestedSteps[name]
 }

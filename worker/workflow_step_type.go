@@ -20,35 +20,35 @@ const stepConflictTimeout = 5 * time.Second
 //
 // On a conflict the run stops, so that the handler neither falls back nor compensates, and its
 // task fails permanently.
-func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Duration) error {
+func (wf *workflowRun) checkStepType(ctx context.Context, id stepID, timeout time.Duration) error {
 	other := stepID{kind: taskraftv1.StepKind_STEP_CALL, name: id.name}
 	was := "child task"
 	is := "step"
 	if id.kind == other.kind {
 		other.kind, was, is = taskraftv1.StepKind_STEP_RUN, is, was
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for deadline := time.Now().Add(timeout); h.stopErr == nil; {
-		if !h.isRecordedButUnclaimed(other) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	for deadline := time.Now().Add(timeout); wf.stopErr == nil; {
+		if !wf.isRecordedButUnclaimed(other) {
 			return nil
 		}
 		if !time.Now().Before(deadline) {
-			h.stopErr = Permanent(fmt.Errorf("%q is recorded as a %s, but the handler now uses it for a %s: "+
+			wf.stopErr = Permanent(fmt.Errorf("%q is recorded as a %s, but the handler now uses it for a %s: "+
 				"restore the old code for this task, or use another name to do it again", id.name, was, is))
 			break
 		}
-		if h.stepIDClaimed == nil {
-			h.stepIDClaimed = make(chan struct{})
+		if wf.stepIDClaimed == nil {
+			wf.stepIDClaimed = make(chan struct{})
 		}
-		claimed, handlerCtx := h.stepIDClaimed, handlerContext(ctx)
-		h.mu.Unlock()
+		claimed, handlerCtx := wf.stepIDClaimed, handlerContext(ctx)
+		wf.mu.Unlock()
 		select {
 		case <-claimed:
 		case <-handlerCtx.Done():
 		case <-time.After(time.Until(deadline)):
 		}
-		h.mu.Lock()
+		wf.mu.Lock()
 		if handlerCtx.Err() != nil {
 			return context.Cause(handlerCtx)
 		}
@@ -57,26 +57,26 @@ func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Dur
 }
 
 // isRecordedButUnclaimed reports whether an earlier attempt has recorded or started the step or
-// wait id, and this run of the handler has not used it yet. The caller must hold h.mu.
-func (h *history) isRecordedButUnclaimed(id stepID) bool {
-	done, _ := h.find(id)
-	return (done != nil || h.openWaits[id] != nil) && !h.claimed[id]
+// wait id, and this run of the handler has not used it yet. The caller must hold wf.mu.
+func (wf *workflowRun) isRecordedButUnclaimed(id stepID) bool {
+	done, _ := wf.history.find(id)
+	return (done != nil || wf.openWaits[id] != nil) && !wf.claimed[id]
 }
 
 // callConflictsWithStep reports whether p starts a child task with the name of a recorded step that
-// this run of the handler has not used. The caller must hold h.mu.
-func (h *history) callConflictsWithStep(p *taskraftv1.Park) bool {
-	return p.GetCall() != nil && h.isRecordedButUnclaimed(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.GetName()})
+// this run of the handler has not used. The caller must hold wf.mu.
+func (wf *workflowRun) callConflictsWithStep(p *taskraftv1.Park) bool {
+	return p.GetCall() != nil && wf.isRecordedButUnclaimed(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.GetName()})
 }
 
 // checkCallTypes checks the waits that are about to be sent to the masters. It returns an error if
 // one of them starts a child task whose name the history records as a step. See checkStepType.
-func (h *history) checkCallTypes(ctx context.Context, start []*taskraftv1.Park, timeout time.Duration) error {
+func (wf *workflowRun) checkCallTypes(ctx context.Context, start []*taskraftv1.Park, timeout time.Duration) error {
 	for _, p := range start {
 		if p.GetCall() == nil {
 			continue
 		}
-		if err := h.checkStepType(ctx, parkID(p), timeout); err != nil {
+		if err := wf.checkStepType(ctx, parkID(p), timeout); err != nil {
 			return err
 		}
 	}
