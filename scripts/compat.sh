@@ -63,7 +63,7 @@ names_in() {
 	awk '/selector:/ { rpc = $NF } /^[ -]*(get|post|put|patch|delete|body|response_body):/ { print rpc, $(NF - 1), $NF }' "$routes"
 	awk -F ' [|] ' '
 		/^#+ taskraft/ { sub(/^#+ /, ""); print command = $0 }
-		/^([|] `-|.Common flags)/ { for (s = $1; match(s, /`--?[a-zA-Z0-9-]+/); s = substr(s, RSTART + RLENGTH)) print command, substr(s, RSTART + 1, RLENGTH - 1) }
+		/^([|] `-|.Common flags|.Aliases)/ { for (s = $1; match(s, /`--?[a-zA-Z0-9-]+/); s = substr(s, RSTART + RLENGTH)) print command, substr(s, RSTART + 1, RLENGTH - 1) }
 	' "$pages/cli.md"
 	grep -ohE 'TASKRAFT_[A-Z0-9_]+|^[|] .[a-z0-9_.]+. [|]' "$pages/configuration.md"
 	awk -F ' [|] ' '/^[|] `/ { print $1, $2, $3 }' "$pages/metrics.md"

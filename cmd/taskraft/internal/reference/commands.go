@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -49,6 +50,7 @@ func commandTable(commands []*cobra.Command) string {
 // renderCommands returns a section for each command.
 func renderCommands() string {
 	var blocks []string
+	common := slices.Concat(connectionFlags(), recurringFlags())
 	for _, cmd := range allCommands() {
 		blocks = append(blocks, strings.Repeat("#", len(strings.Fields(cmd.CommandPath())))+" "+cmd.CommandPath())
 		if cmd.Long != "" {
@@ -61,7 +63,7 @@ func renderCommands() string {
 			continue
 		}
 		blocks = append(blocks, fenced("text", cmd.UseLine()))
-		blocks = append(blocks, commandFlags(cmd)...)
+		blocks = append(blocks, commandFlags(cmd, common)...)
 		if cmd.HasExample() {
 			blocks = append(blocks, "Examples:", fenced("sh", cmd.Example))
 		}
@@ -69,35 +71,79 @@ func renderCommands() string {
 	return strings.Join(blocks, "\n\n")
 }
 
-// commandFlags describes a command's own flags in a table. The flags that many commands share are
-// listed by name only.
-func commandFlags(cmd *cobra.Command) (blocks []string) {
+// commandFlags describes a command's own flags in a table. Its common flags and its aliases are listed
+// by name only. scripts/compat.sh reads all three, to find the spellings that a release supports.
+func commandFlags(cmd *cobra.Command, common []*pflag.Flag) (blocks []string) {
 	var own []*pflag.Flag
-	var shared []string
+	var shared, aliases []string
 	for _, f := range visibleFlags(cmd.LocalFlags()) {
-		if slices.ContainsFunc(sharedFlags(cmd.Root()), func(s *pflag.Flag) bool { return s.Name == f.Name && s.Usage == f.Usage }) {
-			shared = append(shared, code("--"+f.Name))
-		} else {
+		if !slices.ContainsFunc(common, func(other *pflag.Flag) bool { return isSameFlag(f, other) }) {
 			own = append(own, f)
+		} else if f.Shorthand != "" {
+			shared = append(shared, code("-"+f.Shorthand)+"/"+code("--"+f.Name))
+		} else {
+			shared = append(shared, code("--"+f.Name))
 		}
 	}
+	for _, alias := range app.FlagAliases(cmd) {
+		aliases = append(aliases, strings.ReplaceAll(code(alias.Typed), ", ", "`, `"))
+	}
 	if len(own) > 0 {
-		blocks = append(blocks, flagTable(own, app.FlagAliases(cmd)...))
+		blocks = append(blocks, flagTable(own))
 	}
 	if len(shared) > 0 {
 		blocks = append(blocks, link("Common flags", "Common flags")+": "+strings.Join(shared, ", ")+".")
 	}
+	if len(aliases) > 0 {
+		blocks = append(blocks, link("Aliases", "Aliases")+": "+strings.Join(aliases, ", ")+".")
+	}
 	return blocks
 }
 
-// sharedFlags returns the flags that all client commands share. It takes them from `queue list`,
+func isSameFlag(a, b *pflag.Flag) bool {
+	return a.Name == b.Name && a.Shorthand == b.Shorthand && a.Usage == b.Usage
+}
+
+// connectionFlags returns the flags that all client commands share. It takes them from `queue list`,
 // which has no flags of its own.
-func sharedFlags(root *cobra.Command) []*pflag.Flag {
-	cmd, _, _ := root.Find([]string{"queue", "list"})
+func connectionFlags() []*pflag.Flag {
+	cmd, _, _ := cli.Commands("").Find([]string{"queue", "list"})
 	return visibleFlags(cmd.LocalFlags())
 }
 
-func clientFlags() string { return flagTable(sharedFlags(cli.Commands(""))) }
+// recurringFlags returns the other flags that several commands describe in the same words, sorted by
+// name. If a name has several such meanings, only the most frequent meaning is returned.
+func recurringFlags() (recurring []*pflag.Flag) {
+	const minCommands = 3
+	byName := map[string][]*pflag.Flag{}
+	for _, cmd := range allCommands() {
+		for _, f := range visibleFlags(cmd.LocalFlags()) {
+			byName[f.Name] = append(byName[f.Name], f)
+		}
+	}
+	for _, f := range connectionFlags() {
+		delete(byName, f.Name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		uses := func(f *pflag.Flag) (n int) {
+			for _, other := range byName[name] {
+				if isSameFlag(f, other) {
+					n++
+				}
+			}
+			return n
+		}
+		commonest := slices.MaxFunc(byName[name], func(a, b *pflag.Flag) int { return uses(a) - uses(b) })
+		if uses(commonest) >= minCommands {
+			recurring = append(recurring, commonest)
+		}
+	}
+	return recurring
+}
+
+func clientFlags() string { return flagTable(connectionFlags()) }
+
+func recurringFlagTable() string { return flagTable(recurringFlags()) }
 
 func globalFlags() string { return flagTable(visibleFlags(cli.Commands("").PersistentFlags())) }
 
@@ -110,9 +156,7 @@ func visibleFlags(flags *pflag.FlagSet) (out []*pflag.Flag) {
 	return out
 }
 
-// flagTable lists flags, and then their aliases. scripts/compat.sh reads the table to find the
-// spellings that a release supports.
-func flagTable(flags []*pflag.Flag, aliases ...app.Alias) string {
+func flagTable(flags []*pflag.Flag) string {
 	t := newTable("Flag", "Description")
 	for _, f := range flags {
 		value, usage := pflag.UnquoteUsage(f)
@@ -126,9 +170,6 @@ func flagTable(flags []*pflag.Flag, aliases ...app.Alias) string {
 			usage += " Environment variable: " + code("TASKRAFT_"+strings.TrimSuffix(variable, "]")) + "."
 		}
 		t.addRow(name, usage)
-	}
-	for _, alias := range aliases {
-		t.addRow(strings.ReplaceAll(code(alias.Typed), ", ", "`, `"), "Same as "+aliasTarget(alias)+".")
 	}
 	return t.String()
 }

@@ -47,7 +47,8 @@ func generate() (map[string][]byte, error) {
 	constants := make(constantCache)
 	all, err := template.New("").Funcs(template.FuncMap{
 		"commandIndex": commandIndex, "commands": renderCommands, "globalFlags": globalFlags, "clientFlags": clientFlags,
-		"aliases": aliasTable, "settings": settingsTable, "metrics": metricsTable, "api": renderAPI,
+		"recurringFlags": recurringFlagTable,
+		"aliases":        aliasTable, "settings": settingsTable, "metrics": metricsTable, "api": renderAPI,
 		"exitCodes": exitCodeTable, "reasons": renderReasons,
 		"count": constants.count, "size": constants.size, "duration": constants.duration,
 	}).ParseFS(templates, "pages/*.tmpl")
