@@ -1,4 +1,4 @@
-"""The check before a handler does anything that its history does not have."""
+"""Checks whether a handler may start new work: a step, a wait or a reply that its history does not contain."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from .state import Steps
 
 
 async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_repeat: bool = False) -> None:
-    """Returns if the handler may start a step, a wait or a reply, which subject describes. step is the name of a step.
+    """Returns if the handler may start a new step, wait or reply, and raises otherwise.
 
-    It must not after an error that a replay would not get, or in a cancelled task, unless the step
-    is a repeat of cut_off.py. Sagas that have lost a race compensate first.
+    New work is forbidden after a step has raised an error that a replay would not get. It is also forbidden in a
+    cancelled task. Sagas that have lost a race compensate before this function returns.
+
+    `subject` describes the new work for error messages. `step` is the step's name, or "" for a wait or a reply.
+    `is_repeat` marks a cut-off step (see cut_off.py), which may run although the task is cancelled.
     """
     if inside.get():
         return
-    if steps.is_interrupted:  # only cleanup gets here
+    if steps.is_interrupted:  # only the handler's cleanup code gets here
         with steps.lock:
             if steps.unrecorded.find(step) is None:
                 return
@@ -51,35 +54,40 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_r
 
 
 def _end_cancelled_branch() -> None:
+    """Raises Compensating if the running branch is inside a cancelled saga."""
     block = block_of.get()
     if block is not None and any(each.is_cancelled for each in block.outwards()):
         raise Compensating
 
 
 async def _await_cancelled_sagas(steps: Steps, blocking: bool) -> None:
-    """Returns when the cancelled sagas may compensate, or another branch has compensated them.
+    """Returns when the cancelled sagas may compensate, or when another branch has compensated them.
 
-    An error that has caused their cancellation gets the time to end the handler first. The other branches
-    must not wait any longer, or steps that the handler starts together would run one after the other.
+    An error may have caused the cancellation, and this wait gives that error the time to end the handler first. The
+    wait ends as soon as no cancelled saga is left. If it lasted longer, steps that the handler starts together would
+    run one after the other.
     """
     sagas = steps.sagas
     if blocking:
         await steps.come_to_rest(blocking)
     else:
-        await steps.replay().at_rest_unless(lambda: not sagas.is_any_leaving and not sagas.has_cancelled)
+        await steps.replay().await_rest_unless(lambda: not sagas.is_any_leaving and not sagas.has_cancelled)
 
 
 def _end_orphaned_branch(steps: Steps, blocking: bool) -> None:
+    """Raises CancelledError in a branch that is still running after the handler has failed."""
     if not blocking and steps.replay().orphaned:
         raise asyncio.CancelledError
 
 
 async def _check_errors(steps: Steps, subject: str, blocking: bool, step: str) -> None:
+    """Fails the attempt if the handler tries to continue after a step's error that the history does not contain."""
     with steps.lock:
         unrecorded = steps.unrecorded.find(step)
     if unrecorded is None:
         return
-    await steps.come_to_rest(blocking)  # gives the error the time to end the handler. A retry must not repeat running steps.
+    # Give the error the time to end the handler. Running steps finish first, so that a retry does not repeat them.
+    await steps.come_to_rest(blocking)
     _end_orphaned_branch(steps, blocking)
     with steps.lock:
         unrecorded = steps.unrecorded.find(step)
@@ -87,7 +95,7 @@ async def _check_errors(steps: Steps, subject: str, blocking: bool, step: str) -
         return
     explained = unrecorded.explain(subject)
     if blocking and threading.get_ident() != steps.thread and unrecorded.error is not None:
-        # The error may be on its way to a saga on the handler's thread, which has to compensate.
-        steps.barred = explained
+        # Re-raise the original error, because a saga on the handler's thread may need that error to compensate.
+        steps.blocked_step_error = explained
         raise unrecorded.error
     await steps.fail(explained, blocking)

@@ -1,4 +1,4 @@
-"""Telling a child task that has lost a race from one that the handler has forgotten to await."""
+"""Distinguishes a child task that has lost a race from a child task that the handler has forgotten to await."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from ..errors import Permanent
 from . import idle
 from .idle import Task
 
-_BUDGET = 50_000  # tasks that are looked at in one run. Beyond it all calls count as awaited, which avoids quadratic time.
+# The most asyncio tasks that one run of a handler inspects. Beyond this limit, all calls of child tasks count as
+# awaited, which avoids quadratic time.
+_MAX_INSPECTED_TASKS = 50_000
 
 
 class AwaitedTasks:
@@ -17,40 +19,44 @@ class AwaitedTasks:
 
     def __init__(self) -> None:
         self._awaited: weakref.WeakSet[Task] = weakref.WeakSet()
-        self._doubtful: set[Task] = set()  # those that wait for a child task, and are not known to be awaited
-        self._budget = _BUDGET
+        # The asyncio tasks that wait for a child task, and that the handler is not known to have awaited.
+        self._maybe_forgotten: set[Task] = set()
+        self._budget = _MAX_INSPECTED_TASKS
 
     def watch(self, task: Task) -> None:
-        """Notes that a task begins to wait for a child task."""
+        """Notes that an asyncio task starts to wait for a child task."""
         if task not in self._awaited:
-            self._doubtful.add(task)
+            self._maybe_forgotten.add(task)
 
     def unwatch(self, task: Task) -> None:
-        """Notes the end of that wait."""
-        self._doubtful.discard(task)
+        """Notes that an asyncio task no longer waits for a child task."""
+        self._maybe_forgotten.discard(task)
 
     def observe(self, view: idle.View, handler: object, root: Task, waiting: Container[Task], receiver: Task | None) -> None:
-        """Looks at what the handler awaits now. receiver is about to get a result.
+        """Adds the asyncio tasks that the handler is awaiting now.
 
-        A queue, an event or a plain future does not show who may feed it. If the handler awaits one
-        while a branch gets a result, that may be a race between all branches.
+        `root` is the handler's main task, `waiting` has the tasks in a durable wait, and `receiver` is the task that is
+        about to get a result.
+
+        A queue, an event or a plain future does not reveal which task will complete it. If the handler awaits such an
+        object while a branch gets a result, all branches may be in a race. They then all count as awaited.
         """
         is_receiver_known = receiver is None or receiver is root or receiver in self._awaited
-        if (is_receiver_known and not self._doubtful) or self._budget < 0:
+        if (is_receiver_known and not self._maybe_forgotten) or self._budget < 0:
             return
         tasks, awaits_unknown = idle.awaited_by([root, *(task for task in self._awaited if not task.done())], waiting)
         if awaits_unknown and receiver is not None:
-            tasks.update(view.tasks_of(handler), self._doubtful)
+            tasks.update(view.tasks_of(handler), self._maybe_forgotten)
         self._budget -= len(tasks)
         self._awaited |= tasks
-        self._doubtful -= tasks
+        self._maybe_forgotten -= tasks
 
     def __contains__(self, task: Task) -> bool:
         return task in self._awaited or self._budget < 0
 
 
 def describe(names: list[str]) -> Permanent:
-    """Returns the error for the calls that a handler has left behind."""
+    """Returns the error for a handler that has returned without awaiting the child tasks with these names."""
     listed = ", ".join(map(repr, names[:3])) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
     return Permanent(
         f"the handler has returned without awaiting the child tasks {listed}, which would be cancelled or never start: "

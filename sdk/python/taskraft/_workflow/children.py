@@ -1,4 +1,4 @@
-"""Child tasks as steps, and their results, which a long history omits."""
+"""Runs child tasks as steps of a workflow, and fetches the results that a long history omits."""
 
 from __future__ import annotations
 
@@ -21,10 +21,12 @@ from .postponement import postpone_cancellation
 from .protocols import Child
 from .state import Steps, current
 
-PAGE = 1000
+# The most omitted results that are fetched together.
+PAGE_SIZE = 1000
 
 
 def read_step(step: Json, read: Callable[[Any], Any] | None) -> Any:
+    """Decodes the result in a recorded step, and converts the result with `read` if that is set."""
     return values.read_result(step.get("result", ""), step.get("content_type", ""), read)
 
 
@@ -44,13 +46,16 @@ def call_step_sync[R](name: str, call: Child[R], inherit: bool = True, cancel_si
 
 
 def call_options(inherit: bool, cancel_signal: str) -> Json:
-    """Returns the fields of a call's wait that differ from their defaults."""
+    """Returns the options of a child task as fields of the API's Park message. Default values are left out."""
     cancel_signal = to_step_name(cancel_signal or "", "cancel_signal")
     return {field: value for field, value in (("no_inherit", not inherit), ("cancel_signal", cancel_signal)) if value}
 
 
 async def call_all[R](name: str, calls: Mapping[str, Child[R]], options: Json, blocking: bool) -> Sequence[Json]:
-    """Submits child tasks by their step names, and returns their steps when all have finished."""
+    """Submits child tasks, and returns their recorded steps when all of them have finished.
+
+    The keys of `calls` are the step names. `name` stands for the whole group in error messages.
+    """
     steps = current()
     if steps.returned and not blocking:
         steps.abandon_calls([each for each in calls if steps.history.find((CALL, each, 0)) is None])
@@ -80,7 +85,7 @@ async def call_all[R](name: str, calls: Mapping[str, Child[R]], options: Json, b
 
 
 def _claim_calls(steps: Steps, names: list[str], digests: list[int], group: str | None) -> list[str]:
-    """Claims and returns the names in the history for a single call, or for the calls of a fan-out."""
+    """Claims and returns the names that the history uses for a single call, or for the calls of a fan-out."""
     if not names:
         return []
     for name in names:
@@ -98,7 +103,11 @@ def _claim_calls(steps: Steps, names: list[str], digests: list[int], group: str 
 
 
 async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blocking: bool) -> None:
-    """Fails the task, whatever the handler catches, before a numbered loop starts an item again."""
+    """Compares the input of a call with the history, and warns about the first input that has changed.
+
+    If a loop with numbered calls is about to start the same item a second time, the task fails with an error that the
+    handler cannot catch.
+    """
     with steps.lock:
         warned = steps.call_matcher.has_changed_input
         other = steps.call_matcher.find_repeated(name, digest, payload)
@@ -111,11 +120,11 @@ async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blo
 
 
 def called[R](done: Json, call: Child[R]) -> R:
-    """Returns the result of a child task, or raises why it has none."""
+    """Returns the result of a finished child task. Raises TaskFailed or a subclass if the child has no result."""
     if done.get("error"):
         state, _, error = done["error"].partition(": ")
         kinds = {"DEAD": TaskDead, "CANCELLED": TaskCancelled}
-        if state not in kinds:  # it has succeeded, but its result is not available
+        if state not in kinds:  # the child has succeeded, but its result is not available
             state, error = "SUCCEEDED", done["error"]
         raise kinds.get(state, TaskFailed)({"id": done["task"], "state": state, "error": error})
     try:
@@ -130,21 +139,31 @@ async def _read(steps: Steps, request: Json, blocking: bool) -> Json:
 
 
 async def list_inputs(steps: Steps, children: Sequence[str], token: str, blocking: bool) -> tuple[list[Json], str]:
+    """Returns a page of the outcomes of these child tasks, and the token of the next page.
+
+    If `children` is empty, the page lists the task's own inputs.
+    """
     said = await _read(steps, {"ask": "inputs", "children": children, "page_token": token}, blocking)
     return said.get("inputs", []), said.get("next_page_token", "")
 
 
 async def fetch_blob(steps: Steps, of_input: str, holder: Json, field: str, blocking: bool) -> bool:
-    """Downloads a value of an input or a child, if it is a blob. False: it is gone."""
+    """Downloads a blob into `holder[field]`, if that field of an input or a child task is stored as a blob.
+
+    Returns False if the blob has been deleted.
+    """
     if blob := blobs.absent(holder, field):
         holder[field] = (await _read(steps, {"ask": "blob", "result_blob": blob, "input": of_input}, blocking)).get("result", "")
     return not blobs.absent(holder, field)
 
 
 async def fetch_omitted(steps: Steps, done: Json, blocking: bool) -> None:
-    """Completes the step of a call whose result did not fit, and the next such steps with it."""
+    """Fills in the result of a child task whose step does not contain it, because the history was too large.
+
+    The same request also fetches further omitted results, up to PAGE_SIZE in total.
+    """
     with steps.lock:
-        batch = {done["task"]: done, **dict(itertools.islice(steps.history.omitted.items(), PAGE - 1))}
+        batch = {done["task"]: done, **dict(itertools.islice(steps.history.omitted.items(), PAGE_SIZE - 1))}
     token = None
     while token != "":
         children, token = await list_inputs(steps, list(batch), token or "", blocking)

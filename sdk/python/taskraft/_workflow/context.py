@@ -1,4 +1,4 @@
-"""Which handler, and which of its steps, the running code belongs to."""
+"""Tracks the handler and the step that the running code belongs to."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ from collections.abc import Callable, Iterable, Iterator
 from .._core.per_process import PerProcess
 from .protocols import HandlerRun
 
+# The workflow state of the running handler.
 of_attempt: contextvars.ContextVar[HandlerRun] = contextvars.ContextVar("taskraft_steps")
+# The name of the running step, or "" outside steps.
 inside: contextvars.ContextVar[str] = contextvars.ContextVar("taskraft_step", default="")
 
-# For a process that belongs to a worker, a function that returns the handlers that run in it.
+# In a worker's process, this list has a function that returns the handlers running in the process.
 process_handlers: PerProcess[list[Callable[[], Iterable[HandlerRun]]]] = PerProcess(list)
 
-VALIDATOR = "the check of validate"  # the value of inside while such a check runs
+VALIDATOR = "the check of validate"  # the value of `inside` while a request's validator runs
 
 
 def find_handler(cluster: str, task: int) -> HandlerRun | None:
@@ -26,7 +28,10 @@ def find_handler(cluster: str, task: int) -> HandlerRun | None:
 
 @contextlib.contextmanager
 def waiting_for_task() -> Iterator[None]:
-    """Surrounds a client's wait for another task. If the caller is a handler, it occupies a slot meanwhile."""
+    """Surrounds a client's wait for another task.
+
+    If the caller is a handler, its attempt counts the wait, because the handler occupies a slot while it waits.
+    """
     steps = of_attempt.get(None)
     if steps is None:
         yield

@@ -1,4 +1,4 @@
-"""Input digests, by which a replay notices that inputs have changed places."""
+"""Computes digests of inputs, with which a replay detects that calls have exchanged their inputs."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import hashlib
 
 
 def input_digest(kind: str, payload: bytes) -> int:
-    """Returns a non-zero digest of 64 bits.
+    """Returns a non-zero 64-bit digest of a task's kind and payload.
 
-    Pass a sealed payload as it is sent. Sealing is deterministic, so its digest is stable, and is useless without the key.
+    Pass an encrypted payload in its encrypted form. The encryption is deterministic, so the digest is stable, and it
+    reveals nothing without the key.
     """
     digest = hashlib.sha256(kind.encode() + b"\0")
     digest.update(payload)
@@ -19,10 +20,14 @@ class InputCheck:
     """Compares the inputs of one run of a handler with the recorded inputs."""
 
     def __init__(self) -> None:
-        self.displaced: dict[int, str] = {}  # by recorded digest: the call that now has another input
+        # The names of the calls whose inputs have changed, by the digest of their recorded input.
+        self.displaced: dict[int, str] = {}
 
     def mixed_up_with(self, name: str, digest: int, recorded: int | None) -> str | None:
-        """Returns the call that has got the result for this input. recorded is None for a new call, and 0 if it is unknown."""
+        """Stores the input of a call, and returns the name of another call that has received the result for this input.
+
+        `recorded` is the call's digest in the history. It is None for a new call, and 0 if the digest is unknown.
+        """
         if recorded in (0, digest):
             return None
         if recorded is not None:

@@ -1,7 +1,14 @@
-"""A handler's view of its task's steps and waits.
+"""Holds a task's history, which consists of its recorded steps and open waits, as one run of a handler sees it.
 
-The order of the steps decides every race, so a replay decides as the first run did. Nothing here
-blocks or locks: Steps does that.
+The order of the steps decides every race, so a replay makes the same decisions as the first run. Nothing in this module
+blocks or takes a lock. Steps does the locking.
+
+Terms:
+- A step's position is its index in the history.
+- A wait is open from its start until its outcome is recorded as a step. The API calls a wait a Park.
+- A call is a wait for a child task.
+- A handler asks for a step or a wait when its code reaches the line that starts or replays it.
+- A marker is a step that the SDK records for its own purposes, under a name of the form "NAME (NOTE)".
 """
 
 from __future__ import annotations
@@ -25,66 +32,75 @@ from .history_limits import HistorySize
 RUN, SLEEP, SIGNAL, CALL = "STEP_RUN", "STEP_SLEEP", "STEP_SIGNAL", "STEP_CALL"
 FAILURE, BACKOFF = "STEP_FAILURE", "STEP_BACKOFF"
 
-MAX_NAME = 128  # bytes
+MAX_NAME = 128  # the longest name of a step, in bytes
 
-# Ends the content type of a step inside another step, which a replay of the outer one does not ask for.
+# The suffix of the content type of a nested step. A replay skips the outer step's function, so it never asks for the
+# nested step.
 NESTED = "; nested=1"
-PLAIN_PERMANENT = "application/json; permanent=1"  # the content type of the failure of a step without a policy
-AFTER_ERRORS = "rejected after errors"  # the note of the markers of reruns.py
+# The content type of a permanent failure of a step that has no retry policy.
+PLAIN_PERMANENT = "application/json; permanent=1"
+AFTER_ERRORS = "rejected after errors"  # the note in the names of the markers that reruns.py reads
 _NOTES = f"started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|{AFTER_ERRORS}"
 _MARKER = re.compile(rf" \(({_NOTES})( \d+)?\)$")
 
 Json = dict[str, Any]
 Key = tuple[str, str, int]  # kind, name and index
-Moment = tuple[str, Key | None]  # the later of a time and a step whose time was not known yet
+# A point in time: the later of a timestamp and the recording time of a step. The step is given by its key, because its
+# time is unknown until a later attempt receives it from the masters.
+Moment = tuple[str, Key | None]
 
-# A task that waits for this signal is inside a saga. When it is cancelled, it gets the signal and runs again to compensate.
+# A task waits for this signal while it is inside a saga. If the task is cancelled, the masters record the signal, and
+# run the task again so that it compensates.
 CANCELLATION: Key = (SIGNAL, "saga (cancelled)", 0)
 
 
 def key_of(step: Json) -> Key:
-    """Returns what identifies a step or a wait within its task."""
+    """Returns the key that identifies a step or a wait within its task."""
     kind = SIGNAL if step["kind"] == "STEP_REPEATED_SIGNAL" else step["kind"]
     return kind, step.get("name", ""), step.get("index", 0)
 
 
 def park_of(key: Key) -> Json:
-    """Returns the API's Park for a key."""
+    """Returns the API's Park message for the wait with this key."""
     kind, name, index = key
     return {"kind": kind, "name": name, **({"index": index} if index else {})}
 
 
 def marker_name(name: str, note: str) -> str:
-    """Returns "NAME (NOTE)", shortened to fit: the name of a step that the SDK adds by itself."""
+    """Returns the marker name "NAME (NOTE)". A name that is too long is truncated and gets a checksum."""
     data, suffix = name.encode(), f" ({note})"
     if len(data) + len(suffix) > MAX_NAME:
         suffix = f"~{zlib.crc32(data):08x}{suffix}"
     return data[: MAX_NAME - len(suffix)].decode(errors="ignore") + suffix
 
 
-def moved(recorded: Key) -> Permanent:
-    """Returns the error for a step that has become a child task, or the other way round."""
+def describe_changed_kind(recorded: Key) -> Permanent:
+    """Returns the error for a recorded step whose name is now used for a child task, or the other way round."""
     old, new = ("a step", "a child task") if recorded[0] == RUN else ("a child task", "a step")
-    advice = "restore the old code for this task, or use another name to do it again"
-    return Permanent(f'"{recorded[1]}" is recorded as {old}, but the handler now uses it for {new}: {advice}')
+    advised_keep_time = "restore the old code for this task, or use another name to do it again"
+    return Permanent(f'"{recorded[1]}" is recorded as {old}, but the handler now uses it for {new}: {advised_keep_time}')
 
 
 def is_marker(name: str) -> bool:
-    """Reports whether the SDK has added the step with this name by itself."""
+    """Reports whether a step name belongs to a marker, which the SDK records for its own purposes."""
     return bool(_MARKER.search(name)) or name == CANCELLATION[1]
 
 
 def is_replayed(step: Json) -> bool:
-    """Reports whether every replay of the same code gets a step, if the first run did."""
+    """Reports whether a replay of unchanged code delivers this step to the handler, provided that the first run did.
+
+    That excludes backoffs, restarts, failed tries that were retried, nested steps and markers.
+    """
     if step["kind"] in (BACKOFF, "STEP_RESTART") or (step["kind"] == FAILURE and not step.get("result")):
         return False
     return not step.get("content_type", "").endswith(NESTED) and not is_marker(step.get("name", ""))
 
 
 def count_received(steps: Iterable[Json], waits: Iterable[Json]) -> Counter[str]:
-    """Returns for each name how many signals a handler is known to have received.
+    """Returns, for each signal name, how many signals the handler is known to have received.
 
-    Only an answer or a later wait reveals that of a signal that has come early.
+    A signal may arrive before the handler waits for it. Such a signal counts only if it was answered, or if the handler
+    has waited for a later signal.
     """
     counts: Counter[str] = Counter()
     for kind, name, index in map(key_of, waits):
@@ -99,23 +115,29 @@ def count_received(steps: Iterable[Json], waits: Iterable[Json]) -> Counter[str]
 
 @dataclass(eq=False)
 class SignalWait:
-    """A wait for a signal. It gets its index last, so a cancelled wait leaves the signal alone."""
+    """A wait for the next signal with a name.
+
+    The wait is bound to a signal's index only when the signal is delivered, so a cancelled wait consumes no signal.
+    """
 
     name: str
     timeout: float | None
-    read: Callable[[Json], Any]  # raises ValueError
-    made: Moment = ("", None)  # History.seen when the handler made it
-    takes_unreadable: bool = False  # it gets a signal that it cannot decode, instead of skipping it
-    values: dict[int, Any] = field(default_factory=dict)  # by index: a value, or a ValueError
+    read: Callable[[Json], Any]  # decodes a signal's step, or raises ValueError
+    made: Moment = ("", None)  # the value of History.seen when the handler started the wait
+    takes_unreadable: bool = False  # whether a signal that cannot be decoded is delivered instead of skipped
+    # The decoded signals by index. Each entry is a tuple with the value, or the ValueError from `read`.
+    values: dict[int, Any] = field(default_factory=dict)
 
 
 @dataclass
 class Match:
-    """What the history has for a SignalWait: a step, or else the wait to start."""
+    """The result of looking up a SignalWait in the history: either a step's position, or a wait that has to be started."""
 
     wait: SignalWait
-    indexes: list[int]  # of the signals that it skips, and last its own
+    indexes: list[int]  # the indexes of the skipped signals, followed by the index that the wait gets
+    # The position of the signal or its timeout, or None if the history has neither.
     position: int | None
+    # The wait to start if `position` is None.
     park: Json
 
 
@@ -126,42 +148,57 @@ class History:
         self.steps: list[Json] = []
         self.positions: dict[Key, int] = {}
         self.open: dict[Key, Json] = {}
-        self.omitted: dict[str, Json] = {}  # by child task: the steps whose results have to be fetched
-        self.used: set[Key] = set()  # names that cannot be used again
-        self.asked: set[Key] = set()  # by the handler, which has got them, awaits them or has given them up
-        self.closing: set[str] = set()  # names of signals that must not be pending when the task succeeds
-        self.tries: dict[str, int] = {}  # by step: the index of its next failure
-        self.permanent: dict[str, Json] = {}  # by step: a permanent error that is not recorded
-        self.without_policy: set[str] = set()  # steps that the handler awaits, and whose failures leave no record
-        self.rerun_markers: list[int] = []  # the positions of the markers of reruns.py
-        self.compensations: Counter[str] = Counter()  # how often each name was added
-        self.starts: dict[Key, Json] = {}  # not sent yet
-        self.cancels: dict[Key, bool] = {}  # sent with the suspension. True: a running child task may finish its attempt.
-        self.failures = 0  # given to the handler, with no step after them in the history
-        self.followed = 0  # how many of those a marker of this attempt has followed
-        self._acted = -1  # the position of the last step that began after all failures before it
+        self.omitted: dict[str, Json] = {}  # The steps whose results have to be fetched, by the id of their child task.
+        self.used: set[Key] = set()  # the keys whose names this run has claimed, and must not use again
+        # The steps and waits that the handler has asked for in this run, including finished and cancelled ones.
+        self.asked: set[Key] = set()
+        self.closing: set[str] = set()  # the signal names that must have no pending signal when the task succeeds
+        # By step name, the index of the first try of the step's next call. It is set when a call fails finally.
+        self.tries: dict[str, int] = {}
+        self.permanent: dict[str, Json] = {}  # the permanent failures that are not recorded, by step name
+        # The steps without a retry policy that the handler is awaiting. Their failures usually leave no record.
+        self.without_policy: set[str] = set()
+        self.rerun_markers: list[int] = []  # the positions of the markers that reruns.py reads
+        self.compensations: Counter[str] = Counter()  # how often a compensation was added under each name
+        self.starts: dict[Key, Json] = {}  # the new waits that have not been sent to the masters yet
+        # The waits that the next suspension cancels. A value of True lets a running child task finish its attempt.
+        self.cancels: dict[Key, bool] = {}
+        # The number of failures that the handler has received, and that no later step in the history has reacted to.
+        self.failures = 0
+        self.marked_failures = 0  # the value of `failures` when this run recorded its latest marker
+        # The position of the last step that started after all the failures that precede it in the history.
+        self._last_reaction = -1
         self.failed = 0  # how many failed tries this attempt has recorded
-        self.failed_before: dict[str, int] = {}  # by step: failed, when its function was called
-        self.seen: Moment = ("", None)  # when the latest step that the handler has got was recorded
-        self._received: dict[str, set[int]] = {}  # by name, from _first on
-        self._first: dict[str, int] = {}  # by name: the lowest index that was not received
-        self._abandoned: set[str] = set()  # names for which the handler has given up a wait
-        self._signals: dict[str, int] = {}  # by name: the index of the last one that was sent, or -1
+        # By step name, the value of `failed` when the step's function was called.
+        self.failed_before: dict[str, int] = {}
+        self.seen: Moment = ("", None)  # the recording time of the latest step that the handler has received
+        # By signal name, the received indexes above the index in _first_unreceived.
+        self._received: dict[str, set[int]] = {}
+        self._first_unreceived: dict[str, int] = {}  # by signal name, the lowest index that was not received
+        self._abandoned: set[str] = set()  # the signal names for which the handler has cancelled a wait
+        self._signals: dict[str, int] = {}  # by signal name, the index of the last signal that was sent, or -1
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
-        self._cursor = 0  # no earlier step holds up the replay
-        self._given: float = -1  # the latest position that the handler has got
+        self._cursor = 0  # the handler has asked for, or skipped, all steps before this position
+        # The highest position that the handler has received. It is infinite once the handler has received a new step.
+        self._last_delivered: float = -1
         self.cancellation: int | None = None  # the position of CANCELLATION
-        self._published = {one["name"]: one for one in assignment.get("published", ())}  # by earlier runs
-        self._publishes: Counter[str] = Counter()  # by name: this run's calls outside steps
+        # The values that earlier runs have published, by name.
+        self._published = {one["name"]: one for one in assignment.get("published", ())}
+        self._publishes: Counter[str] = Counter()  # by name, how often this run has published outside steps
         self._steps_size = HistorySize()
-        self.fetched_size = 0  # bytes of the results of child tasks that were not in an assignment
+        self.fetched_size = 0  # the bytes of child task results that were fetched separately from the assignment
         self.extend(assignment)
         waits = (w for w in (*self.steps, *self.open.values()) if "since" in w and w["kind"] not in (RUN, FAILURE) and is_replayed(w))
-        self._begun = sorted(((_sortable(w["since"]), key_of(w)) for w in waits), reverse=True)  # by earlier runs
-        self.compensates = any(kind == RUN and " (compensating" in name for kind, name, _ in self.positions)  # a saga may have failed
+        # The start times and keys of the waits that earlier runs started. The oldest wait comes last.
+        self._earlier_waits = sorted(((_sortable(w["since"]), key_of(w)) for w in waits), reverse=True)
+        # Whether an earlier run has recorded that a saga is compensating.
+        self.compensates = any(kind == RUN and " (compensating" in name for kind, name, _ in self.positions)
 
     def extend(self, assignment: Json) -> None:
-        """Begins an attempt: the handler's first, or one that continues it."""
+        """Adds the steps and waits of an assignment.
+
+        Call it for the first attempt, and whenever a kept handler resumes.
+        """
         for step in assignment.get("steps", ()):
             if (key := key_of(step)) not in self.positions:
                 self._add(key, step)
@@ -169,9 +206,10 @@ class History:
         deferred = {key: park for key, park in self._sent.items() if not self.has(key) and key not in self.cancels}
         self.starts, self._sent = deferred | self.starts, {}
         self.cancels = {key: lets_finish for key, lets_finish in self.cancels.items() if key in self.open}
-        self.count = len(self.steps) + len(self.open) + len(self.starts)  # with running steps
-        self.size = replace(self._steps_size)  # with the steps of this attempt
-        self.recorded = 0  # by this attempt
+        # The number of entries that count towards the history's limit, including running steps.
+        self.count = len(self.steps) + len(self.open) + len(self.starts)
+        self.size = replace(self._steps_size)  # includes the steps that this attempt records
+        self.recorded = 0  # the number of steps that this attempt has recorded
         self.began = time.monotonic()
 
     def _add(self, key: Key, step: Json) -> None:
@@ -182,7 +220,7 @@ class History:
         if kind == RUN and f" ({AFTER_ERRORS}" in name and is_marker(name):
             self.rerun_markers.append(self.positions[key])
         if kind == RUN and "since" not in step and (FAILURE, name, 0) not in self.positions:
-            self._acted = self.positions[key]
+            self._last_reaction = self.positions[key]
         elif key == CANCELLATION:
             self.cancellation = self.positions[key]
         elif kind == SIGNAL:
@@ -195,7 +233,7 @@ class History:
         return key in self.positions or key in self.open
 
     def memory(self) -> int:
-        """Returns the bytes of the results and of the payloads of new calls, including large values."""
+        """Returns the bytes that step results and the payloads of new calls occupy, including values stored as blobs."""
         calls = (park["call"] for park in (*self.starts.values(), *self._sent.values()) if "call" in park)
         return self.size.inline + self.size.blobs + self.fetched_size + sum(decoded_size(call.get("payload", "")) for call in calls)
 
@@ -208,12 +246,13 @@ class History:
         call = self.find(key) or self.open.get(key)
         return None if call is None else int(call.get("input_digest", 0))
 
-    def unasked_before(self, position: int) -> Key | None:
-        """Returns a step or a wait that earlier runs asked for before they got to a position, and this one has not."""
+    def find_unasked_before(self, position: int) -> Key | None:
+        """Returns a step or a wait that earlier runs asked for before `position`, but that this run has not asked for."""
         while self._has_begun_before(position):
-            if self._begun[-1][1] not in self.asked:  # else the loser of a race would not be cancelled
-                return self._begun[-1][1]
-            self._begun.pop()
+            # A wait counts even if it never finished. Otherwise a replay would not cancel the loser of a race.
+            if self._earlier_waits[-1][1] not in self.asked:
+                return self._earlier_waits[-1][1]
+            self._earlier_waits.pop()
         while self._cursor < min(position, len(self.steps)):
             step = self.steps[self._cursor]
             key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
@@ -223,59 +262,72 @@ class History:
         return None
 
     def _has_begun_before(self, position: int) -> bool:
-        if not self._begun or position < 0:
+        """Reports whether the oldest wait in _earlier_waits started before the step at `position` was recorded.
+
+        A wait that started together with that step's own wait also counts.
+        """
+        if not self._earlier_waits or position < 0:
             return False
         if position >= len(self.steps):
             return True
-        since, step = self._begun[-1][0], self.steps[position]
+        since, step = self._earlier_waits[-1][0], self.steps[position]
         return since < _sortable(step.get("time", "")) or since == _sortable(step.get("since", ""))
 
     def skip_to(self, position: int) -> None:
-        """Stops expecting the handler to ask for what comes before a position."""
+        """Stops expecting the handler to ask for the steps and waits before `position`."""
         while self._has_begun_before(position):
-            self._begun.pop()
+            self._earlier_waits.pop()
         self._cursor = max(self._cursor, min(position, len(self.steps)))
 
-    def unclaimed_twin(self, key: Key) -> Key | None:
-        """Returns the call with the name of a step, or the other way round, if the handler has not asked for it."""
+    def find_unclaimed_twin(self, key: Key) -> Key | None:
+        """Returns the twin of a step or a call, if the history has one that the handler has not asked for.
+
+        A step's twin is a call with the same name, and a call's twin is a step with the same name.
+        """
         twin = ({RUN: CALL, CALL: RUN}.get(key[0], ""), key[1], 0)
         if twin in self.asked or not self.has(twin):
             return None
         return twin if is_replayed(self.find(twin) or self.open[twin]) else None
 
     def find(self, key: Key) -> Json | None:
-        """Returns a step of an earlier attempt."""
+        """Returns the step that an earlier attempt has recorded under this key, or None."""
         position = self.positions.get(key)
         return None if position is None else self.steps[position]
 
     def see(self, step: Json) -> None:
-        """Notes that the handler gets a step."""
-        if "kind" not in step:  # this attempt has recorded it
-            self._given = math.inf
+        """Notes that the handler receives a step, which advances the progress of the replay."""
+        if "kind" not in step:  # a step without a kind was recorded by this attempt
+            self._last_delivered = math.inf
             own = {"kind": FAILURE if "error" in step else RUN, **step}
             if is_replayed(own):
                 self.seen = self.seen[0], key_of(own)
             return
-        self._given = max(self._given, self.positions[key_of(step)])
+        self._last_delivered = max(self._last_delivered, self.positions[key_of(step)])
         if is_replayed(step):
             self.seen = max(self.seen[0], _sortable(step.get("time", ""))), self.seen[1]
-        if step.get("error") and self.positions[key_of(step)] > self._acted:
+        if step.get("error") and self.positions[key_of(step)] > self._last_reaction:
             self.failures += 1
 
     def count_publish(self, name: str, nested: bool) -> int:
-        """Returns the number of a call that publishes. One inside a step does not count, because a replay does not reach it."""
+        """Counts a call of `publish`, and returns the call's number among the calls with this name.
+
+        A call inside a step does not advance the counter, because a replay does not reach that call.
+        """
         number = self._publishes[name] + 1
         if not nested:
             self._publishes[name] = number
         return number
 
     def count_published(self, name: str) -> int:
-        """Returns the number of the last call with this name that an earlier run has made."""
+        """Returns the number of the last `publish` call that an earlier run made with this name, or 0."""
         return int(self._published.get(name, {}).get("count", 0))
 
     def has_published(self, name: str, number: int) -> bool:
-        """Reports whether an earlier run has made this call, or a later one."""
-        return number <= self.count_published(name) and self._given < self._published[name].get("position", 0)
+        """Reports whether an earlier run has made the `publish` call with this number, or a later call with this name.
+
+        The result is False once the handler has received a step that was recorded after the latest published value.
+        """
+        return number <= self.count_published(name) and self._last_delivered < self._published[name].get("position", 0)
 
     def unreached(self) -> list[str]:
         """Returns the names of the steps, sleeps and calls of earlier runs that the handler has not asked for."""
@@ -291,16 +343,22 @@ class History:
         return {key for step in (*self.steps, *self.open.values()) if (key := self._unasked(step))}
 
     def _unasked(self, step: Json) -> Key | None:
-        """Returns the key of a step or a wait if an earlier run has asked for it, and this one has not."""
+        """Returns the key of a step or a wait that an earlier run has asked for but this run has not, and otherwise
+        None.
+        """
         key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
         was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
         return key if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}) else None
 
     def went_on(self, is_skipped: Callable[[Json], bool]) -> Key | None:
-        """Returns what an earlier run did next from the point that this one has reached, unless it began to compensate or was cancelled."""
-        if self._given == math.inf:
+        """Returns the step or wait with which an earlier run continued from the point that this run has reached.
+
+        Returns None if no earlier run continued, or if the next event was a compensation or the task's cancellation.
+        Steps for which `is_skipped` returns True are ignored.
+        """
+        if self._last_delivered == math.inf:
             return None
-        for step in itertools.islice(self.steps, int(self._given) + 1, self.cancellation):
+        for step in itertools.islice(self.steps, int(self._last_delivered) + 1, self.cancellation):
             if step["kind"] == RUN and " (compensating" in step["name"] and is_marker(step["name"]):
                 return None
             if (key := self._unasked(step)) and not is_skipped(step):
@@ -308,12 +366,13 @@ class History:
         later = (wait for wait in self.open.values() if _sortable(wait.get("since", "")) >= self.seen[0])
         return next(filter(None, map(self._unasked, later)), None)
 
-    def has_rested_later(self) -> bool:
-        """Reports whether an earlier run has begun to compensate, or has caught up, after the point that this one has reached.
+    def has_awaited_steps_later(self) -> bool:
+        """Reports whether an earlier run waited for its running steps after the point that this run has reached.
 
-        Both wait for running steps.
+        A run does that before it starts to compensate, and before the brief suspension of waits.catch_up. Both leave a
+        marker.
         """
-        later = () if self._given == math.inf else self.steps[int(self._given) + 1 :]
+        later = () if self._last_delivered == math.inf else self.steps[int(self._last_delivered) + 1 :]
         return any(is_marker(step["name"]) and (step["kind"] == SLEEP or " (compensating" in step["name"]) for step in later)
 
     def follows_cancellation(self, key: Key) -> bool:
@@ -321,22 +380,22 @@ class History:
         return self.cancellation is not None and self.positions.get(key, -1) > self.cancellation
 
     def find_work_before_cancellation(self, progress: float) -> str | None:
-        """Returns the name of a step or a child task that has ended after a position, and before the cancellation."""
+        """Returns the name of a step or a child task that finished between the position `progress` and the cancellation."""
         later = () if progress == math.inf else self.steps[int(progress) + 1 : self.cancellation]
         return next((step["name"] for step in later if step["kind"] in (RUN, CALL) and not is_marker(step["name"])), None)
 
     @property
     def has_passed_cancellation(self) -> bool:
-        """Whether the handler has got a step that had not ended when the task was cancelled."""
-        return self.cancellation is not None and self._given > self.cancellation
+        """Whether the handler has received a step that was still unfinished when the task was cancelled."""
+        return self.cancellation is not None and self._last_delivered > self.cancellation
 
     @property
     def progress(self) -> float:
-        """The latest position that the handler has got."""
-        return self._given
+        """The highest position that the handler has received, or infinity once it has received a new step."""
+        return self._last_delivered
 
     def await_cancellation(self, awaits: bool) -> None:
-        """Starts or gives up the wait for CANCELLATION."""
+        """Starts the wait for the CANCELLATION signal if `awaits` is true, and otherwise cancels that wait."""
         if awaits:
             self.cancels.pop(CANCELLATION, None)
             if not self.has(CANCELLATION):
@@ -345,14 +404,15 @@ class History:
             self.cancels[CANCELLATION] = False
 
     def _time_of(self, moment: Moment) -> str:
+        """Converts a Moment to a sortable timestamp. A step whose time is still unknown sorts after all real times."""
         known, key = moment
         if key is None:
             return known
         step = self.find(key)
         return "9999" if step is None else max(known, _sortable(step.get("time", "")))
 
-    def fresh_marker(self, kind: str, name: str, note: str) -> Key:
-        """Claims a marker's name that the task has not used."""
+    def claim_marker(self, kind: str, name: str, note: str) -> Key:
+        """Claims and returns the key for a new marker. If the name is taken, a number is added to the note."""
         key, n = (kind, marker_name(name, note), 0), 1
         while key in self.positions or key in self.used:
             n += 1
@@ -361,7 +421,10 @@ class History:
         return key
 
     def cancel(self, key: Key, lets_finish: bool = False) -> None:
-        """Gives up a wait. With lets_finish, the masters do not interrupt a running child task, so that it gets an outcome."""
+        """Cancels a wait.
+
+        With `lets_finish`, the masters let a running child task finish its attempt, so that it gets an outcome.
+        """
         if key[0] == SIGNAL:
             self._abandoned.add(key[1])
         elif self.starts.pop(key, None):
@@ -370,15 +433,19 @@ class History:
             self.cancels[key] = self.cancels.get(key, False) or (lets_finish and key[0] == CALL)
 
     def match(self, waits: Iterable[SignalWait]) -> list[Match]:
-        """Pairs signal waits, oldest first, with the signals that have not been received."""
+        """Pairs signal waits with the signals that have not been received. Pass the oldest wait first."""
         matches = []
         after: dict[str, int] = {}
         for wait in waits:
-            matches.append(self._match(wait, after.get(wait.name, self._first.get(wait.name, 0))))
+            matches.append(self._match(wait, after.get(wait.name, self._first_unreceived.get(wait.name, 0))))
             after[wait.name] = matches[-1].indexes[-1] + 1
         return matches
 
     def _match(self, wait: SignalWait, index: int) -> Match:
+        """Finds the first signal or timeout from `index` on that applies to a wait.
+
+        It skips signals that cannot be decoded, and the timeouts of cancelled waits.
+        """
         indexes, left = [], wait.timeout
         while True:
             while index in self._received.get(wait.name, ()):
@@ -390,8 +457,8 @@ class History:
             if step is None:
                 timeout = {} if left is None else {"patience": duration(max(left, 0.001))}
                 return Match(wait, indexes, None, park_of(key) | timeout)
-            timed = "since" in step and not self._inherited(wait, step)
-            if (timed or "since" not in step) if step.get("error") else (_readable(wait, step) or wait.takes_unreadable):
+            timed = "since" in step and not self._is_inherited_timer(wait, step)
+            if (timed or "since" not in step) if step.get("error") else (_try_decode(wait, step) or wait.takes_unreadable):
                 return Match(wait, indexes, self.positions[key], {})
             if left is not None:
                 left -= self.time_waited(wait, step)
@@ -399,39 +466,43 @@ class History:
 
     def time_waited(self, wait: SignalWait, signal: Json) -> float:
         """Returns the seconds of a wait's timeout that had passed when a signal arrived."""
-        if "since" not in signal or self._inherited(wait, signal):
+        if "since" not in signal or self._is_inherited_timer(wait, signal):
             return 0.0
         return (nanoseconds(signal["time"]) - nanoseconds(signal["since"])) / 1e9
 
-    def _inherited(self, wait: SignalWait, timer: Json) -> bool:
-        """Reports whether a timer belongs to an earlier wait for the signal, which was given up."""
+    def _is_inherited_timer(self, wait: SignalWait, timer: Json) -> bool:
+        """Reports whether a timer belongs to an earlier, cancelled wait for the same signal."""
         return wait.name in self._abandoned and _sortable(timer["since"]) < self._time_of(wait.made)
 
-    def _replaces(self, wait: SignalWait, timer: Json) -> bool:
-        """Is _inherited for an open timer. One suspension can start it and end the sleep that beats it."""
+    def _needs_new_timer(self, wait: SignalWait, timer: Json) -> bool:
+        """Reports whether an open timer belongs to an earlier, cancelled wait, so that `wait` needs its own timer.
+
+        One suspension can both start the timer and finish the sleep that wins the race against it. The times are then
+        equal, so the timer's length decides.
+        """
         if _sortable(timer["since"]) != self._time_of(wait.made):
-            return self._inherited(wait, timer)
+            return self._is_inherited_timer(wait, timer)
         length = (nanoseconds(timer["until"]) - nanoseconds(timer["since"])) / 1e9 if timer.get("until") else 0
         return abs(length - (wait.timeout or 0)) > 0.002
 
     def receive(self, match: Match) -> None:
-        """Notes that the handler gets a signal, or its timeout."""
+        """Notes that the handler receives a signal, or the timeout of a signal wait."""
         name = match.wait.name
-        received, first = self._received.setdefault(name, set()), self._first.get(name, 0)
+        received, first = self._received.setdefault(name, set()), self._first_unreceived.get(name, 0)
         received.update(match.indexes)
         while first in received:
             received.remove(first)
             first += 1
-        self._first[name] = first
+        self._first_unreceived[name] = first
 
     def received(self) -> dict[str, int]:
-        """Returns for each name how many signals the handler has got."""
-        return dict(self._first)
+        """Returns, for each signal name, how many signals the handler has received."""
+        return dict(self._first_unreceived)
 
-    def left_behind(self) -> list[Json]:
+    def unreceived_signals(self) -> list[Json]:
         """Returns the signals that the handler has not received.
 
-        It ignores the names that the handler has not waited for, because new code may have removed them.
+        Names that the handler has not waited for are ignored, because new code may have removed those waits.
         """
         names = {name for kind, name, _ in self.asked if kind == SIGNAL}
         signals = (step for step in self.steps if key_of(step)[0] == SIGNAL and not step.get("error"))
@@ -439,47 +510,55 @@ class History:
 
     def _has_received(self, signal: Json) -> bool:
         _, name, index = key_of(signal)
-        return index < self._first.get(name, 0) or index in self._received.get(name, ())
+        return index < self._first_unreceived.get(name, 0) or index in self._received.get(name, ())
 
     def is_pending(self, name: str) -> bool:
         """Reports whether a signal was sent that the handler has not received."""
-        return self._signals.get(name, -1) >= self._first.get(name, 0)
+        return self._signals.get(name, -1) >= self._first_unreceived.get(name, 0)
 
     def loses_signals(self, name: str) -> bool:
-        """Reports whether a success would drop a signal. One that was sent with signal-with-start passes to a successor."""
-        indexes = range(self._first.get(name, 0), self._signals.get(name, -1) + 1)
+        """Reports whether a signal with this name would be lost if the task succeeded now.
+
+        A signal that was sent with signal-with-start is not lost, because it passes to a successor task.
+        """
+        indexes = range(self._first_unreceived.get(name, 0), self._signals.get(name, -1) + 1)
         signals = filter(None, (self.find((SIGNAL, name, index)) for index in indexes))
         return any(not signal.get("passes_on") and not signal.get("error") for signal in signals)
 
     def receipts(self) -> list[Json]:
-        """Returns the API's ReceivedSignals for a completion."""
+        """Returns the API's ReceivedSignals messages for the report of a completed task."""
         names = sorted(self._signals.keys() | self.closing)
-        return [{"name": name, "count": self._first.get(name, 0), "none_pending": name in self.closing} for name in names]
+        return [{"name": name, "count": self._first_unreceived.get(name, 0), "none_pending": name in self.closing} for name in names]
 
     def changes(self, signals: list[Match]) -> tuple[list[Json], list[Json]]:
-        """Returns the waits that a suspension starts and cancels. A signal wait that gets a new timer is in both."""
+        """Returns the waits that a suspension has to start, and the waits that it has to cancel.
+
+        A signal wait that needs a new timer is in both lists.
+        """
         awaited = {key_of(m.park): m for m in signals if m.position is None}
         cancel = dict(self.cancels)
         for key, timer in self.open.items():
             given_up = key[0] == SIGNAL and key[1] in self._abandoned
-            if given_up and (key not in awaited or self._replaces(awaited[key].wait, timer)):
+            if given_up and (key not in awaited or self._needs_new_timer(awaited[key].wait, timer)):
                 cancel[key] = False
         start = [m.park for key, m in awaited.items() if key not in self.open or key in cancel]
         parks = [park_of(key) | {"let_finish": True} if lets_finish else park_of(key) for key, lets_finish in cancel.items()]
         return [*self.starts.values(), *start], parks
 
     def send(self, start: Iterable[Json], cancel: Iterable[Json] = ()) -> None:
-        """Notes that the masters are getting these changes."""
+        """Notes that these waits are being started and cancelled by a request to the masters."""
         for key in map(key_of, cancel):
             for waits in (self.cancels, self.open, self._sent):
                 waits.pop(key, None)
         for park in start:
             self.starts.pop(key := key_of(park), None)
-            if key[0] != SIGNAL or key == CANCELLATION:  # match needs the masters' own record of its timer
+            # A signal wait is not added, because `match` needs the masters' own record of the wait's timer.
+            if key[0] != SIGNAL or key == CANCELLATION:
                 self.open[key] = self._sent[key] = park
 
 
-def _readable(wait: SignalWait, step: Json) -> bool:
+def _try_decode(wait: SignalWait, step: Json) -> bool:
+    """Decodes a signal into `wait.values` unless it is there already, and reports whether decoding has succeeded."""
     index = step.get("index", 0)
     if index not in wait.values:
         try:
@@ -490,11 +569,11 @@ def _readable(wait: SignalWait, step: Json) -> bool:
 
 
 def _sortable(text: str) -> str:
-    return text.removesuffix("Z")  # so that a shorter fraction sorts first
+    return text.removesuffix("Z")  # without the Z, a shorter fraction of a second sorts first
 
 
 def nanoseconds(text: str) -> int:
-    """Reads a time in UTC as nanoseconds since 1970, which datetime does not have."""
+    """Parses a UTC timestamp as nanoseconds since 1970. A `datetime` would lose the last three digits."""
     head, _, fraction = text.removesuffix("Z").partition(".")
     whole = datetime.datetime.fromisoformat(f"{head}+00:00").timestamp()
     return int(whole) * 10**9 + int(fraction.ljust(9, "0"))

@@ -1,4 +1,4 @@
-"""The size of a history, and its limits."""
+"""Measures the size of a history, and compares the size with the limits."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from typing import Any
 from .._transport.size_limits import decoded_size
 
 MAX_STEPS, MAX_BYTES = 20_000, 2 << 20
-MAX_RESULT_BYTES = 64 << 20  # of all steps
-_REFERENCE = 73  # bytes of the longest reference of a blob
+MAX_RESULT_BYTES = 64 << 20  # the limit for the results of all steps together
+_REFERENCE = 73  # the bytes of the longest reference to a blob
 
 
 @dataclass
 class HistorySize:
-    """Adds up the steps of a history."""
+    """The accumulated sizes of a history's steps."""
 
-    inline: int = 0  # bytes without blobs
-    blobs: int = 0  # bytes of large results, except those of child tasks
-    results: int = 0  # the part of inline that is the results of the handler's functions
-    early_signals: int = 0  # that arrived before a wait asked for them
-    early_bytes: int = 0  # their part of inline
+    inline: int = 0  # the bytes of all steps, not counting the contents of blobs
+    blobs: int = 0  # the bytes of results stored as blobs, except for the results of child tasks
+    results: int = 0  # the bytes within `inline` that are results of step functions
+    early_signals: int = 0  # the number of signals that arrived before the handler waited for them
+    early_bytes: int = 0  # the bytes within `inline` that belong to early signals
 
     def add(self, step: dict[str, Any]) -> None:
-        """Counts a step of an assignment, or a new one, which has no kind."""
+        """Adds a step to the totals. A step that this attempt records has no "kind" field yet."""
         kind = step.get("kind", "STEP_FAILURE" if "error" in step else "STEP_RUN")
         result = _REFERENCE if "result_blob" in step else decoded_size(step.get("result", ""))
         error = "" if step.get("omitted") else step.get("error", "")
@@ -38,8 +38,9 @@ class HistorySize:
             self.early_bytes += size
 
     def exceeded(self, count: int) -> str:
-        """Returns the limit that keeps a history of count steps from growing, or ""."""
-        results = self.blobs + max(self.results - MAX_BYTES, 0)  # that much has always fitted beside the blobs
+        """Describes the limit that a history of this size with `count` steps exceeds, or returns "" if the history fits."""
+        # The first MAX_BYTES of inline results have always been allowed in addition to the blobs.
+        results = self.blobs + max(self.results - MAX_BYTES, 0)
         if results >= MAX_RESULT_BYTES:
             return f"{MAX_RESULT_BYTES >> 20} MiB of results"
         if count - self.early_signals > MAX_STEPS or self.inline - self.early_bytes - self.results >= MAX_BYTES:

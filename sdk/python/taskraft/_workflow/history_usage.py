@@ -1,4 +1,4 @@
-"""The part of its history that a run of a handler has consumed, which decides when it should restart."""
+"""Measures how much of its history a run of a handler has consumed, which decides when the handler should restart."""
 
 from __future__ import annotations
 
@@ -10,24 +10,31 @@ NEARLY_FULL = (
 )
 
 
-class Consumed:
-    """Counts only what every replay gets too, so its figures are the same at the same point of each run."""
+class HistoryUsage:
+    """Counts the history entries that a handler has received.
+
+    Only entries that every replay receives too are counted, so all runs have the same totals at the same point.
+    """
 
     def __init__(self) -> None:
         self._entries = 0
-        self._text_bytes = 0  # of names, errors and signals
+        self._text_bytes = 0  # the bytes of names, errors and signal payloads
         self._result_bytes = 0
 
     def add(self, text: str, payload_bytes: int, result_bytes: int) -> None:
-        """Counts one entry. text is its name, with its error or request id."""
+        """Counts one entry. `text` is the entry's name, followed by its error or request id."""
         self._entries += 1
         self._text_bytes += len(text.encode(errors="replace")) + payload_bytes
         self._result_bytes += result_bytes
 
     def reaches(self, share: float) -> bool:
-        """Reports whether it has reached this share of any limit."""
+        """Reports whether the usage has reached the fraction `share` of any limit."""
         return self._entries >= share * MAX_STEPS or self._text_bytes >= share * MAX_BYTES or self._result_bytes >= share * MAX_RESULT_BYTES
 
     def calls_for_restart(self, has_requests: bool) -> bool:
-        """Is should_restart. It waits a while for a moment without requests in hand, which a restart would drop."""
+        """Reports whether the handler should restart.
+
+        A restart would drop the requests that have no reply yet, so the threshold is higher while `has_requests` is
+        true.
+        """
         return self.reaches(5 / 8 if has_requests else 1 / 2)

@@ -1,7 +1,10 @@
-"""What the asyncio tasks of a handler await besides durable waits.
+"""Inspects the asyncio tasks of a handler to find out what they await apart from durable waits.
 
-asyncio has no public way to ask that, so this module, and no other, reads its internals. It
-changes nothing. Whatever it does not recognise counts as work in progress.
+asyncio has no public API for that, so this module, and no other, reads asyncio's internals. It never modifies them. Any
+state that the module does not recognise counts as work in progress.
+
+In this module, "task" means an asyncio task. A `handler` argument is the handler's value of the context variable
+`of_attempt`.
 """
 
 from __future__ import annotations
@@ -18,18 +21,22 @@ from typing import Any
 
 from .context import inside, of_attempt
 
-_CROWD = 64  # callbacks, beyond which a handler does not look at them alone
+# If the event loop has more ready callbacks than this, a single handler does not scan them for itself.
+_MAX_INSPECTED_CALLBACKS = 64
 
 Task = asyncio.Task[Any]
 
 
 class Activity(enum.IntEnum):
-    """What may let a handler continue although no durable wait ends, from the least likely to the most."""
+    """The kind of event that could let a handler continue although no durable wait finishes.
+
+    A higher value means that the handler is more likely to continue.
+    """
 
     IDLE = 0
-    LOCK = 1  # or a semaphore, or a queue
+    LOCK = 1  # a task waits for a lock, a semaphore or a queue
     EVENT = 2
-    BACKGROUND_IO = 3  # in a task that no other task awaits
+    BACKGROUND_IO = 3  # I/O in a task that no other task awaits
     AWAITED_IO = 4
 
     @property
@@ -39,7 +46,10 @@ class Activity(enum.IntEnum):
 
 
 class View:
-    """The running event loop between two callbacks. Its cost grows with the loop's work, so handlers share it."""
+    """A snapshot of the running event loop, taken between two callbacks.
+
+    The cost of a snapshot grows with the work on the loop, so handlers share one.
+    """
 
     def __init__(self) -> None:
         self._tasks: dict[object, list[Task]] | None = None
@@ -50,11 +60,11 @@ class View:
             self._busy = None
 
     def is_busy(self, handler: object) -> bool | None:
-        """Reports whether the loop is about to run code of a handler. None: the loop does not show it."""
+        """Reports whether the loop is about to run code of a handler. Returns None if the loop hides its callbacks."""
         return None if self._busy is None else handler in self._busy
 
     def tasks_of(self, handler: object) -> list[Task]:
-        """Returns the tasks of a handler, except for those that its steps have created."""
+        """Returns the asyncio tasks of a handler, except for tasks that were created inside a step."""
         if self._tasks is None:
             self._tasks = {}
             for task in asyncio.all_tasks():
@@ -65,25 +75,32 @@ class View:
 
 
 def is_quiet(loop: asyncio.AbstractEventLoop, handler: object) -> bool:
-    """Reports whether it is quickly seen that no callback of a handler is about to run."""
-    return len(getattr(loop, "_ready", ())) <= _CROWD and View().is_busy(handler) is False
+    """Reports whether a quick check proves that no callback of a handler is about to run."""
+    return len(getattr(loop, "_ready", ())) <= _MAX_INSPECTED_CALLBACKS and View().is_busy(handler) is False
 
 
 def has_just_scheduled(loop: asyncio.AbstractEventLoop, handler: object) -> bool | None:
-    """Reports in constant time whether a handler has just scheduled a callback. None: the loop does not show it."""
+    """Reports in constant time whether a handler has just scheduled a callback.
+
+    Returns None if the loop hides its callbacks.
+    """
     ready = getattr(loop, "_ready", None)
     if ready is None:
         return None
-    for handle in (ready[-1], ready[-2]) if len(ready) > 1 else ready.copy():  # another thread may have added the last
+    # Check the last two callbacks, because another thread may have added the last one.
+    for handle in (ready[-1], ready[-2]) if len(ready) > 1 else ready.copy():
         if handle._context.get(of_attempt) is handler:
             return True
     return False
 
 
 def may_run_other_task(handler: object, task: Task | None) -> bool:
-    """Reports whether the running loop is about to run another asyncio task of a handler, or does not quickly show that."""
+    """Reports whether the loop may be about to run an asyncio task of a handler other than `task`.
+
+    The result is also True if the loop hides its callbacks, or has too many for a quick check.
+    """
     ready = getattr(asyncio.get_running_loop(), "_ready", None)
-    if ready is None or len(ready) > _CROWD:
+    if ready is None or len(ready) > _MAX_INSPECTED_CALLBACKS:
         return True
     handles = (handle for handle in ready.copy() if handle._context.get(of_attempt) is handler and not handle._context.get(inside))
     owners = (getattr(handle._callback, "__self__", None) for handle in handles)
@@ -91,7 +108,10 @@ def may_run_other_task(handler: object, task: Task | None) -> bool:
 
 
 def probe(view: View, handler: object, root: Task | None, waiting: Collection[Task]) -> Activity:
-    """Returns the activity of a handler. waiting has its tasks that are in a durable wait."""
+    """Returns the Activity of a handler.
+
+    `root` is its main task, and `waiting` has its tasks that are in a durable wait.
+    """
     tasks = {*view.tasks_of(handler), *waiting, *filter(None, [root])}
     busy = view.is_busy(handler)
     if busy is False and len(tasks) == len(waiting):
@@ -114,13 +134,16 @@ def probe(view: View, handler: object, root: Task | None, waiting: Collection[Ta
     return max(found)
 
 
-def times_a_wait(task: Task, waiting: Container[Task]) -> bool:
+def has_timeout_around_wait(task: Task, waiting: Container[Task]) -> bool:
     """Reports whether a task has a timeout of asyncio or anyio around a durable wait."""
-    return (has_timeout(task) or _anyio_deadline(task) < math.inf) and _reaches(task, waiting)
+    return (has_timeout(task) or _anyio_deadline(task) < math.inf) and _leads_to_wait(task, waiting)
 
 
 def awaited_by(roots: Collection[Task], waiting: Container[Task]) -> tuple[set[Task], bool]:
-    """Returns tasks and those that they await at any depth, and whether one of them awaits something else than a task, step or wait."""
+    """Returns `roots` together with the tasks that they await at any depth, and a flag.
+
+    The flag is True if any of these tasks awaits something other than a task, a step or a durable wait.
+    """
     tasks, left, awaits_unknown = set(roots), list(roots), False
     while left:
         task = left.pop()
@@ -134,9 +157,9 @@ def awaited_by(roots: Collection[Task], waiting: Container[Task]) -> tuple[set[T
 
 
 def cancelled_with(roots: Collection[object], racers: Mapping[Task, Collection[object]]) -> set[Task]:
-    """Returns the tasks among roots, and all tasks to which they would pass on a cancellation.
+    """Returns the tasks among `roots`, and all tasks to which they would propagate a cancellation.
 
-    racers has the arguments of wait_any for each task that is inside such a call.
+    `racers` maps each task that is inside `wait_any` to the arguments of that call.
     """
     tasks: set[Task] = set()
     left = list(roots)
@@ -146,22 +169,23 @@ def cancelled_with(roots: Collection[object], racers: Mapping[Task, Collection[o
             continue
         tasks.add(task)
         left += racers.get(task, ())
-        left += (member for _, coroutine in _chain(task) for group in _entered(coroutine) for member in _members(group))
+        left += (member for _, coroutine in _chain(task) for group in _open_managers(coroutine) for member in _group_members(group))
         if _innermost(task)[0] != "tasks._wait":  # asyncio.wait cancels none of its arguments
             left += _parts(task, through_shields=False) or ()
     return tasks
 
 
-def _members(manager: object) -> Collection[object]:
-    """Returns the tasks of a context manager if it is a task group of asyncio or anyio."""
+def _group_members(manager: object) -> Collection[object]:
+    """Returns the tasks of a context manager that is a task group of asyncio or anyio, and otherwise nothing."""
     return getattr(manager, "_tasks", ()) if any(base.__name__ == "TaskGroup" for base in type(manager).__mro__) else ()
 
 
-def _reaches(task: Task, waiting: Container[Task]) -> bool:
+def _leads_to_wait(task: Task, waiting: Container[Task]) -> bool:
+    """Reports whether a task is in a durable wait, or awaits only tasks of which at least one leads to such a wait."""
     if task in waiting:
         return True
     parts = _parts(task, through_shields=False) or []
-    return all(isinstance(part, asyncio.Task) for part in parts) and any(_reaches(part, waiting) for part in parts)
+    return all(isinstance(part, asyncio.Task) for part in parts) and any(_leads_to_wait(part, waiting) for part in parts)
 
 
 def has_timeout(task: Task) -> bool:
@@ -187,7 +211,7 @@ def _anyio_scopes(task: Task | None) -> Iterator[Any]:
 
 
 def _anyio_deadline(task: Task) -> float:
-    """Returns the earliest deadline of those scopes, on the loop's clock."""
+    """Returns the earliest deadline of the anyio cancel scopes that can cancel a task, on the loop's clock."""
     return float(min((scope.deadline for scope in _anyio_scopes(task)), default=math.inf))
 
 
@@ -201,10 +225,14 @@ async def has_timed_out(handler: object, root: Task | None) -> bool:
 
 
 async def cancels_itself() -> bool:
-    """Reports whether a timeout, a TaskGroup or an anyio scope that the current task is in has cancelled it, and will catch that."""
+    """Reports whether the current task was cancelled by a block that it is inside, and that will catch the
+    cancellation.
+
+    Such a block is a timeout, a TaskGroup or an anyio cancel scope.
+    """
 
     def is_own(task: Task) -> bool:
-        managers = (manager for _, coroutine in _chain(task) for manager in _entered(coroutine))
+        managers = (manager for _, coroutine in _chain(task) for manager in _open_managers(coroutine))
         return _is_expiring(task) or any(getattr(manager, "_parent_cancel_requested", False) is True for manager in managers)
 
     return any(scope.cancel_called for scope in _anyio_scopes(asyncio.current_task())) or await _inspect_current_task(is_own)
@@ -225,24 +253,27 @@ async def is_in_failed_group() -> bool:
 
 
 def _has_failed_group(task: Task) -> bool:
-    """Reports whether a task is a member of a TaskGroup that has an error, or is suspended in the body of one."""
+    """Reports whether a task belongs to a TaskGroup that has an error, as a member or by running the group's body."""
     joined = (getattr(callback, "__self__", None) for callback, _ in getattr(task, "_callbacks", None) or ())
-    entered = (manager for _, coroutine in _chain(task) for manager in _entered(coroutine))
+    entered = (manager for _, coroutine in _chain(task) for manager in _open_managers(coroutine))
     return any(isinstance(group, asyncio.TaskGroup) and getattr(group, "_errors", None) for group in itertools.chain(joined, entered))
 
 
 async def _inspect_current_task(test: Callable[[Task], bool]) -> bool:
-    """Applies a test from a callback, because only a suspended coroutine shows the blocks that it is in."""
+    """Returns the result of `test` for the current task, evaluated while the task is suspended.
+
+    Only a suspended coroutine reveals the `async with` blocks that it is inside, so the test runs in a callback.
+    """
     task, found = asyncio.current_task(), []
     assert task is not None
     task.get_loop().call_soon(lambda: found.append(test(task)))
-    with contextlib.suppress(asyncio.CancelledError):  # the caller passes its own cancellation on
+    with contextlib.suppress(asyncio.CancelledError):  # the caller re-raises its own cancellation
         await asyncio.sleep(0)
     return any(found)
 
 
 def cancel_again() -> None:
-    """Has the current task, which has caught its cancellation, get it again at its next await."""
+    """Makes the current task, which has caught a cancellation, receive the cancellation again at its next await."""
     task = asyncio.current_task()
     assert task is not None
     task.uncancel()
@@ -250,57 +281,60 @@ def cancel_again() -> None:
 
 
 def is_cancellation_due() -> bool:
-    """Reports whether the current task gets a cancellation at its next await."""
+    """Reports whether the current task will receive a cancellation at its next await."""
     return bool(getattr(asyncio.current_task(), "_must_cancel", False))
 
 
 async def receive_cancellation() -> None:
-    """Raises the cancellation of cancel_again, if it is still due."""
+    """Raises CancelledError if a cancellation of the current task is pending, as it is after cancel_again."""
     if is_cancellation_due():
         await asyncio.sleep(0)
 
 
 def _has_expired_timeout(handler: object, root: Task | None, cancelled: Task) -> bool:
-    """Reports whether a task that awaits the cancelled one is in a timeout that has expired."""
+    """Reports whether a task that awaits the task `cancelled` is inside a timeout that has expired."""
     others = {*View().tasks_of(handler), *filter(None, [root])} - {cancelled}
     return any(_is_expiring(task) and cancelled in awaited_by([task], ())[0] for task in others)
 
 
 def _is_expiring(task: Task) -> bool:
-    """Reports whether a task is inside asyncio.timeout or asyncio.wait_for, whose time is up."""
+    """Reports whether a task is inside an asyncio.timeout or asyncio.wait_for that has expired."""
     for _, coroutine in _chain(task):
-        for manager in _entered(coroutine):
+        for manager in _open_managers(coroutine):
             if type(manager).__module__ == "asyncio.timeouts" and manager.expired():  # type: ignore[attr-defined]
                 return True
     return False
 
 
 def awaits_foreign_lock(tasks: Collection[Task]) -> bool:
-    """Reports whether one of these tasks is queued in `async with` at a lock or a semaphore that none of them holds."""
+    """Reports whether one of these tasks waits in `async with` for a lock or a semaphore that none of the tasks holds."""
     wanted: set[int] = set()
     held: set[int] = set()
     for task in tasks:
         chain = list(_chain(task))
         queued = {id(c.cr_frame.f_locals.get("self")) for module, c in chain if (module, c.__name__) == ("asyncio.locks", "__aenter__")}
-        held |= {id(manager) for _, c in chain for manager in _entered(c)} - queued
+        held |= {id(manager) for _, c in chain for manager in _open_managers(c)} - queued
         wanted |= queued
     return not wanted <= held
 
 
 def _referents(coroutine: Any) -> list[Any]:
-    """Returns the values of a coroutine. The __aexit__ among them is the only trace of an `async with`."""
+    """Returns the objects that a coroutine refers to. An `async with` is visible only as an `__aexit__` among them."""
     return gc.get_referents(coroutine, coroutine.cr_frame)
 
 
-def _entered(coroutine: Any) -> Iterator[object]:
-    """Yields the context managers that a coroutine is in. Each follows its unbound __aexit__."""
+def _open_managers(coroutine: Any) -> Iterator[object]:
+    """Yields the async context managers that a coroutine is inside.
+
+    Among the coroutine's referents, each manager directly follows its unbound `__aexit__` function.
+    """
     for value, following in itertools.pairwise(_referents(coroutine)):
         if type(value).__name__ == "function" and value.__name__ == "__aexit__":
             yield following
 
 
 def _chain(task: Task) -> Iterator[tuple[str, Any]]:
-    """Yields the coroutines that await each other in a task, with the names of their modules."""
+    """Yields the module name and the coroutine for each level of a task's chain of awaits, outermost first."""
     coroutine: Any = task.get_coro()
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         yield frame.f_globals.get("__name__", ""), coroutine
@@ -308,7 +342,10 @@ def _chain(task: Task) -> Iterator[tuple[str, Any]]:
 
 
 def _innermost(task: Task) -> tuple[str, dict[str, Any]]:
-    """Returns the function of asyncio in which a task waits, if there is one, and its variables."""
+    """Returns the name and the local variables of the asyncio function in which a task is suspended.
+
+    The name has the form "tasks._wait". It is "" if the innermost coroutine does not belong to asyncio.
+    """
     for module, coroutine in list(_chain(task))[-1:]:
         if module.startswith("asyncio."):
             return f"{module.removeprefix('asyncio.')}.{coroutine.__name__}", coroutine.cr_frame.f_locals
@@ -316,7 +353,7 @@ def _innermost(task: Task) -> tuple[str, dict[str, Any]]:
 
 
 def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
-    """Returns the futures that can wake a task. None: it is awake."""
+    """Returns the pending futures that can wake a task, or None if the task is not blocked."""
     future = getattr(task, "_fut_waiter", None)
     if future is None or future.done():
         return None
@@ -329,7 +366,7 @@ def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
     elif function.startswith("taskgroups."):
         parts = list(getattr(variables.get("self"), "_tasks", parts))
     leaves = []
-    for part in parts:  # which grows by the members of each gather and shield
+    for part in parts:  # the loop appends the members of each gather and shield to `parts`
         if hasattr(part, "_children"):
             parts += part._children
         elif through_shields and (inner := _shielded_by(part)):
@@ -340,7 +377,7 @@ def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
 
 
 def _shielded_by(future: Any) -> Any:
-    """Returns the argument of the asyncio.shield that has returned a future, or None."""
+    """Returns the future that `future` protects if `future` comes from asyncio.shield, and otherwise None."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
         if getattr(callback, "__module__", "") == "asyncio.tasks" and getattr(callback, "__closure__", None):
             cell = dict(zip(callback.__code__.co_freevars, callback.__closure__, strict=True)).get("inner")

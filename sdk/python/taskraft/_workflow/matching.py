@@ -1,7 +1,9 @@
-"""Finding the recorded child calls by their inputs.
+"""Matches a replay's calls of child tasks with the recorded calls by their inputs.
 
 A loop over a set can number its calls differently in a replay. A call whose input has moved therefore exchanges names
 with the call that is recorded with that input. An exchange neither adds nor drops a name, so no input runs twice.
+
+Siblings are calls that were started together, and whose names have the same stem: they differ only in their numbers.
 """
 
 from __future__ import annotations
@@ -25,27 +27,33 @@ def fan_out_name(group: str, index: int) -> str:
 
 
 class CallMatcher:
-    """Pairs the calls of one run of a handler with the recorded calls. Its methods need Steps.lock."""
+    """Pairs the calls of one run of a handler with the recorded calls. The caller must hold Steps.lock."""
 
     def __init__(self, history: History) -> None:
         self._history = history
-        self._recorded_names: dict[str, str] = {}  # by the handler's name for a call, after an exchange
+        # Maps the handler's name for a call to the name in the history, for calls that have exchanged names.
+        self._recorded_names: dict[str, str] = {}
         self._handler_names: dict[str, str] = {}  # the inverse of _recorded_names
-        self._siblings: defaultdict[_SiblingKey, deque[str]] = defaultdict(deque)  # filled when an input first differs
-        # By stem and recorded digest: the call that now has another input, and the _unordered_digest of that input.
+        # The names of the recorded calls. This index is built when an input first differs from the history.
+        self._siblings: defaultdict[_SiblingKey, deque[str]] = defaultdict(deque)
+        # The calls whose inputs have changed, by the stem of their name and their recorded digest. Each value has the
+        # call's name and the _unordered_digest of its new input.
         self._displaced: dict[tuple[str, int], tuple[str, int]] = {}
 
     @property
     def has_changed_input(self) -> bool:
-        """Whether a call has got the result of another input."""
+        """Whether a call has received a result that was recorded for a different input."""
         return bool(self._displaced)
 
     def recorded_name(self, name: str) -> str:
-        """Returns the name in the history for one of the handler's names."""
+        """Returns the name under which the history stores the call that the handler names `name`."""
         return self._recorded_names.get(name, name)
 
     def match_fan_out(self, group: str, digests: Sequence[int]) -> None:
-        """Finds the recorded call for each input that has moved. The other inputs get the remaining names."""
+        """Gives each call of a fan-out the name of the recorded call with the same input.
+
+        Calls whose inputs are not recorded get the remaining names.
+        """
         moved: list[int] = []
         unmatched: defaultdict[int, deque[str]] = defaultdict(deque)  # recorded names by digest
         for i in itertools.count():
@@ -66,10 +74,11 @@ class CallMatcher:
                 self._exchange_names(fan_out_name(group, i), names.popleft())
 
     def match_sibling(self, name: str, digest: int) -> None:
-        """Finds the recorded call for a single call whose input has moved, among those with the same numbered name.
+        """Gives a single call whose input has changed the name of the recorded sibling with that input, if there is
+        one.
 
-        It ignores calls that were started at another time: in a sequential loop, a timestamp in an input can have
-        advanced to the timestamp of a later call.
+        Calls that were started at another time are ignored. In a sequential loop, a timestamp in an input can have
+        advanced to the timestamp of a later call, and would match by accident.
         """
         own = self.recorded_name(name)
         if self._digest_of(own) in (None, 0, digest) or self._is_claimed(own):
@@ -84,7 +93,11 @@ class CallMatcher:
                 return
 
     def find_repeated(self, name: str, digest: int, payload: bytes) -> str | None:
-        """Notes the input of a claimed call. Returns the call whose input it would start again, in place of a skipped item."""
+        """Stores the input of a claimed call, and detects a call that would run an input for the second time.
+
+        That happens if a new call has the recorded input of an earlier call whose input has changed. The earlier call's
+        new input is then skipped. Returns the name of the earlier call, or None.
+        """
         recorded = self._digest_of(name)
         if recorded in (0, digest):
             return None
@@ -97,7 +110,10 @@ class CallMatcher:
         return first[0]
 
     def _exchange_names(self, name: str, recorded: str) -> None:
-        """Gives the handler's call an unclaimed recorded name, whose owner gets the call's former name."""
+        """Gives the call `name` the unclaimed name `recorded`.
+
+        The call that had that name gets the name that is freed.
+        """
         owner = self._handler_names.get(recorded, recorded)
         vacated = self.recorded_name(name)
         self._recorded_names[owner] = vacated
@@ -127,5 +143,5 @@ def stem(name: str) -> str:
 
 
 def _unordered_digest(payload: bytes) -> int:
-    """Is equal for two encodings of a value that differ only in the order of their elements. 12 and 21 differ."""
+    """Returns a digest of a JSON payload that ignores the order of its elements. The order of digits still counts."""
     return sum(map(hash, payload.translate(_PUNCTUATION_TO_SPACE).split()))

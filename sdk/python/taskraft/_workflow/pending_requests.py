@@ -1,4 +1,8 @@
-"""The requests that a run of a handler has received, and has not replied to yet."""
+"""Tracks the requests that a run of a handler has received, but has not replied to yet.
+
+A rejection is owed if an earlier run has rejected the request, and that outcome is binding. This run then has to repeat
+the rejection before it starts any new work.
+"""
 
 from __future__ import annotations
 
@@ -11,25 +15,25 @@ from .history import Json, Key, key_of
 from .replay_errors import REJECTED
 
 
-class RequestsInHand:
-    """Tracks these requests, and the steps and waits that the handler makes for them.
+class PendingRequests:
+    """The requests without a reply, and the steps and waits that the handler starts for each request.
 
-    A handler gets one result at a time, and runs until it needs the next. So a step or a wait is
-    made for the same request as the one whose result has come last, whichever asyncio task makes it.
+    A handler receives one result at a time, and runs until it needs the next result. A new step or wait therefore
+    belongs to the same request as the most recently delivered result, whichever asyncio task starts it.
     """
 
     def __init__(self) -> None:
         self.unreplied: dict[Key, Json] = {}
-        self.owed: dict[Key, Json] = {}  # those with a binding rejection, which this run has to repeat
-        self.serving: Key | None = None  # the request that the running branch has received last
-        self._acted: set[Key] = set()  # those for which a step or a child task was asked for
-        self._unfinished: Counter[Key | None] = Counter()  # steps and waits, by request
+        self.owed: dict[Key, Json] = {}  # the requests that this run has to reject, as an earlier run did
+        self.current_key: Key | None = None  # the request that the running branch has received last
+        self._with_effects: set[Key] = set()  # the requests for which the handler has asked for a step or a child task
+        self._unfinished: Counter[Key | None] = Counter()  # the number of unfinished steps and waits, by request
 
     def receive(self, request: Json) -> None:
-        """Notes that the running branch gets a request."""
+        """Notes that the running branch receives a request."""
         key = key_of(request)
         self.unreplied[key] = request
-        self.serving = key
+        self.current_key = key
         if request.get("outcome_binding") and request.get("outcome") == REJECTED:
             self.owed[key] = request
 
@@ -37,44 +41,52 @@ class RequestsInHand:
         """Notes that the handler has replied to a request."""
         self.unreplied.pop(key, None)
         self.owed.pop(key, None)
-        self._acted.discard(key)
+        self._with_effects.discard(key)
         self._unfinished.pop(key, None)
 
     @property
     def replays_reply(self) -> bool:
-        """Whether an earlier run has replied to a request that this run has in hand."""
+        """Whether an earlier run has replied to a request that is still pending in this run."""
         return any(request.get("answered") for request in list(self.unreplied.values()))
 
-    def release(self) -> None:
-        """Makes the rejection of the running branch's request no longer binding."""
-        if self.serving is not None and self.serving in self.owed:
-            self.owed.pop(self.serving)["outcome_binding"] = False
+    def waive_rejection(self) -> None:
+        """Lets this run accept the current request, although an earlier run rejected it."""
+        if self.current_key is not None and self.current_key in self.owed:
+            self.owed.pop(self.current_key)["outcome_binding"] = False
 
     @contextmanager
     def operation(self, *, has_effect: bool = False, is_work: bool = True) -> Iterator[None]:
-        """Surrounds a step or a wait. is_work is false if the branch only waits for its next request."""
+        """Surrounds a step or a wait, and attributes it to the current request.
+
+        `has_effect` is true for a step or a child task. `is_work` is false if the branch only waits for its next
+        request.
+        """
         if inside.get():
             yield
             return
-        request = self.serving
+        request = self.current_key
         if is_work and request in self.unreplied:
             self._unfinished[request] += 1
             if has_effect:
-                self._acted.add(request)
+                self._with_effects.add(request)
         try:
             yield
-            self.serving = request
-        except Exception:  # a cancellation is no result
-            self.serving = request
+            self.current_key = request
+        except Exception:  # a cancellation delivers no result, so it does not change the current request
+            self.current_key = request
             raise
         finally:
             if is_work and request in self._unfinished:
                 self._unfinished[request] -= 1
 
-    def cut_off(self) -> Json | None:
-        """Returns a request whose sender waits, and for which another branch has begun effects and is still working."""
+    def find_in_progress(self) -> Json | None:
+        """Returns a request that another branch is still carrying out, or None.
+
+        The request's sender is waiting for a reply. The branch has asked for a step or a child task for the request,
+        and is still in a step or a wait.
+        """
         for key, request in list(self.unreplied.items()):
             is_awaited = request.get("request_id") and not request.get("answered")
-            if is_awaited and key != self.serving and key in self._acted and self._unfinished[key] > 0:
+            if is_awaited and key != self.current_key and key in self._with_effects and self._unfinished[key] > 0:
                 return request
         return None

@@ -1,4 +1,4 @@
-"""What a saga's branch finishes although it is cancelled, because its next statement may add a compensation."""
+"""Lets a cancelled branch of a saga finish its current operation, because its next statement may add a compensation."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ from .state import Steps
 
 
 async def postpone_cancellation[R](steps: Steps, work: Coroutine[Any, Any, R], blocking: bool) -> R:
-    """Returns the result of work that is sure to end.
+    """Awaits `work` and returns its result. The caller must ensure that `work` finishes in bounded time.
 
-    If the branch's saga is cancelled meanwhile, the branch learns that at its next await.
+    If the branch is cancelled together with its saga in the meantime, the work continues. The branch then receives the
+    cancellation at its next await.
     """
     if blocking or inside.get() or block_of.get() is None:
         return await work
@@ -36,7 +37,7 @@ async def postpone_cancellation[R](steps: Steps, work: Coroutine[Any, Any, R], b
             await run_shielded(keep_result(), may_finish, lambda: bool(steps.park or steps.attempt._stopping))
         except asyncio.CancelledError:
             if not (is_postponed and results):
-                work.close()  # it may not have begun
+                work.close()  # the coroutine may not have started
                 raise
             idle.cancel_again()
     return results[0]

@@ -1,4 +1,7 @@
-"""The parts of Attempt, Keys and Call that the workflow engine uses. Those classes are built on it."""
+"""Declares the members of Attempt, Keys and Call that the workflow engine uses.
+
+Those classes depend on the engine, so the engine cannot import them.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ R = TypeVar("R", covariant=True)
 
 
 class Assigned(Protocol):
-    """A task as a worker has received it."""
+    """A task as the masters have assigned it to a worker."""
 
     assignment: Json
     task: int
@@ -59,7 +62,7 @@ class Running(Assigned, Protocol):
 
 
 class HandlerRun(Protocol):
-    """The parts of Steps that context variables and the integrations with libraries use."""
+    """The members of Steps that are used through context variables, and by the integrations with libraries."""
 
     attempt: Running
     thread: int
@@ -67,7 +70,7 @@ class HandlerRun(Protocol):
 
 
 class Sealing(Protocol):
-    """The encryption of step results and requests."""
+    """The keys that encrypt and decrypt step results and requests."""
 
     def seals_results_of(self, attempt: Assigned) -> bool: ...
     def seal_result(self, attempt: Assigned, data: bytes, content_type: str) -> tuple[bytes, str]: ...
@@ -78,7 +81,7 @@ class Sealing(Protocol):
 
 
 class Child(Protocol[R]):
-    """A task that a workflow calls."""
+    """A child task that a workflow calls."""
 
     @property
     def kind(self) -> str: ...

@@ -1,4 +1,7 @@
-"""Recording published values and answers. They take no position in a history, and are no progress of the task."""
+"""Records published values and replies to requests.
+
+Unlike steps, they have no position in the history, and do not count as progress of the task.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,11 @@ from .state import Steps
 
 
 async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
-    """Records a value, unless a replay would show readers an older one again."""
+    """Records a published value.
+
+    A replay skips the calls that earlier runs have made, so that readers never see an older value again. A cancelled
+    task or an ending saga publishes nothing outside steps.
+    """
     name = to_step_name(name)
     steps.check_name(name)
     steps.check_not_unwinding()
@@ -43,8 +50,8 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
 def _is_saga_ending(steps: Steps, blocking: bool) -> bool:
     """Reports whether the running branch is in a saga that is going to compensate.
 
-    Such a branch records no values, replies or verdicts, and ends at its next step or wait. It may still have to
-    add the compensation of its last step.
+    Such a branch records no published values, replies or verdicts. It keeps running until its next step or wait,
+    because it may still have to add the compensation for its last step.
     """
     block = block_of.get()
     if block is None or inside.get():
@@ -55,7 +62,7 @@ def _is_saga_ending(steps: Steps, blocking: bool) -> bool:
 
 
 class Reply:
-    """The answer to one signal."""
+    """Validates, answers or rejects one request that the handler has received."""
 
     def __init__(self, steps: Steps, signal: Json) -> None:
         self._steps, self._name, self._signal = steps, signal["name"], signal
@@ -63,6 +70,7 @@ class Reply:
         with steps.lock:
             steps.requests.receive(signal)
         self._validated = False
+        # The id of the request while its sender waits for a reply, and otherwise "".
         self._awaited: str = "" if signal.get("answered") else signal.get("request_id", "")
 
     @property
@@ -71,6 +79,7 @@ class Reply:
         return self._key not in self._steps.requests.unreplied
 
     def _note_reply(self) -> None:
+        """Removes the request from the pending requests, and wakes the branches that wait for its rejection."""
         steps = self._steps
         if self._replied:
             return
@@ -83,26 +92,33 @@ class Reply:
             steps.notify()
 
     async def answer(self, value: Any, blocking: bool) -> None:
-        """Records a result."""
+        """Records `value` as the answer to the request."""
         what = f"the answer to request {self._name!r}"
         data = _encode(self._steps, value, f"{what} cannot be recorded")
         await self._send(_result(self._steps, data, what), blocking)
 
     async def reject(self, reason: object, blocking: bool) -> None:
-        """Records an error, unless the attempt was interrupted: the next one may carry out the request."""
+        """Records a rejection of the request.
+
+        An attempt that is stopping for any reason but a cancellation records nothing, because the next attempt may
+        still carry out the request. An owed rejection is exempt from that rule.
+        """
         if self._steps.attempt.stopping not in ("", "cancelled") and self._key not in self._steps.requests.owed:
             return
         await self._send({"error": cut(str(reason), MAX_ERROR) or "rejected"}, blocking)
 
     async def validate(self, check: Callable[[], Any], blocking: bool) -> bool:
-        """Returns the recorded verdict. If there is none, it calls check and records one."""
+        """Returns whether the request is accepted.
+
+        Calls `check` and records its verdict, unless a verdict is recorded.
+        """
         self._steps.check_not_unwinding()
         if self._validated or self._replied:  # a replay could not tell the verdicts apart
             raise Permanent(f"request {self._name!r} is already validated or answered: call validate once, before you answer")
         accepted = self._replay_verdict()
         if accepted is None:
             if not blocking:
-                await self._steps.awake(blocking=False)
+                await self._steps.await_attempt(blocking=False)
             await self._steps.await_rejections(blocking)
             is_recorded = not _is_saga_ending(self._steps, blocking)
             if is_recorded:
@@ -111,24 +127,29 @@ class Reply:
             else:
                 self._steps.sagas.note_skipped_work()
             with _skipped_by_replays(self._steps, blocking):
-                accepted = await postpone_cancellation(self._steps, self._judge(check, is_recorded, blocking), blocking)
+                accepted = await postpone_cancellation(self._steps, self._run_validator(check, is_recorded, blocking), blocking)
         self._validated = True
         if not accepted:
             self._note_reply()
         return accepted
 
-    async def _judge(self, check: Callable[[], Any], is_recorded: bool, blocking: bool) -> bool:
+    async def _run_validator(self, check: Callable[[], Any], is_recorded: bool, blocking: bool) -> bool:
+        """Calls the validator, records its verdict if `is_recorded` is true, and returns whether it accepts the request."""
         reason = await _reason_from(check, blocking)
         if is_recorded:
             await self._record_verdict(reason, blocking)
         return reason is None
 
     def _marker(self, accepted: bool) -> str:
-        """Returns the name of the step that records a verdict. All SDKs build it alike."""
+        """Returns the name of the marker that records a verdict. All SDKs must build the same name."""
         return marker_name(reruns.subject_of(self._signal), "validator accepted" if accepted else "validator refused")
 
     def _replay_verdict(self) -> bool | None:
-        """Without a marker, the outcome is the verdict. That covers the requests that code without validate has handled."""
+        """Returns the recorded verdict, or None if the request has not been validated.
+
+        If no marker has the verdict, the request's recorded outcome counts as the verdict. That covers requests that
+        were handled by code without a validator.
+        """
         for accepted in (True, False):
             name = self._marker(accepted)
             if self._steps.history.find((RUN, name, 0)):
@@ -137,7 +158,11 @@ class Reply:
         return {replay_errors.ANSWERED: True, replay_errors.REJECTED: False}.get(self._signal.get("outcome", ""))
 
     async def _record_verdict(self, reason: str | None, blocking: bool) -> None:
-        """Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later."""
+        """Records a verdict. `reason` is None for an acceptance.
+
+        A rejection is recorded as the reply if the sender is waiting. An acceptance needs a marker, because the answer
+        may follow days later.
+        """
         steps = self._steps
         if reason is not None and self._awaited:
             await self.reject(reason, blocking)
@@ -151,7 +176,8 @@ class Reply:
     def _is_repeatable(self, is_rejection: bool) -> bool:
         """Reports whether every replay will repeat the reply.
 
-        A replay skips a reply inside a step. It cannot get to a rejection behind a failed step that no marker names.
+        A replay skips a reply inside a step. It also cannot reach a rejection that follows an unrecorded failure of a
+        step, unless a marker names that step.
         """
         return not inside.get() and not (is_rejection and self._steps.reruns.unnamed)
 
@@ -159,7 +185,7 @@ class Reply:
         """Compares this run's first reply with the recorded outcome."""
         if self._replied:
             return
-        error = replay_errors.of_reply(self._signal, reply, self._steps.reruns.succeeded)
+        error = replay_errors.describe_reply(self._signal, reply, self._steps.reruns.succeeded)
         if error is not None and _is_interrupted(self._steps):
             return
         self._note_reply()
@@ -167,6 +193,7 @@ class Reply:
             await self._steps.disagree(error, bool(self._signal.get("outcome_binding")), blocking)
 
     async def _send(self, outcome: Json, blocking: bool) -> None:
+        """Checks a reply against the recorded outcome, and records the reply if the sender is still waiting."""
         self._steps.check_not_unwinding()
         await self._compare(replay_errors.REJECTED if "error" in outcome else replay_errors.ANSWERED, blocking)
         if self._awaited and _is_saga_ending(self._steps, blocking):
@@ -185,7 +212,7 @@ class Reply:
     async def _record(self, message: Json, blocking: bool) -> None:
         steps = self._steps
         if not blocking:
-            await steps.awake(blocking=False)
+            await steps.await_attempt(blocking=False)
         await steps.await_rejections(blocking)
         await admission.check(steps, f"the reply to request {self._name!r}", blocking)
         step_runner.check_branch(steps, blocking)
@@ -196,13 +223,16 @@ class Reply:
 
 
 def _is_interrupted(steps: Steps) -> bool:
-    """Reports whether the attempt is ending, or the branch's saga has failed. The first run has sent no reply from there either."""
+    """Reports whether the attempt is ending, or the branch's saga has failed.
+
+    The first run sent no reply in that state either, so a differing reply does not contradict the history.
+    """
     block = block_of.get()
     return bool(steps.attempt.stopping or steps.park) or (block is not None and block.closed)
 
 
 async def _reason_from(check: Callable[[], Any], blocking: bool) -> str | None:
-    """Calls a validator, and returns its reason for rejecting."""
+    """Calls a validator, and returns its reason for rejecting the request, or None if it accepts the request."""
     before = inside.set(VALIDATOR)
     try:
         reason = check()
@@ -223,7 +253,7 @@ def _encode(steps: Steps, value: Any, failure: str) -> bytes:
 
 
 def _result(steps: Steps, data: bytes, what: str) -> Json:
-    """Returns the fields of a StepDone for a value in JSON."""
+    """Returns the fields of the API's StepDone message for a JSON-encoded value. `what` names the value in errors."""
     content_type = values.CONTENT_TYPE
     if steps.keys is not None:
         data, content_type = steps.keys.seal_result(steps.attempt, data, content_type)
@@ -237,27 +267,32 @@ def _result(steps: Steps, data: bytes, what: str) -> Json:
 
 @contextlib.contextmanager
 def _skipped_by_replays(steps: Steps, blocking: bool) -> Iterator[None]:
-    """Surrounds work that a replay skips, and takes no time for. So no result may overtake the branch meanwhile."""
+    """Surrounds work that a replay skips, such as recording a reply.
+
+    The work takes no time in a replay. To keep the order of events the same in the first run, no other branch receives
+    a result during the work.
+    """
     with steps.doing(""), steps.holding_results(not blocking and not inside.get()):
         yield
 
 
 async def _send(steps: Steps, message: Json, blocking: bool) -> None:
     if not blocking:
-        await steps.awake(blocking=False)
+        await steps.await_attempt(blocking=False)
     step_runner.check_branch(steps, blocking)
     with _skipped_by_replays(steps, blocking):
         await _record(steps, message, blocking)
 
 
 async def _record(steps: Steps, message: Json, blocking: bool) -> None:
+    """Sends a published value or a reply to the masters, and raises if they do not record it."""
     with steps.lock:
         answer = steps.attempt.record(message)
     outcome = await step_runner.outcome_of(steps, answer, blocking)
     if steps.saga_steps.postpones(outcome):
-        if inside.get():  # a cancelled task publishes nothing, but the step has to run to its end
+        if inside.get():  # a cancelled task publishes nothing, but the enclosing step has to finish
             return
-        await steps.saga_steps.outlast(blocking)
+        await steps.saga_steps.await_running(blocking)
     if outcome == "STEP_FULL":
         raise Permanent(f"{message['name']!r} was not recorded: a task can publish 1,000 names, whose latest values have 32 MiB in total")
     steps.check_recorded(message["name"], outcome)

@@ -1,8 +1,11 @@
-"""Handing results to an async handler in their recorded order.
+"""Delivers the results of steps and waits to an async handler in their recorded order.
 
-A result is delivered when the handler has asked for it and for all earlier ones, and the event loop
-has run the callbacks that follow from the previous one. When nothing can be delivered and no step
-runs, the task is suspended.
+A result is delivered when the handler has asked for that result and for all earlier results. The event loop must also
+have run the callbacks that the previous result has caused. When no result can be delivered and no step is running, the
+task is suspended.
+
+A turn is one callback in which a Replay examines its handler, and then delivers at most one result. A branch awaits its
+turn before it receives a result.
 """
 
 from __future__ import annotations
@@ -23,22 +26,27 @@ from ..errors import Parked, Permanent
 from . import allowance, idle
 from .awaited import AwaitedTasks
 from .context import inside
-from .history import CALL, RUN, Json, Key, Match, SignalWait, key_of, moved
+from .history import CALL, RUN, Json, Key, Match, SignalWait, key_of, describe_changed_kind
 from .idle import Activity, Task
-from .pending_requests import RequestsInHand
+from .pending_requests import PendingRequests
 from .saga_block import Block, block_of
 from .suspension import Suspension, SuspensionHost
 from .unrecorded_errors import UnrecordedErrors
 
-# The turns of the loop that a result gets to take effect, unless the loop shows that it needs fewer.
-_TURNS = 100
-_TURNS_UNBRANCHED = 4  # if the loop does not show it, and only the main task has made steps and waits
+# The most iterations of the event loop that the handler gets to react to a result. The next result follows sooner if
+# the loop shows that the handler has no ready callbacks.
+_MAX_TURNS = 100
+# The limit on iterations if the loop hides its callbacks, and only the main task has started steps and waits.
+_MAX_TURNS_UNBRANCHED = 4
 
-MOVED = 5.0  # seconds in which a handler must ask for a step that has the name of a new call, and vice versa
-_LATER_GAPS = 0.05  # seconds for a step that is not asked for, once the code is known to have changed
+# The seconds within which a handler must ask for a recorded step that has the name of a new call, or for a recorded
+# call that has the name of a new step.
+TWIN_TIMEOUT = 5.0
+# The seconds to wait for the handler to ask for a recorded step, once the code is known to have changed.
+_LATER_GAP_TIMEOUT = 0.05
 
 _FIRST = -1  # a position before all steps
-_LAST = sys.maxsize  # a position behind all steps, including those that still run
+_LAST = sys.maxsize  # a position after all steps, including the steps that are still running
 
 _NATIVE_TIMEOUT = (
     "an asyncio timeout or an anyio timeout surrounds a durable wait, and would be lost when the task is suspended: "
@@ -51,18 +59,21 @@ R = TypeVar("R")
 
 @dataclass(eq=False)
 class _Waiter:
-    """One asyncio task that waits for its turn."""
+    """An asyncio task that is blocked until the Replay resolves its future."""
 
     future: Future
     task: Task
-    block: Block | None  # its saga
-    missing: set[Key] = field(default_factory=set)  # the waits that have to end first
-    twin: Key | None = None  # a step or call that the handler has to ask for first
-    outlasts_saga: bool = False  # the failure of its saga does not cancel it
+    block: Block | None  # the innermost saga that the asyncio task is inside
+    missing: set[Key] = field(default_factory=set)  # the waits that have to finish before the task continues
+    twin: Key | None = None  # a recorded step or call that the handler has to ask for first
+    outlasts_saga: bool = False  # whether the waiter is exempt from cancellation when its saga fails
 
 
-class _Due(threading.local):
-    """The replays of a thread's event loop that need a turn. One callback serves them all with one idle.View."""
+class _TurnScheduler(threading.local):
+    """Schedules turns for the replays on one thread's event loop.
+
+    A single callback runs all turns that are due, so that the replays share one idle.View.
+    """
 
     loop: asyncio.AbstractEventLoop | None = None
 
@@ -79,14 +90,14 @@ class _Due(threading.local):
             replay._turn(view)
 
 
-_due = _Due()
+_scheduler = _TurnScheduler()
 
 
 class ReplayHost(SuspensionHost, Protocol):
-    """The parts of Steps that a Replay uses."""
+    """The members of Steps that a Replay uses."""
 
     suspension: Suspension
-    requests: RequestsInHand
+    requests: PendingRequests
     unrecorded: UnrecordedErrors
     cancelled_root: bool
 
@@ -96,48 +107,59 @@ class ReplayHost(SuspensionHost, Protocol):
     def first_unconfirmed(self) -> int: ...
     def owed_error(self) -> BaseException: ...
     def receive(self, match: Match) -> Json: ...
-    def time_to_reject(self, seconds: float) -> float: ...
+    def cap_rejection_time(self, seconds: float) -> float: ...
 
 
 class Replay:
-    """The waits of one handler on one event loop. root is None on a loop that the handler has started."""
+    """Orders the results for one handler's branches on one event loop, and suspends the task when all branches wait.
+
+    `root` is the handler's main asyncio task. It is None if a `def` handler has started the event loop itself.
+    """
 
     def __init__(self, steps: ReplayHost, root: Task | None) -> None:
         self._steps, self.root = steps, root
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()
         self._waiting: dict[Task, _Waiter] = {}
-        self._ready: list[tuple[int, int, _Waiter]] = []  # a heap, by position
+        # a heap of the waiters whose results exist, ordered by position
+        self._ready: list[tuple[int, int, _Waiter]] = []
         self._arrivals = itertools.count()
         self._signals: dict[_Waiter, SignalWait] = {}
-        self._blocked: dict[Key, _Waiter] = {}  # on what the history does not have
-        self._held: dict[_Waiter, None] = {}  # until the handler has repeated its rejections
+        self._blocked: dict[Key, _Waiter] = {}  # the waiters whose steps are not in the history yet, by the step's key
+        self._held: dict[_Waiter, None] = {}  # the waiters that are blocked until all owed rejections are repeated
         self._conditions: dict[_Waiter, Callable[[], bool]] = {}
-        self._reruns: dict[_Waiter, None] = {}  # the steps of reruns.py that wait for their turn
-        self._known = len(steps.history.steps)  # _blocked has none of these steps
+        self._reruns: dict[_Waiter, None] = {}  # the waiters that are about to rerun a step (see reruns.py)
+        # The number of steps in the history that have been checked against _blocked.
+        self._known = len(steps.history.steps)
         self._awaited = AwaitedTasks()
-        self._sagas: set[Task] = set()  # that are compensating
+        self._sagas: set[Task] = set()  # the asyncio tasks that are running compensations
         self._closed = self._unwound = self._branched = self._turn_is_due = False
-        self._failed: Task | None = None  # the task that has got the handler's error
+        self._failed: Task | None = None  # the asyncio task that has received the handler's error
         self._drained: Future | None = None
-        self._progress = time.monotonic()  # when the handler last asked for something, got it or gave it up
-        self._turns = 0  # since then
-        self._prepared: bool | None = None  # the result of Suspension.prepare since then
-        self._flushed = 0.0  # _progress when the waits were last started
-        self._gap = allowance.BRIEF if steps.attempt._dry else allowance.MINUTE  # the longest wait for a step that is not asked for
+        # The time at which the handler last asked for a step or a wait, received its result or cancelled it.
+        self._progress = time.monotonic()
+        self._turns = 0  # the number of turns since request_turn was last called
+        # The result of Suspension.prepare, or None if that has not run since the handler's last progress.
+        self._prepared: bool | None = None
+        self._flushed = 0.0  # the value of _progress when new waits were last sent to the masters
+        # The most seconds to wait for the handler to ask for a recorded step.
+        self._gap_timeout = allowance.BRIEF if steps.attempt._dry else allowance.MINUTE
         self._review_is_due = False
         self._timer: asyncio.TimerHandle | None = None
-        self.asking = 0  # requests to the masters whose answers a branch awaits
-        self.errand: Task | None = None  # the latest request of its own
+        # The number of branches that await a response from the masters. No result is delivered until it is 0.
+        self.asking = 0
+        # The asyncio task of the latest request that the Replay itself has started, to send waits or prepare a
+        # suspension.
+        self.background_request: Task | None = None
 
     @property
     def orphaned(self) -> bool:
-        """Whether the current task is a branch that the handler's error has left behind."""
+        """Whether the current asyncio task is a branch that is still running after the handler has failed."""
         return self._failed is not None and asyncio.current_task() not in (self._failed, *self._sagas)
 
     @property
     def has_open_wait(self) -> bool:
-        """Whether a branch awaits something that has not happened."""
+        """Whether a branch is blocked in a signal wait, or in a wait whose step is not in the history yet."""
         return bool(self._blocked or self._signals)
 
     def forgotten_calls(self) -> list[str]:
@@ -147,7 +169,7 @@ class Replay:
 
     @property
     def was_awaited(self) -> bool:
-        """Whether the handler has ever awaited the current task."""
+        """Whether the handler has ever awaited the current asyncio task."""
         task = asyncio.current_task()
         return task is not None and task in self._awaited
 
@@ -156,18 +178,22 @@ class Replay:
         self._abort(error)
         if self.root is None:
             raise Parked(self._steps.park or {})
-        await asyncio.sleep(0)  # the main task gets its cancellation here
+        await asyncio.sleep(0)  # the main task receives its cancellation here
         raise asyncio.CancelledError
 
     def start_compensations(self, work: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
-        """Runs a saga's compensations in a task that outlasts the cancellation of its branch."""
-        task = asyncio.Task(work)  # not by the loop's factory, which may start it at once
+        """Runs a saga's compensations in a new asyncio task, which survives the cancellation of the saga's branch."""
+        task = asyncio.Task(work)  # bypasses the loop's task factory, which may start the task eagerly
         self._sagas.add(task)
         task.add_done_callback(self._sagas.discard)
         return task
 
     async def await_compensations(self, task: asyncio.Task[R]) -> R:
-        """Returns the result of start_compensations. A cancellation waits for it, unless it ends the attempt."""
+        """Returns the result of a task from start_compensations.
+
+        If the caller is cancelled, the compensations finish before the cancellation is raised. They are cancelled too
+        only if the attempt is ending.
+        """
         cancelled = None
         while not task.done():
             try:
@@ -182,11 +208,14 @@ class Replay:
         return result
 
     def orphan_branches(self) -> None:
-        """Keeps the branches of other tasks from starting steps, except for compensations."""
+        """Forbids all asyncio tasks but the current one to start steps. Compensations may still start steps."""
         self._failed = asyncio.current_task()
 
     async def finish_sagas(self) -> None:
-        """Waits for the compensations that the handler has left behind. Other branches start no step."""
+        """Waits for the compensations that are still running after the handler has ended.
+
+        No other branch may start a step.
+        """
         while self._sagas:
             self.orphan_branches()
             await asyncio.wait(self._sagas)
@@ -194,7 +223,9 @@ class Replay:
                 raise Parked(self._steps.park)
 
     async def drain(self) -> None:
-        """Returns when the steps that run beside an error are recorded. Otherwise a retry would repeat them."""
+        """Waits until the steps that were running when the handler failed are recorded, so that a retry does not repeat
+        them.
+        """
         self.orphan_branches()
         try:
             while self._steps.running:
@@ -204,22 +235,27 @@ class Replay:
             self._drained = None
 
     def is_next(self, position: int) -> bool:
-        """Reports whether the calling task can have a step at once, because nothing else could come first."""
+        """Reports whether the calling task may receive the step at `position` immediately, because no result could
+        precede it.
+        """
         steps = self._steps
         if self._waiting or steps.running or self.asking or steps.suspension.kept or asyncio.current_task() is not self.root:
             return False
-        if steps.history.unasked_before(position) or not idle.is_quiet(self._loop, steps):
+        if steps.history.find_unasked_before(position) or not idle.is_quiet(self._loop, steps):
             return False
         self.note_progress()
         return True
 
     async def turn(self, position: int) -> None:
-        """Returns when the handler may see the step at a position."""
+        """Returns when the handler may receive the step at `position`."""
         if not inside.get() and not self.is_next(position):
             await self._wait(self._enqueue(position, self._waiter()))
 
     async def turn_despite_cancellation(self, position: int) -> None:
-        """Is turn for a branch that has caught its cancellation, which it gets again at its next await."""
+        """Awaits the turn of the step at `position` in a branch that has caught its cancellation.
+
+        The branch receives the cancellation again at its next await.
+        """
         while True:
             try:
                 await self.turn(position)
@@ -229,19 +265,22 @@ class Replay:
                     raise
         idle.cancel_again()
 
-    async def awake(self) -> None:
-        """Returns when a kept handler has an attempt again."""
+    async def await_attempt(self) -> None:
+        """Returns when a kept handler has been resumed in a new attempt."""
         await self._wait(self._enqueue(_FIRST, self._waiter()))
 
-    async def caught_up(self) -> None:
-        """Returns when the handler has got the results of all earlier attempts."""
+    async def await_history_end(self) -> None:
+        """Returns when the handler has received the results of all earlier attempts."""
         steps, end = self._steps.history.steps, _FIRST
         while end < len(steps):
             end = len(steps)
             await self.turn(end)
 
-    async def caught_up_unless(self, condition: Callable[[], bool]) -> None:
-        """Returns when the handler has got the results of earlier attempts, or a condition holds, even if the branch's saga has failed."""
+    async def await_history_end_unless(self, condition: Callable[[], bool]) -> None:
+        """Returns when the handler has received the results of earlier attempts, or as soon as `condition` holds.
+
+        A failure of the branch's saga does not cancel this wait.
+        """
         await self._turn_unless(len(self._steps.history.steps), condition)
 
     async def _turn_unless(self, position: int, condition: Callable[[], bool]) -> None:
@@ -255,14 +294,21 @@ class Replay:
         finally:
             self._conditions.pop(waiter, None)
 
-    async def claimed(self, twin: Key) -> None:
-        """Returns when the handler has asked for a step or a call, and fails the task if it does not."""
+    async def await_twin(self, twin: Key) -> None:
+        """Returns when the handler has asked for the recorded step or call `twin`.
+
+        The task fails if the handler does not.
+        """
         waiter = self._waiter()
         waiter.twin = twin
         await self._wait(self._enqueue(len(self._steps.history.steps), waiter))
 
-    async def rerun_turn(self, marker: int) -> None:
-        """Returns at the position of a rerun's marker, or before a step that the handler may reach only through its error."""
+    async def await_rerun_turn(self, marker: int) -> None:
+        """Returns when a step may be rerun (see reruns.py). `marker` is the position of the marker that names the step.
+
+        The rerun starts at that position. It starts earlier if the replay is stuck before a recorded step, which the
+        handler may reach only through the rerun's error.
+        """
         waiter = self._waiter()
         self._reruns[waiter] = None
         try:
@@ -270,8 +316,8 @@ class Replay:
         finally:
             self._reruns.pop(waiter, None)
 
-    async def hold(self) -> None:
-        """Returns when the handler owes no rejection."""
+    async def await_rejections(self) -> None:
+        """Returns when the handler has repeated all the rejections that it owes."""
         waiter = self._waiter()
         self._held[waiter] = None
         try:
@@ -279,16 +325,16 @@ class Replay:
         finally:
             self._held.pop(waiter, None)
 
-    async def at_rest(self) -> None:
-        """Returns when no step runs, and the other branches have got all results."""
+    async def await_rest(self) -> None:
+        """Returns when no step is running, and the other branches have received all available results."""
         await self.turn(_LAST)
 
-    async def at_rest_unless(self, condition: Callable[[], bool]) -> None:
-        """Returns like at_rest, or as soon as a condition holds."""
+    async def await_rest_unless(self, condition: Callable[[], bool]) -> None:
+        """Returns when await_rest would return, or as soon as `condition` holds."""
         await self._turn_unless(_LAST, condition)
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Returns when a condition holds and the other branches are quiet, before any of them gets another result."""
+        """Returns when `condition` holds and the other branches are blocked, before any of them receives another result."""
         waiter = self._waiter()
         self._conditions[waiter] = condition
         try:
@@ -297,18 +343,21 @@ class Replay:
             self._conditions.pop(waiter, None)
 
     async def settle(self, position: int | None) -> None:
-        """Returns when the other branches have got all results before a position. None: all, and no step runs."""
+        """Returns when the other branches have received all results before `position`.
+
+        If `position` is None, it waits until they have received all results and no step is running.
+        """
         await self.turn(_LAST if position is None else position)
 
     def cancel_waits_in(self, block: Block) -> None:
-        """Ends the branches that wait inside a saga which is about to compensate."""
+        """Cancels the waiting branches of a saga that is about to compensate."""
         for waiter in (*self._blocked.values(), *self._signals, *self._held, *self._conditions):
             is_inside = waiter.block is not None and block in waiter.block.outwards()
             if is_inside and waiter.task not in self._sagas and not waiter.outlasts_saga:
                 waiter.future.cancel()
 
-    async def ends(self, keys: list[Key]) -> None:
-        """Returns when the handler may see the last of these waits' steps."""
+    async def await_finished(self, keys: list[Key]) -> None:
+        """Returns when all these waits have finished, and the handler may receive the last of their steps."""
         positions = self._steps.history.positions
         if not (missing := [key for key in keys if key not in positions]):
             await self.turn(max((positions[key] for key in keys), default=_FIRST))
@@ -339,7 +388,7 @@ class Replay:
         task = asyncio.current_task()
         assert task is not None
         if self._closed and task is not self.root:
-            raise asyncio.CancelledError  # the handler has left this branch behind
+            raise asyncio.CancelledError  # the handler has ended, but this branch is still running
         return _Waiter(self._loop.create_future(), task, block_of.get())
 
     def _enqueue(self, position: int, waiter: _Waiter) -> _Waiter:
@@ -358,15 +407,22 @@ class Replay:
             self.note_progress()
 
     def note_progress(self) -> None:
-        """Notes that the handler has asked for something, got it or given it up."""
+        """Notes that the handler has asked for a step or a wait, received its result or cancelled it.
+
+        If the handler is kept, this also requests a new attempt.
+        """
         self._progress, self._prepared = time.monotonic(), None
         if self._steps.suspension.kept:
             with self._steps.lock:
                 self._steps.suspension.wake()
-        self.poke()
+        self.request_turn()
 
-    def poke(self) -> None:
-        """Has the handler's state looked at again."""
+    def request_turn(self) -> None:
+        """Schedules a turn, in which the Replay checks again whether it can deliver a result or has to suspend the
+        task.
+
+        Call this method after any change that could unblock a branch. It also unwinds a handler that was dropped.
+        """
         self._turns = 0
         if self._drained is not None and not self._drained.done():
             self._drained.set_result(None)
@@ -377,26 +433,31 @@ class Replay:
     def _next_turn(self) -> None:
         if self._waiting and not self._turn_is_due and not self._loop.is_closed():
             self._turn_is_due = True
-            _due.add(self._loop, self)
+            _scheduler.add(self._loop, self)
 
     def _turn(self, view: idle.View) -> None:
+        """Runs one turn. It calls _advance once the handler has finished reacting to the previous result."""
         steps, self._turn_is_due = self._steps, False
         if self._review_is_due:
             self._review(view)
         if steps.park or self.asking or steps.suspension.kept or self._drained is not None or not self._waiting:
-            return  # the end of each of these pokes
+            return  # another turn is requested when any of these conditions ends
         self._turns += 1
         busy = view.is_busy(steps)
-        if busy is not False and self._turns < (_TURNS if busy or self._branched else _TURNS_UNBRANCHED):
+        if busy is not False and self._turns < (_MAX_TURNS if busy or self._branched else _MAX_TURNS_UNBRANCHED):
             self._next_turn()
             return
         try:
             with steps.lock:
                 self._context.run(self._advance, view)
-        except BaseException as e:  # also from the application's code that decodes a signal
+        except BaseException as e:  # includes errors from the application's code that decodes a signal
             self._abort(e)
 
     def _advance(self, view: idle.View) -> None:
+        """Delivers the earliest available result.
+
+        If there is none, it starts waits, advances sagas or suspends the task.
+        """
         steps = self._steps
         self._note_ended_waits()
         if self._held and not steps.requests.owed:
@@ -413,7 +474,7 @@ class Replay:
         if waiter is not None and not (position == _LAST and steps.running):
             if position <= steps.first_unconfirmed() and self._may_pass(view, position, waiter):
                 waiter.future.set_result(steps.receive(matches[waiter]) if waiter in matches else None)
-        elif self.errand is not None and not self.errand.done():
+        elif self.background_request is not None and not self.background_request.done():
             pass
         elif steps.running:
             self._flush()
@@ -425,7 +486,10 @@ class Replay:
             self._suspend(view, list(matches.values()))
 
     def _advances_sagas(self, view: idle.View) -> bool:
-        """Is called when the history has nothing more for the handler. False: no saga keeps the task from being suspended."""
+        """Starts pending compensations or delivers the task's cancellation, when no result is left to deliver.
+
+        Returns True if a saga or the cancellation prevents the suspension of the task.
+        """
         steps, sagas = self._steps, self._steps.sagas
         if steps.catching_up or sagas.repeats or steps.attempt.stopping or self._skipped_step() is not None:
             return False
@@ -437,15 +501,18 @@ class Replay:
         return steps.history.cancellation is not None
 
     def _deliver_cancellation(self, view: idle.View) -> None:
-        """Unwinds the handler of a cancelled task, once its work outside steps has had the time to find more compensations."""
+        """Unwinds the handler of a cancelled task.
+
+        Work outside steps first gets some time to add more compensations.
+        """
         steps = self._steps
         activity = idle.probe(view, steps, self.root, self._waiting)
         unreached = steps.sagas.find_unreached()
         if unreached is not None:
-            if not self._linger(min(allowance.usual(activity), self._gap)):
+            if not self._keep_waiting(min(allowance.progress_timeout(activity), self._gap_timeout)):
                 raise unreached
             return
-        if activity.is_io and self._linger(steps.time_to_reject(allowance.BRIEF)):
+        if activity.is_io and self._keep_waiting(steps.cap_rejection_time(allowance.BRIEF)):
             return
         if steps.sagas.deliver_cancellation():
             for waiter in (*self._blocked.values(), *self._signals, *self._held):
@@ -453,36 +520,38 @@ class Replay:
             if self.root is not None and self.root not in self._waiting:
                 self.root.cancel()
                 steps.cancelled_root = True
-        self.poke()
+        self.request_turn()
 
     def _awaits_rejection(self, view: idle.View) -> bool:
-        """Is called when the history has nothing more for a handler that owes a rejection. False: the task can be suspended.
+        """Waits for a handler to repeat an owed rejection, when no result is left to deliver.
 
-        Only work outside steps can still lead to the rejection. Otherwise the task stops.
+        At this point, only work outside steps can still lead to the rejection. Returns True while the handler gets more
+        time, and False if the task may be suspended. Raises the error that stops the task when the time is up.
         """
         steps = self._steps
         if steps.is_interrupted:
             for waiter in self._held:
                 waiter.future.cancel()
             return bool(self._held)
-        if self._skipped_step() is not None:  # the rejection may depend on its error
+        if self._skipped_step() is not None:  # the rejection may depend on the skipped step's error
             return False
         activity = idle.probe(view, steps, self.root, self._waiting)
         if self._has_timed_wait(view):  # the rejection may have followed a timeout around a step
             activity = Activity.AWAITED_IO
         if activity.is_io and not self._held:
             return False
-        if self._linger(steps.time_to_reject(allowance.usual(activity))):
+        if self._keep_waiting(steps.cap_rejection_time(allowance.progress_timeout(activity))):
             return True
         raise steps.owed_error()
 
     def _skipped_step(self) -> Key | None:
-        """Returns a step that a replay test has skipped."""
+        """Returns the key of a step that a replay test has skipped, or None."""
         if not self._steps.attempt._dry:
             return None
         return next((key for key in self._blocked if key[0] == RUN), None)
 
     def _note_ended_waits(self) -> None:
+        """Queues the waiters whose last missing step has been added to the history."""
         steps = self._steps.history.steps
         for position in range(self._known, len(steps)):
             if waiter := self._blocked.pop(key := key_of(steps[position]), None):
@@ -500,6 +569,7 @@ class Replay:
         return dict(zip(waits, self._steps.history.match(waits.values()), strict=True))
 
     def _earliest(self, matches: dict[_Waiter, Match]) -> tuple[int, _Waiter | None]:
+        """Returns the waiter whose available result has the lowest position, with that position, or (0, None)."""
         while self._ready and self._ready[0][2].future.done():
             heapq.heappop(self._ready)
         found = [(match.position, waiter) for waiter, match in matches.items() if match.position is not None]
@@ -507,14 +577,18 @@ class Replay:
         return min(found, key=lambda one: one[0]) if found else (0, None)
 
     def _may_pass(self, view: idle.View, position: int, waiter: _Waiter) -> bool:
-        """Reports whether the handler has asked for all that comes first, or is not going to."""
+        """Reports whether the result at `position` may be delivered.
+
+        That is the case if the handler has asked for all earlier steps, or is not expected to ask for them any more.
+        """
         history = self._steps.history
         twin = None if waiter.twin in history.asked else waiter.twin
-        if (unasked := twin or history.unasked_before(position)) is None:
+        if (unasked := twin or history.find_unasked_before(position)) is None:
             return True
         activity = idle.probe(view, self._steps, self.root, self._waiting)
         if history.without_policy and activity is Activity.LOCK and not twin and not idle.awaits_foreign_lock(view.tasks_of(self._steps)):
-            # Such a step may hold the lock at which the others wait, and have released it in an earlier run by failing.
+            # A step without a retry policy may hold the lock that the other branches wait for. In an earlier run, that
+            # step may have released the lock by failing, which left no record.
             history.skip_to(position)
             return True
         if self._reruns and self._steps.requests.owed and activity is not Activity.IDLE:
@@ -523,71 +597,77 @@ class Replay:
             self._reruns.clear()
             self._next_turn()
             return False
-        if self._linger(min(allowance.usual(activity), MOVED if twin else self._gap)):
+        if self._keep_waiting(min(allowance.progress_timeout(activity), TWIN_TIMEOUT if twin else self._gap_timeout)):
             return False
         if twin:
-            raise moved(twin)
-        if activity is not Activity.IDLE and self._gap > _LATER_GAPS:
-            self._gap = _LATER_GAPS
+            raise describe_changed_kind(twin)
+        if activity is not Activity.IDLE and self._gap_timeout > _LATER_GAP_TIMEOUT:
+            self._gap_timeout = _LATER_GAP_TIMEOUT
             self._steps.warn(f"the replay continues without {unasked[1]!r}, which is recorded but was not asked for")
         history.skip_to(position)
         return True
 
-    def _linger(self, bound: float) -> bool:
-        """Looks again later, unless so many seconds have passed since the handler's last progress."""
+    def _keep_waiting(self, bound: float) -> bool:
+        """Schedules another turn and returns True, unless the handler has made no progress for `bound` seconds."""
         passed = time.monotonic() - self._progress
         if self._timer is not None:
             self._timer.cancel()
-        if passed < bound:  # a branch can also end without a word
-            self._timer = self._loop.call_later(min(0.005 + passed / 8, allowance.BRIEF, bound - passed), self.poke)
+        if passed < bound:  # poll, because a branch can finish without notifying the Replay
+            self._timer = self._loop.call_later(min(0.005 + passed / 8, allowance.BRIEF, bound - passed), self.request_turn)
         return passed < bound
 
     def _suspend(self, view: idle.View, signals: list[Match]) -> None:
+        """Suspends the task, and keeps or unwinds its handler. Work outside steps may delay the suspension."""
         steps, suspension = self._steps, self._steps.suspension
         skipped = self._skipped_step()
-        if skipped is not None:  # a timeout around it is allowed, and must not get the time to expire
+        if skipped is not None:  # unwind now, because a timeout around a step is allowed and must not expire
             suspension.unwind(skipped, signals)
             self._unwind()
             return
         can_keep = self._prepared is not False and suspension.can_keep
-        if can_keep and suspension.advice and self.root is not None:
-            # A probe at every wait of a wide workflow would take quadratic time.
-            if not steps.catching_up and self.root in self._waiting and idle.times_a_wait(self.root, self._waiting):
+        if can_keep and suspension.advised_keep_time and self.root is not None:
+            # Skip idle.probe here. Probing at every wait of a workflow with many branches would take quadratic time.
+            if not steps.catching_up and self.root in self._waiting and idle.has_timeout_around_wait(self.root, self._waiting):
                 raise Permanent(_NATIVE_TIMEOUT)
             self._keep(signals, None)
             return
-        if not steps.catching_up and self._has_timed_wait(view):  # a timeout around a step also surrounds its catching up
+        # A legitimate timeout around a step also surrounds the wait of waits.catch_up before that step.
+        if not steps.catching_up and self._has_timed_wait(view):
             raise Permanent(_NATIVE_TIMEOUT)
         activity = idle.probe(view, steps, self.root, self._waiting)
-        if can_keep and (activity is not Activity.IDLE or suspension.advice or steps.catching_up):
+        if can_keep and (activity is not Activity.IDLE or suspension.advised_keep_time or steps.catching_up):
             self._keep(signals, activity)
             return
         if activity is not Activity.IDLE and not steps.catching_up:
-            if self._linger(suspension.time_in_slot(activity, self._progress)):
+            if self._keep_waiting(suspension.time_in_slot(activity, self._progress)):
                 self._flush()
                 return
-            suspension.cut_off(activity)
+            suspension.plan_second_run(activity)
         suspension.unwind(next(iter(self._blocked), None), signals)
         self._unwind()
 
     def _has_timed_wait(self, view: idle.View) -> bool:
-        return any(idle.times_a_wait(task, self._waiting) for task in view.tasks_of(self._steps))
+        return any(idle.has_timeout_around_wait(task, self._waiting) for task in view.tasks_of(self._steps))
 
     def _keep(self, signals: list[Match], activity: Activity | None) -> None:
+        """Tries to keep the handler during the suspension. The first call only starts Suspension.prepare."""
         suspension = self._steps.suspension
         if self._prepared is None:
-            self._run_errand(self._prepare())
+            self._start_background_request(self._prepare())
             return
         kept = suspension.keep(signals, activity)
         if kept:
             self._prepared = None
-            self._plan_review(suspension.advice or allowance.BRIEF, grid=allowance.BRIEF / 20)
+            self._plan_review(suspension.advised_keep_time or allowance.BRIEF, grid=allowance.BRIEF / 20)
         else:
             self._prepared = False
             self._next_turn()
 
     def _plan_review(self, delay: float, grid: float) -> None:
-        """Has the kept handler probed later. The time is rounded up to the grid, so that handlers share an idle.View."""
+        """Schedules a check of the kept handler's activity in `delay` seconds.
+
+        The time is rounded up to a multiple of `grid`, so that many handlers share one idle.View.
+        """
 
         def due() -> None:
             self._review_is_due = True
@@ -599,11 +679,13 @@ class Replay:
         self._timer = self._loop.call_at(math.ceil((self._loop.time() + delay) / grid) * grid, due)
 
     def _review(self, view: idle.View) -> None:
+        """Checks the activity of a kept handler, which is dropped if it has used up its time."""
         suspension = self._steps.suspension
         self._review_is_due = False
         if suspension.kept:
             self._plan_review(allowance.BRIEF / 20, grid=allowance.BRIEF)
-            # A drop would lose an asyncio timeout in silence, so it counts as work. The second run reports it.
+            # Dropping the handler would silently lose an asyncio timeout around a wait, so such a timeout counts as
+            # I/O. The second run then reports the timeout as an error.
             timed = self._has_timed_wait(view)
             suspension.review(Activity.AWAITED_IO if timed else idle.probe(view, self._steps, self.root, self._waiting))
 
@@ -614,17 +696,21 @@ class Replay:
             self._prepared = prepared
 
     def _flush(self) -> None:
+        """Sends the new waits to the masters in the background, while the attempt continues."""
         if self._steps.history.starts and self._flushed is not self._progress:
-            self._flushed = self._progress  # a cluster that cannot start them is asked once
-            self._run_errand(self._steps.suspension.flush(blocking=False))
+            # if the cluster cannot start the waits, do not ask again until there is progress
+            self._flushed = self._progress
+            self._start_background_request(self._steps.suspension.flush(blocking=False))
 
-    def _run_errand(self, work: Coroutine[Any, Any, None]) -> None:
-        self.errand = asyncio.Task(work)  # not by the loop's factory, which may start it at once
-        self.errand.add_done_callback(self._errand_ended)
+    def _start_background_request(self, work: Coroutine[Any, Any, None]) -> None:
+        # Bypass the loop's task factory, which may start the task eagerly.
+        self.background_request = asyncio.Task(work)
+        self.background_request.add_done_callback(self._finish_background_request)
 
-    def _errand_ended(self, errand: Task) -> None:
-        error = None if errand.cancelled() else errand.exception()
-        if error is not None and not self._steps.park and not self._closed:  # else the suspension sends the waits again
+    def _finish_background_request(self, background_request: Task) -> None:
+        error = None if background_request.cancelled() else background_request.exception()
+        # If the task is being suspended, the error does not matter, because the suspension sends the waits again.
+        if error is not None and not self._steps.park and not self._closed:
             self._abort(error)
         self._next_turn()
 
@@ -633,20 +719,22 @@ class Replay:
         self._unwind()
 
     def _unwind(self) -> None:
+        """Ends the handler, by raising Parked in its waits or by cancelling its main task."""
         self._unwound = True
         futures = [waiter.future for waiter in self._waiting.values() if not waiter.future.done()]
         if self.root is None or (futures and self._waiting.keys() == {self.root}):
             for future in futures:
                 future.set_exception(Parked(self._steps.park or {}))
-            for task in asyncio.all_tasks(self._loop) if self.root is None else ():  # asyncio would log Parked as a forgotten error
+            # Retrieve each task's exception, because asyncio would otherwise log Parked as never retrieved.
+            for task in asyncio.all_tasks(self._loop) if self.root is None else ():
                 task.add_done_callback(lambda task: task.cancelled() or task.exception())
-        else:  # gather and TaskGroup would take Parked for a result or an error
+        else:  # cancel instead, because gather and TaskGroup would treat Parked as a result or an error
             self.close()
             self._steps.cancelled_root = True
             self.root.cancel()
 
     def close(self) -> None:
-        """Cancels the waits and compensations that are left."""
+        """Cancels the remaining waiters and compensations. Afterwards, only the main task can wait for a turn."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()

@@ -1,4 +1,8 @@
-"""The errors for a replay that contradicts what the sender of a request was told."""
+"""Builds the errors for a replay that contradicts its history, such as the reply that a request's sender has received.
+
+It also builds the errors for restarts and cancellations that would lose work. A `succeeded` argument is
+Reruns.succeeded: the steps that had failed before a rejection, and have a result now.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,17 @@ _VALIDATE = f"{_RESTORE}, or decide in validate"
 
 
 class Disagreement(Permanent):
-    """Fails an attempt whose code contradicts the history. Other workers may have other code, so they try first."""
+    """Fails an attempt whose code contradicts the history.
+
+    Other workers may run another version of the code, so they get to try the task before it fails permanently.
+    """
 
 
-def of_reply(request: Json, reply: str, succeeded: list[str]) -> Disagreement | None:
-    """Compares a reply with the recorded outcome. Values and reasons may differ, because they may contain the time."""
+def describe_reply(request: Json, reply: str, succeeded: list[str]) -> Disagreement | None:
+    """Returns the error for a reply that contradicts the request's recorded outcome, or None if the two agree.
+
+    Answer values and rejection reasons are not compared, because they may contain the current time.
+    """
     recorded = request.get("outcome")
     if recorded == ANSWERED and reply == REJECTED:
         return _describe(request, "was answered, but this replay rejects it", _VALIDATE)
@@ -25,43 +35,43 @@ def of_reply(request: Json, reply: str, succeeded: list[str]) -> Disagreement | 
     return None
 
 
-def of_restart(request: Json) -> Disagreement:
-    """Describes a restart that would deliver an answered request again, whose steps would then have new keys."""
+def describe_restart(request: Json) -> Disagreement:
+    """Returns the error for a restart that would deliver an answered request again, and rerun its steps with new keys."""
     return _describe(request, "was answered, but this replay restarts before it", _RESTORE)
 
 
-def of_owed(request: Json, succeeded: list[str]) -> Disagreement:
-    """Describes a run that cannot get to a recorded rejection without doing something new."""
+def describe_owed(request: Json, succeeded: list[str]) -> Disagreement:
+    """Returns the error for a run that cannot reach a recorded rejection without starting new work."""
     return _describe(request, "was rejected, but this replay continues with it", _remedy_for_rejection(succeeded))
 
 
-def of_signal(signal: Json, is_certain: bool) -> Disagreement:
-    """Describes a restart that would deliver a signal again, although steps have followed it."""
+def describe_signal(signal: Json, is_certain: bool) -> Disagreement:
+    """Returns the error for a restart that would deliver a signal again, although steps have followed the signal."""
     was = "was" if is_certain else "may have been"
     return _describe(signal, f"{was} handled, but this replay restarts before it", _RESTORE, noun="signal")
 
 
-def of_cut_off(request: Json) -> Permanent:
-    """Describes a restart whose input would lack what another branch is doing for a request."""
+def describe_in_progress(request: Json) -> Permanent:
+    """Returns the error for a restart while another branch works on a request. The new input would lack that work."""
     subject = f'request "{request["name"]}" number {request.get("index", 0) + 1}'
     problem = f"another branch has begun to carry out {subject}, and has not answered it"
     return Permanent(f"restart: {problem}: wait for all branches before a restart")
 
 
-def of_open_saga(compensation: str) -> Permanent:
-    """Describes a restart that would forget the compensations of another branch."""
+def describe_open_saga(compensation: str) -> Permanent:
+    """Returns the error for a restart that would lose the compensations of another branch."""
     problem = f"another branch is inside a saga, whose compensation {compensation!r} would be forgotten"
     return Permanent(f"restart: {problem}: wait for all branches before a restart, or cancel them")
 
 
-def of_unreached(name: str) -> Disagreement:
-    """Describes a cancelled task whose replay needs something new before it has found all compensations."""
+def describe_unreached(name: str) -> Disagreement:
+    """Returns the error for a cancelled task whose replay does not reach the step `name`, and may lack compensations."""
     problem = f"the task was cancelled, but this replay does not get to {name!r}, and may lack compensations"
     return Disagreement(f"{problem}: {_RESTORE} and retry it, or undo its work by hand")
 
 
 def describe_abandoned(requests: list[Json]) -> str | None:
-    """Returns the warning for a restart while the handler has these requests in hand."""
+    """Returns the warning for a restart that leaves these requests without a reply, or None if no sender is waiting."""
     names = sorted({request["name"] for request in requests if request.get("request_id") and not request.get("answered")})
     if not names:
         return None
@@ -69,7 +79,10 @@ def describe_abandoned(requests: list[Json]) -> str | None:
 
 
 def _remedy_for_rejection(succeeded: list[str]) -> str:
-    """succeeded has the steps that had failed before a rejection, and have a result now. Unchanged code gets here through them."""
+    """Returns advice for a replay that does not repeat a rejection.
+
+    Even unchanged code can diverge in this way, if a step in `succeeded` had failed before the rejection.
+    """
     if not succeeded:
         return f"{_VALIDATE}; if a failed step led to the rejection, give that step a retry policy"
     names = " or ".join(f'"{name}"' for name in succeeded[-3:])
@@ -80,7 +93,7 @@ def _describe(request: Json, problem: str, remedy: str, noun: str = "request") -
     return Disagreement(f'{noun} "{request["name"]}" number {request.get("index", 0) + 1} {problem}: {remedy}')
 
 
-def of_work_after_saga(name: str) -> Permanent:
-    """Describes a cancelled child task whose completed saga neither it nor its parent can undo."""
+def describe_work_after_saga(name: str) -> Permanent:
+    """Returns the error for a cancelled child task whose completed saga neither the child nor its parent can undo."""
     problem = f'the child task was cancelled after its saga had completed and "{name}" had ended, so nothing has undone its work'
     return Permanent(f"{problem}: check its steps, and undo them by hand")

@@ -1,4 +1,4 @@
-"""What steps and suspensions mean for a library with connections and transactions."""
+"""Provides the hooks through which database libraries manage connections and transactions around steps and suspensions."""
 
 from __future__ import annotations
 
@@ -17,22 +17,29 @@ _WRITE = re.compile(rf"{_COMMENTS}(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE
 
 
 class Library:
-    """The integration of one library. It is active once it is in libraries."""
+    """The base class for the integration of one database library. Add an instance to `libraries` to activate it."""
 
     def thread(self, steps: HandlerRun) -> contextlib.AbstractContextManager[None]:
-        """Surrounds a step's function on a thread that it has borrowed."""
+        """Returns a context manager that surrounds a step's function when the function runs on a pool thread."""
         return contextlib.nullcontext()
 
     def step(self, steps: HandlerRun, name: str) -> contextlib.AbstractContextManager[FindOpenWrite]:
-        """Surrounds one try of a step, on the thread that has called it. Its value is called before the step is recorded."""
+        """Returns a context manager that surrounds one try of a step, on the thread that has called the step.
+
+        The context manager yields a function that reports an uncommitted write. That function is called before the step
+        is recorded.
+        """
         return contextlib.nullcontext(lambda: False)
 
     def inline_step(self) -> contextlib.AbstractContextManager[None]:
-        """Takes the place of step in a test mode, where the step runs in the transaction of a test."""
+        """Returns the context manager that replaces `step` in a test mode, where steps run in the test's transaction."""
         return contextlib.nullcontext()
 
     async def release(self, steps: HandlerRun, blocking: bool) -> bool:
-        """Frees the connections of a handler that is to be kept alive. False: it needs them, so it has to unwind."""
+        """Releases the connections of a handler that is about to be kept in memory during a suspension.
+
+        Returns False if the handler still needs its connections. The handler then unwinds instead of being kept.
+        """
         return True
 
 
@@ -40,7 +47,7 @@ libraries: list[Library] = []
 
 
 def on_borrowed_thread[R](steps: HandlerRun, do: Callable[[], R]) -> R:
-    """Calls a step's function on a thread that is not the handler's."""
+    """Calls a step's function inside each library's `thread` hook. Use it on any thread other than the handler's."""
     if not libraries:
         return do()
     with _nested(library.thread(steps) for library in libraries):
@@ -48,7 +55,7 @@ def on_borrowed_thread[R](steps: HandlerRun, do: Callable[[], R]) -> R:
 
 
 def around_step(steps: HandlerRun, name: str) -> contextlib.AbstractContextManager[FindOpenWrite | None]:
-    """Lets the libraries watch one try of a step."""
+    """Returns a context manager that runs each library's hook around one try of a step."""
     if not libraries:
         return contextlib.nullcontext()
     if steps.attempt.inline:
@@ -72,11 +79,11 @@ def _nested(blocks: Iterable[contextlib.AbstractContextManager[None]]) -> Iterat
 
 
 def is_write(statement: object) -> bool:
-    """Reports whether an SQL statement surely changes rows."""
+    """Reports whether an SQL statement is certain to be a write, such as an INSERT or an UPDATE."""
     return isinstance(statement, str) and _WRITE.match(statement) is not None
 
 
 def describe_open_write(step: str) -> Permanent:
-    """Returns the error for a step that has ended inside an uncommitted write."""
+    """Returns the error for a step that has returned while its database changes are not committed."""
     problem = f"step {step!r} has changed the database in a transaction that is still open, so a rollback could undo a recorded step"
     return Permanent(f"{problem}: begin and commit the transaction inside the step, and retry the task")

@@ -1,4 +1,4 @@
-"""Ending a run with a restart, unless that would lose work or repeat it."""
+"""Ends a run of a handler with a restart, after checking that the restart neither loses nor repeats work."""
 
 from __future__ import annotations
 
@@ -12,21 +12,24 @@ from .state import Steps
 
 
 async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
-    """Ends the attempt with the API's Restart. Its input is fixed, so no other branch is waited for."""
+    """Ends the attempt with the API's Restart message, which gets the new input from `fields`.
+
+    The new input is already fixed, so the restart does not wait for other branches to finish.
+    """
     history, requests = steps.history, steps.requests
     if history.cancellation is not None:
         await steps.sagas.meet_cancellation(blocking)
     await steps.check_awaited(blocking)
     with steps.lock:
-        cut_off = requests.cut_off()
+        cut_off = requests.find_in_progress()
     steps.keepable = False
-    await steps.awake(blocking)
+    await steps.await_attempt(blocking)
     with steps.lock:
         disagreement = _find_disagreement(steps)
     if disagreement is not None:
         await steps.fail(disagreement, blocking)
     if cut_off is not None:
-        await steps.fail(replay_errors.of_cut_off(cut_off), blocking)
+        await steps.fail(replay_errors.describe_in_progress(cut_off), blocking)
     if steps.sagas:
         await _finish_sagas(steps, blocking)
     if (failed := steps.sagas.find_failed_compensation()) is not None:
@@ -40,32 +43,39 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
 
 
 async def _finish_sagas(steps: Steps, blocking: bool) -> None:
-    """Compensates the sagas that the handler has left. A saga around the restart completes with it."""
+    """Compensates the sagas that the handler has left unfinished, and fails the task if another branch is in a saga.
+
+    A saga that encloses the restart counts as completed.
+    """
     sagas = steps.sagas
     if sagas.is_any_leaving:
         await steps.come_to_rest(blocking)
     if (compensation := sagas.find_other_branch()) is not None:
-        await steps.fail(replay_errors.of_open_saga(compensation), blocking)
+        await steps.fail(replay_errors.describe_open_saga(compensation), blocking)
     await sagas.compensate_interrupted(blocking)
     if steps.undo_error is not None:
         await steps.fail(steps.undo_error, blocking)
 
 
 def _find_disagreement(steps: Steps) -> replay_errors.Disagreement | None:
-    """Returns the first sign that an earlier run has gone further."""
-    requests, left = steps.requests, steps.history.left_behind()
+    """Returns an error if the history shows that an earlier run continued past this restart, and otherwise None."""
+    requests, left = steps.requests, steps.history.unreceived_signals()
     if requests.owed:
         return steps.owed_error()
     for request in (*requests.unreplied.values(), *left):
         if request.get("outcome_binding"):
-            return replay_errors.of_restart(request)
+            return replay_errors.describe_restart(request)
     return _find_handled_signal(steps, left) if left else None
 
 
 def _find_handled_signal(steps: Steps, left: list[Json]) -> replay_errors.Disagreement | None:
-    """Looks for a signal that would be carried over, although work that this run has not reached follows it."""
+    """Returns an error if the restart would deliver a signal again that an earlier run may have handled.
+
+    `left` has the signals that this run has not received. Such a signal is suspect if the history has later work that
+    this run has not reached.
+    """
     history = steps.history
-    reached, unreached = _work(steps)
+    reached, unreached = _work_positions(steps)
     end = max(unreached.values(), default=-1)
     suspects = [signal for signal in left if history.positions[key_of(signal)] < end]
     if not suspects:
@@ -73,17 +83,22 @@ def _find_handled_signal(steps: Steps, left: list[Json]) -> replay_errors.Disagr
     received = count_received(history.steps, history.open.values())
     for signal in suspects:
         if signal.get("index", 0) < received[signal["name"]]:
-            return replay_errors.of_restart(signal) if signal.get("answered") else replay_errors.of_signal(signal, is_certain=True)
-    # Nothing shows whether an early signal was received. A step that new code has removed lies between those that the
-    # handler has reached, and has a name unlike theirs.
+            return (
+                replay_errors.describe_restart(signal)
+                if signal.get("answered")
+                else replay_errors.describe_signal(signal, is_certain=True)
+            )
+    # The history does not show whether an early signal was received, so use a heuristic. An unreached step is harmless
+    # if new code has only removed it. Such a step comes before a step that the handler has reached, and its name has a
+    # different stem from all reached steps.
     is_beyond = end > max(reached.values(), default=-1)
     if is_beyond or not set(map(stem, reached)).isdisjoint(map(stem, unreached)):
-        return replay_errors.of_signal(suspects[0], is_certain=False)
+        return replay_errors.describe_signal(suspects[0], is_certain=False)
     return None
 
 
-def _work(steps: Steps) -> tuple[dict[str, int], dict[str, int]]:
-    """Returns the positions, by name, of the steps and child tasks that this run has asked for, and of the others."""
+def _work_positions(steps: Steps) -> tuple[dict[str, int], dict[str, int]]:
+    """Returns two maps from names to positions: the steps and child tasks that this run has asked for, and the rest."""
     history = steps.history
     reached: dict[str, int] = {}
     unreached = {key[1]: len(history.steps) for key in history.open if key[0] == CALL and key not in history.asked}

@@ -1,4 +1,7 @@
-"""The block of a saga: what its branches have started, and whether they may start more."""
+"""Holds the state of a saga's block: the work that its branches have started, and whether they may start more.
+
+A block is the body of a `with Saga()` or `async with Saga()` statement.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,9 @@ from .history import Key
 
 Undos = dict[str, "functools.partial[Any]"]  # compensations by name
 
+# The innermost saga that the running code is inside.
 block_of: contextvars.ContextVar[Block | None] = contextvars.ContextVar("taskraft_saga", default=None)
+# The arguments of `wait_any` calls that the running code is part of.
 racers_of: contextvars.ContextVar[tuple[Racer, ...]] = contextvars.ContextVar("taskraft_race", default=())
 
 
@@ -24,36 +29,44 @@ class Compensating(asyncio.CancelledError):
 
 @dataclass(eq=False)
 class Racer:
-    """One of the arguments of a wait_any."""
+    """One argument of a `wait_any` call."""
 
     has_lost: bool = False
 
 
 class Block:
-    """One run of a saga's block. It also holds the waits and compensations of unfinished inner sagas."""
+    """One execution of a saga's block. It also holds the waits and compensations of its unfinished inner sagas."""
 
     def __init__(self, outer: Block | None, compensate: Callable[[bool], Coroutine[Any, Any, None]]) -> None:
         self.outer = outer
-        self.compensate = compensate  # for a block that was cancelled or left behind. Its argument is blocking.
-        self.stopped = False  # in a replay, as soon as its marker is found
-        self.is_compensating = False  # this run has got to the point at which it stops
-        self.is_cancelled = False  # it must not complete, but its inner sagas can still compensate
-        self.is_draining = False  # it is about to be cancelled, or a final error is leaving the event loop of a `def` handler
-        self.has_lost_race = False  # wait_any cancels its owner, because another argument has won
-        self.has_skipped_work = False  # it has skipped a value or a reply that no run had got to when the task was cancelled
+        # Runs the compensations if the block is cancelled or left unfinished. Its argument is the `blocking` flag.
+        self.compensate = compensate
+        # Whether the block may start no more steps or waits. A replay sets this as soon as it finds the saga's marker.
+        self.stopped = False
+        self.is_compensating = False  # whether this run has reached the point at which the saga compensates
+        self.is_cancelled = False  # whether the block must not complete. Its inner sagas can still compensate.
+        # Whether the block only waits for its pending results. That is the case just before it is cancelled, and while
+        # a final error propagates out of the event loop of a `def` handler.
+        self.is_draining = False
+        self.has_lost_race = False  # whether `wait_any` cancels the block's owner because another argument has won
+        # Whether the block has skipped a published value or a reply that no run had reached before the task's
+        # cancellation.
+        self.has_skipped_work = False
         self.waits: set[Key] = set()
         self.undos: Undos = {}
-        self.recorded: str | None = None  # the error for which an earlier attempt began to compensate
-        self.marker_position: int | None = None  # of the step that has recorded that error
-        self.pending_results = 0  # of steps that run, and of recorded steps and calls that a branch is about to get
-        self.running_steps = 0  # those of pending_results that are not recorded yet
-        self.owner: asyncio.Task[Any] | None = None  # that has entered it. None: a thread has.
-        self.earlier_cancels = 0  # of the owner, which it had caught before it entered
-        self.context = contextvars.Context()  # around the block
-        self.compensation: asyncio.Task[None] | None = None  # runs compensate
+        self.recorded: str | None = None  # the error for which an earlier attempt started to compensate
+        self.marker_position: int | None = None  # the position of the marker that contains the error in `recorded`
+        # The number of running steps, plus the recorded steps and calls whose results a branch is about to receive.
+        self.pending_results = 0
+        self.running_steps = 0  # the number of pending results whose steps are not recorded yet
+        # The asyncio task that has entered the block, or None if blocking code has entered it.
+        self.owner: asyncio.Task[Any] | None = None
+        self.earlier_cancels = 0  # the number of cancellations that the owner had caught before it entered the block
+        self.context = contextvars.Context()  # the context variables as they were outside the block
+        self.compensation: asyncio.Task[None] | None = None  # the asyncio task that runs `compensate`
 
     def outwards(self) -> Iterator[Block]:
-        """Yields this block and those around it."""
+        """Yields this block, and then each enclosing block."""
         block: Block | None = self
         while block is not None:
             yield block
@@ -65,43 +78,47 @@ class Block:
 
     @property
     def closed(self) -> bool:
-        """Whether no step or wait may start here."""
+        """Whether this block or an enclosing block has stopped, so that no step or wait may start in it."""
         return any(block.stopped for block in self.outwards())
 
     @property
     def is_ending(self) -> bool:
-        """Whether it only waits for the results of its steps."""
+        """Whether this block or an enclosing block only waits for the results of its steps."""
         return any(block.stopped or block.is_draining for block in self.outwards())
 
     @property
     def takes_no_signals(self) -> bool:
-        """Whether it is about to be cancelled, and has to leave signals for later waits."""
+        """Whether the block is about to be cancelled, and therefore has to leave signals for later waits."""
         return any(block.is_draining and block.is_cancelled for block in self.outwards())
 
     @property
     def is_leaving(self) -> bool:
-        """Whether the asyncio task that has entered it is being cancelled."""
+        """Whether the block is cancelled, or the asyncio task that has entered the block is being cancelled."""
         return self.is_cancelled or (self.owner is not None and self.owner.cancelling() > self.earlier_cancels)
 
     def surrounds_lost_race(self) -> bool:
-        """Reports whether the running branch has lost a wait_any that began inside this block."""
+        """Reports whether the running branch has lost a `wait_any` that started inside this block."""
         around = self.context.get(racers_of, ())
         return any(racer.has_lost and racer not in around for racer in racers_of.get())
 
     @property
     def note(self) -> str:
-        """What the name of its marker says."""
+        """The note in the name of the block's marker. For a nested saga, the note includes the depth."""
         depth = len(list(self.outwards()))
         return "compensating" if depth == 1 else f"compensating {depth}"
 
     def forget(self, name: str) -> None:
-        """Drops a compensation that has run, or is not needed."""
+        """Removes a compensation that has run, or is no longer needed, from this block and all enclosing blocks."""
         for block in self.outwards():
             block.undos.pop(name, None)
 
 
 def awaiting_result(is_running_step: bool = False) -> contextlib.AbstractContextManager[None]:
-    """Surrounds the wait for a result that is sure to come, after which the branch may add a compensation."""
+    """Returns a context manager that counts a pending result in the enclosing sagas.
+
+    Use it around a wait for a result that is certain to arrive. A saga waits for such results before it compensates,
+    because the branch may add a compensation after each result.
+    """
     block = block_of.get()
     return _OUTSIDE if block is None else _counted(block, is_running_step)
 

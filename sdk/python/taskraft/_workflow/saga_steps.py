@@ -1,4 +1,4 @@
-"""The running steps of sagas, which a cancellation does not interrupt: only a recorded effect can be compensated."""
+"""Protects the running steps of sagas from a cancellation, because a saga can only compensate a step that is recorded."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ _POLL_INTERVAL = 0.02  # seconds. Only an attempt that has been cancelled polls.
 
 
 class SagaSteps:
-    """The steps of one handler that make its attempt defer a cancellation."""
+    """Counts the running saga steps of one handler.
+
+    The attempt defers a cancellation until these steps have finished.
+    """
 
     def __init__(self, attempt: Running) -> None:
         self._attempt = attempt
@@ -23,7 +26,10 @@ class SagaSteps:
         self.running = 0
 
     async def admit(self, is_in_saga: bool, blocking: bool) -> bool:
-        """Returns when a step may start, or the handler has to stop. After True, the caller must call end."""
+        """Returns when a step may start, or when the handler has to stop.
+
+        Returns True if the step is counted as a running saga step. The caller must then call `end` after the step.
+        """
         if not self._attempt._admit_step(is_in_saga):
             await _poll(lambda: bool(self._attempt._stopping), blocking)
             return False
@@ -32,21 +38,26 @@ class SagaSteps:
         return is_in_saga
 
     def end(self) -> None:
-        """Notes that a step is recorded, or has failed."""
+        """Notes that a counted step has been recorded, or has failed."""
         with self._lock:
             self.running -= 1
         self._attempt._end_saga_step()
 
     def postpones(self, answer: str, own: int = 0) -> bool:
-        """Reports whether an answer of the masters must not stop the attempt yet. own is how many of the running steps it ends.
+        """Reports whether the masters' response would stop the attempt, but has to wait for other running saga steps.
 
-        The masters record the step of a cancelled task, but answer as if its attempt were lost. The
-        heartbeat stops an attempt that is really lost.
+        `own` is the number of running steps that the response itself finishes.
+
+        The masters record the steps of a cancelled task, but respond as if the attempt were lost. If the attempt is
+        really lost, the heartbeat stops it.
         """
         return answer == "STEP_VOID" and self.running > own and not self._attempt._stopping
 
-    async def outlast(self, blocking: bool) -> None:
-        """Is called when the masters have rejected a request. A cancellation may be the cause, so the steps end first."""
+    async def await_running(self, blocking: bool) -> None:
+        """Waits until the running saga steps have finished, or the attempt is stopping.
+
+        Call this method when the masters have rejected a request, because the cause may be a cancellation.
+        """
         await _poll(lambda: not self.running or bool(self._attempt._stopping), blocking)
 
 
@@ -59,7 +70,10 @@ async def _poll(condition: Callable[[], bool], blocking: bool) -> None:
 
 
 class _Outcome[R]:
-    """How a coroutine has ended. An asyncio task would end the event loop with a SystemExit."""
+    """The value or the exception of a coroutine.
+
+    The exception is captured because a SystemExit that escaped from an asyncio task would stop the event loop.
+    """
 
     value: R
     error: BaseException | None = None
@@ -79,10 +93,11 @@ class _Outcome[R]:
 
 
 async def run_shielded[R](work: Coroutine[Any, Any, R], may_finish: Callable[[], Awaitable[bool]], must_end: Callable[[], bool]) -> R:
-    """Runs a step in an asyncio task of its own.
+    """Runs `work` in a separate asyncio task, so that the work can finish although the caller is cancelled.
 
-    If the caller is cancelled, may_finish says whether the step goes on. The caller then gets its
-    cancellation after the step. must_end is asked at each cancellation, and overrides may_finish.
+    When the caller is cancelled, `may_finish` decides whether the work continues. If it does, the caller receives its
+    cancellation after the work. `must_end` is called at each cancellation, and cancels the work by returning True,
+    whatever `may_finish` has decided.
     """
     outcome: _Outcome[R] = _Outcome()
     task = asyncio.Task(outcome.capture(work))
@@ -99,6 +114,6 @@ async def run_shielded[R](work: Coroutine[Any, Any, R], may_finish: Callable[[],
                 await asyncio.wait([task])
         if not is_passed_on or task.cancelled():
             raise
-    if task.cancelled():  # before it began, by code that cancels all tasks
+    if task.cancelled():  # code that cancels all asyncio tasks has cancelled this one before it started
         raise asyncio.CancelledError
     return outcome.get()

@@ -1,7 +1,9 @@
-"""One run of a handler: its limits, its requests to the masters, and its end.
+"""Manages one run of a handler: its limits, its requests to the masters, and the way in which it ends.
 
-Each operation is one coroutine for both kinds of handler. With blocking it never suspends, and
-twins.finish runs it.
+A run is one call of the handler's function. It spans several attempts if the handler is kept (see suspension.py).
+
+Each operation is a single coroutine that serves both `async def` and `def` handlers. If its `blocking` argument is
+true, the coroutine blocks the thread instead of yielding to an event loop, and sync_bridge.finish runs it.
 """
 
 from __future__ import annotations
@@ -26,10 +28,10 @@ from . import allowance, awaited, replay_errors, task_warnings
 from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
 from .history import MAX_NAME, NESTED, RUN, SIGNAL, History, Json, Key, Match
-from .history_usage import NEARLY_FULL, Consumed
+from .history_usage import NEARLY_FULL, HistoryUsage
 from .idle import Task, has_just_scheduled
 from .matching import CallMatcher
-from .pending_requests import RequestsInHand
+from .pending_requests import PendingRequests
 from .protocols import Running, Sealing
 from .replay import Replay
 from .reruns import Reruns
@@ -42,17 +44,19 @@ from .unstarted import Unstarted
 
 log = logging.getLogger("taskraft")
 
-REJECTED = "rejected: "  # begins the worker's answer to a step whose result can never be uploaded
-STALE = 1.0  # seconds. Each look at the waits costs a suspension, so quick steps share one.
+REJECTED = "rejected: "  # the prefix of the worker's response to a step whose result can never be uploaded
+# The seconds for which an attempt runs steps before it checks whether its waits have finished. Each check costs a
+# suspension, so quick steps share one check.
+STALE = 1.0
 _ANY_NAME = "the name of a step, signal or published value"  # the subject of the errors about an invalid name
 
 
 class NotALeaf(BaseException):
-    """Ends the function of a step in Steps.leaves, which has asked for a step or a wait."""
+    """Aborts the function of a step that is listed in Steps.leaves, when that function starts a nested step or a wait."""
 
 
 def current() -> Steps:
-    """Returns the steps of the running handler."""
+    """Returns the workflow state of the running handler. Raises LookupError outside a handler."""
     try:
         return cast(Steps, of_attempt.get())
     except LookupError:
@@ -60,53 +64,63 @@ def current() -> Steps:
 
 
 class Steps:
-    """The workflow state of one run of a handler, which can span attempts. Many threads may use it.
+    """The workflow state of one run of a handler, which can span several attempts. This class is thread-safe.
 
-    Most handlers have no steps, so attributes start as class defaults.
+    Most handlers have no steps. To keep those handlers cheap, attributes start as class defaults, and the first use of
+    `history` creates the lock and the other components.
     """
 
-    keys: Sealing | None = None  # of the task: they seal what it records
-    park: Json | None = None  # a wait that the handler is suspended for
+    keys: Sealing | None = None  # the task's encryption keys, which encrypt the results that it records
+    park: Json | None = None  # the wait for which the handler is unwinding. An abort or a restart sets it too.
     failure: Json | None = None  # the fields of the report that suspends or restarts the task
-    error: BaseException | None = None  # with which the attempt fails instead
-    undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
-    barred: Exception | None = None  # why a step on another thread was not started. The handler cannot succeed without it.
+    error: BaseException | None = None  # the error that fails the attempt after `abort`, in place of a suspension
+    # The error of a compensation. The attempt fails with this error, whatever the handler does.
+    undo_error: Exception | None = None
+    # The reason why a step on another thread was not allowed to start. It is raised if the handler returns normally.
+    blocked_step_error: Exception | None = None
     failed_steps: FailedSteps | None = None
     unstarted: Unstarted | None = None
-    running = 0  # steps whose functions run
-    compensating = 0  # sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it
-    catching_up = 0  # branches inside suspending_promptly
-    keepable = False  # the handler could continue after a suspension as a replay would
-    thread = 0  # of the handler
-    receipts: list[Json] | None = None  # of signals, for the completion
+    running = 0  # the number of steps that are running or being recorded
+    # The number of sagas that are compensating. A history limit may have caused their failure, so their steps may use
+    # the extra space that the masters allow beyond the limit.
+    compensating = 0
+    catching_up = 0  # the number of branches inside suspending_promptly
+    keepable = False  # whether resuming the handler after a suspension would have the same effect as a replay
+    thread = 0  # the identifier of the handler's thread
+    receipts: list[Json] | None = None  # the counts of received signals, for the report of a completed task
+    # Whether the SDK has cancelled the handler's main asyncio task, and has to call `uncancel` on it.
     cancelled_root = False
-    has_compensated = False  # the task was cancelled, and this run has finished its compensations
-    returned = False  # the handler has succeeded
+    has_compensated = False  # whether the task was cancelled, and this run has finished its compensations
+    returned = False  # whether an async handler has returned successfully
     _warned_of_disagreement = False
-    _abandoned: list[str] | None = None  # the calls that the handler has left behind, while they are being collected
-    marking: tuple[int, Future[str]] | None = None  # the latest marker: History.failures then, and the answer
+    # Collects the names of the calls that the handler has never awaited. It is None unless _check_calls is running.
+    _abandoned: list[str] | None = None
+    # For the latest marker, the value of History.failures when the marker was sent, and the masters' response.
+    last_marker: tuple[int, Future[str]] | None = None
     _root: Task | None = None
     _replays: dict[asyncio.AbstractEventLoop, Replay] | None = None
     _history: History | None = None
-    _making = threading.Lock()
+    _init_lock = threading.Lock()
 
     def __init__(self, attempt: Running) -> None:
         self.attempt = attempt
 
     @property
     def history(self) -> History:
-        """The steps and waits. lock guards it."""
+        """The task's steps and waits, guarded by `lock`. The first access creates `lock` and the other components."""
         if self._history is None:
-            with self._making:
+            with self._init_lock:
                 if self._history is None:
                     self.lock = threading.Condition()
-                    self.unconfirmed: dict[str, int] = {}  # positions of steps that are being recorded
+                    self.unconfirmed: dict[str, int] = {}  # the positions of the steps that are being recorded, by name
                     self.suspension = Suspension(self)
-                    self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
-                    self.consumed = Consumed()
+                    # The steps that must contain no nested step or wait. A value becomes False when its step tries to
+                    # start one.
+                    self.leaves: dict[str, bool] = {}
+                    self.consumed = HistoryUsage()
                     self.sagas = UnfinishedSagas(self)
                     self.saga_steps = SagaSteps(self.attempt)
-                    self.requests = RequestsInHand()
+                    self.requests = PendingRequests()
                     history = History(self.attempt.assignment)
                     self.reruns = Reruns(history)
                     self.unrecorded = UnrecordedErrors(history)
@@ -115,8 +129,11 @@ class Steps:
         return self._history
 
     def follow_unstarted(self) -> Unstarted:
-        """Returns unstarted, which is created when the handler first calls an operation without awaiting it at once."""
-        _ = self.history  # which creates the lock
+        """Returns the tracker of coroutines that have not started.
+
+        The tracker is created when the handler first calls an operation without awaiting it immediately.
+        """
+        _ = self.history  # reading the property creates the lock
         with self.lock:
             if self.unstarted is None:
                 self.unstarted = Unstarted()
@@ -128,16 +145,19 @@ class Steps:
             await self.fail(error, blocking)
 
     async def _check_all_awaited(self, blocking: bool) -> None:
-        """Stops the task if the handler has returned without starting an operation."""
+        """Stops the task if the handler has returned, but has never started the coroutine of one of its operations."""
         if self.unstarted is None or self.park or self.attempt._stopping:
             return
         if not blocking:
-            await asyncio.sleep(0)  # an asyncio task may be about to start it
+            await asyncio.sleep(0)  # an asyncio task may be about to start the coroutine
         if (error := self.unstarted.find_any()) is not None:
             await self.fail(error, blocking)
 
     def run_sync(self, handler: Callable[..., Any], args: Any, kwargs: Any) -> Any:
-        """Calls a `def` handler. Raises Parked, with failure set, if the task is to be suspended."""
+        """Calls a `def` handler, and returns its result.
+
+        If the task is to be suspended, it sets `failure` and raises Parked.
+        """
         self.thread, self.keepable = threading.get_ident(), True
         try:
             try:
@@ -158,15 +178,19 @@ class Steps:
                     self._account_for_signals()
                 return value
         except BaseException as e:
-            if self.running and self._awaits_running_steps(e):  # on other threads: see Replay.drain
+            # Wait for the steps on other threads, for the same reason as Replay.drain.
+            if self.running and self._awaits_running_steps(e):
                 with self.lock:
                     self.lock.wait_for(lambda: not self.running)
-            if self._prevails(e):
+            if self._should_propagate(e):
                 raise
         finish(self._conclude(blocking=True))
 
     async def run(self, handler: Awaitable[Any]) -> Any:
-        """Awaits an `async def` handler, like run_sync."""
+        """Awaits an `async def` handler, and returns its result.
+
+        If the task is to be suspended, it sets `failure` and raises Parked.
+        """
         self.thread, self.keepable = threading.get_ident(), True
         root = self._root = asyncio.current_task()
         assert root is not None
@@ -198,7 +222,7 @@ class Steps:
         except BaseException as e:
             if self._history is not None and self._awaits_running_steps(e):
                 await self.replay().drain()
-            if self._prevails(e):
+            if self._should_propagate(e):
                 raise
             e.__traceback__ = None  # frees the handler's variables now, not at the next garbage collection
         finally:
@@ -209,14 +233,17 @@ class Steps:
         await self._conclude(blocking=False)
 
     def _awaits_running_steps(self, error: BaseException) -> bool:
-        """Reports whether steps are recorded before the attempt ends. A retry would repeat them, and a saga could not undo them."""
+        """Reports whether the running steps have to be recorded before the attempt ends with `error`.
+
+        A retry would repeat an unrecorded step, and a saga could not undo it.
+        """
         return isinstance(error, Exception) or (bool(self.attempt._stopping) and self.has_sagas)
 
     async def _prepare_success(self, blocking: bool) -> None:
-        """Finishes what a handler that has returned still owes."""
+        """Runs the checks and compensations that remain between the handler's return and the task's success."""
         await self._end_if_cancelled(None, blocking)
-        if self.barred is not None:
-            raise self.barred
+        if self.blocked_step_error is not None:
+            raise self.blocked_step_error
         if self.unstarted:
             await self._check_all_awaited(blocking)
         if self.sagas and not self.park and self.undo_error is None:
@@ -228,7 +255,10 @@ class Steps:
             self.undo_error = self.undo_error or self.sagas.find_failed_compensation()
 
     async def _end_if_cancelled(self, error: BaseException | None, blocking: bool) -> None:
-        """Ends the compensating run of a cancelled task with Stopped, so that no middleware sees a success."""
+        """Compensates the sagas of a cancelled task after its handler has ended, and then raises Stopped.
+
+        Raising Stopped ensures that no middleware sees a success. The method does nothing if the task is not cancelled.
+        """
         if not self._has_history or self.history.cancellation is None or self.park or self.attempt.stopping:
             return
         if await self.sagas.end_cancelled_task(error, blocking):
@@ -239,27 +269,37 @@ class Steps:
             raise Stopped("cancelled") from None
 
     def explain_timeout(self, block: Block | None, going_on: str) -> Exception | None:
-        """Returns the error for a saga that ends although a timeout has cancelled one of its steps. None stands for any saga."""
+        """Returns the error for a saga that is ending although a timeout has cancelled one of its steps, or None.
+
+        If `block` is None, all sagas are checked. `going_on` describes the handler's next action for the error message.
+        """
         if self._history is None or self.park or self.attempt._stopping:
             return None
         with self.lock:
             timeout = self.unrecorded.find_timeout(block)
-        if timeout is None or self.went_on() is not None:  # an earlier SDK has gone on from here
+        # A run with an earlier SDK release may have continued from here, and a replay has to follow that run.
+        if timeout is None or self.went_on() is not None:
             return None
         return timeout.explain(going_on)
 
     def _check_failure(self, error: BaseException) -> None:
-        """Keeps a handler's permanent error from hiding a saga's step that a timeout has cancelled."""
+        """Replaces a handler's permanent error if that error would hide that a timeout has cancelled a saga's step."""
         if is_permanent(error) and (explained := self.explain_timeout(None, "its own error")):
             raise explained from error
 
     def went_on(self) -> Key | None:
-        """Returns what an earlier run did next from the point that this one has reached, unless it began to compensate."""
+        """Returns the step or wait with which an earlier run continued from the point that this run has reached.
+
+        Returns None if no earlier run continued, or if the next event was a compensation or the task's cancellation.
+        """
         with self.lock:
             return self.history.went_on(self.is_sealed_nested)
 
     def is_sealed_nested(self, step: Json) -> bool:
-        """Reports whether an encrypted step was recorded inside another step. Its result contains its content type."""
+        """Reports whether an encrypted step was recorded inside another step.
+
+        The method has to decrypt the result, because the content type that marks a nested step is encrypted with it.
+        """
         if self.keys is None or step["kind"] != RUN:
             return False
         data = base64.b64decode(step.get("result", ""))
@@ -270,7 +310,10 @@ class Steps:
         return content_type.endswith(NESTED)
 
     def forget_root(self) -> None:
-        """Lets go of the handler's finished asyncio task, which would slow down every idle.View until it is collected."""
+        """Drops the references to the handler's finished asyncio task.
+
+        Until that task is freed, it slows down every idle.View.
+        """
         self._root = None
         for replay in (self._replays or {}).values():
             replay.root = None
@@ -285,20 +328,26 @@ class Steps:
         return self._history is not None or bool(self.attempt.assignment.get("steps"))
 
     async def _leave(self, blocking: bool) -> None:
-        """Gets a handler that has ended while it was kept an attempt for its report."""
+        """Obtains a new attempt for a handler that has ended while it was kept, because only an attempt can report an
+        outcome.
+        """
         if not self.attempt._stopping and not self.park:
-            await self.awake(blocking)
+            await self.await_attempt(blocking)
 
-    async def awake(self, blocking: bool) -> None:
-        """Returns when the handler has an attempt, which a kept one has to ask for."""
+    async def await_attempt(self, blocking: bool) -> None:
+        """Returns when the handler has an attempt.
+
+        A kept handler first has to request a new attempt from the masters.
+        """
         if blocking:
             with self.lock:
                 self.suspension.wake()
                 self.suspension.block()
         elif self.suspension.kept:
-            await self.replay().awake()
+            await self.replay().await_attempt()
 
     def _account_for_signals(self) -> None:
+        """Stores the counts of received signals for the report, and warns about signals that the success would lose."""
         history = self.history
         receipts = history.receipts()
         if names := [repr(r["name"]) for r in receipts if history.loses_signals(r["name"]) and not r["none_pending"]]:
@@ -306,13 +355,17 @@ class Steps:
         self.receipts = receipts
 
     def _may_leave_calls(self, root: Task) -> bool:
+        """Reports whether a handler that has returned may have left calls of child tasks unawaited."""
         scheduled = has_just_scheduled(root.get_loop(), self)
         if not self._replays:
             return bool(scheduled)
         return scheduled is not False or self.replay().has_open_wait
 
     async def _check_calls(self) -> None:
-        """Fails the task if nothing has ever awaited one of its calls, including those of asyncio tasks that have yet to start."""
+        """Fails the task if the handler has never awaited one of its calls of child tasks.
+
+        That includes the calls in asyncio tasks that have not started yet.
+        """
         names: list[str] = []
         self._abandoned = names
         if self._replays:
@@ -325,7 +378,7 @@ class Steps:
             raise awaited.describe(names)
 
     def abandon_calls(self, names: list[str]) -> None:
-        """Notes calls that the running branch makes after the handler has returned."""
+        """Notes that the running branch calls these child tasks after the handler has returned, so they never start."""
         if not names or (self._replays and self.replay().was_awaited):
             return
         if self._abandoned is not None:
@@ -334,36 +387,37 @@ class Steps:
             self.warn(f"the child task {names[0]!r} is not started, because the handler has returned: await the asyncio task that calls it")
 
     def note_error(self, failed: Try, outer: str, error: Exception) -> None:
-        """Notes the error of a try that is not recorded. It needs lock."""
+        """Stores the error of a try that leaves no entry in the history. The caller must hold `lock`."""
         self.failed_steps = self.failed_steps or FailedSteps()
         self.failed_steps.add(failed, outer, error)
 
     def abort(self, error: BaseException) -> None:
-        """Ends the attempt with an error that the handler cannot catch. The caller unwinds the handler."""
+        """Ends the attempt with an error that the handler cannot catch. The caller must then unwind the handler."""
         self.error = self.error or error
         self.park = self.park or {"name": ""}
 
     async def fail(self, error: BaseException, blocking: bool) -> NoReturn:
         """Aborts the attempt, and unwinds the handler."""
-        await self.awake(blocking)
+        await self.await_attempt(blocking)
         if not blocking:
             await self.replay().fail(error)
         self.abort(error)
         raise Parked(self.park or {})
 
     async def come_to_rest(self, blocking: bool) -> None:
-        """Returns when no step runs, and the other branches have got all results."""
+        """Returns when no step is running, and the other branches have received all available results."""
         if blocking:
             with self.lock:
                 self.lock.wait_for(lambda: not self.running)
         else:
-            await self.replay().at_rest()
+            await self.replay().await_rest()
 
     async def await_rejections(self, blocking: bool) -> None:
         """Returns when the handler has repeated the recorded rejections of the requests that it has received.
 
-        It is called before anything new that has an effect. Unchanged code needs only the steps of
-        reruns.py to get to a rejection, so the attempt fails if the other branches cannot get there.
+        Call this method before any new work that has an effect. Unchanged code needs no new steps to reach a rejection,
+        apart from the reruns of reruns.py. The attempt therefore fails if the other branches cannot reach the
+        rejection.
         """
         owed = self.requests.owed
         while owed and not inside.get():
@@ -374,74 +428,88 @@ class Steps:
             if blocking:
                 self._hold_thread()
             else:
-                await self.replay().hold()
+                await self.replay().await_rejections()
 
     def _hold_thread(self) -> None:
-        """Waits for the progress of other threads. One of them may have the request, and nothing shows whether one has."""
+        """Blocks until another thread makes progress towards an owed rejection, and aborts the attempt if none does in
+        time.
+
+        Another thread may be handling the request, but the SDK cannot see whether that is so.
+        """
         with self.lock:
             if not self.requests.owed:
                 return
-            has_progressed = self.lock.wait(self.time_to_reject(allowance.BRIEF))
+            has_progressed = self.lock.wait(self.cap_rejection_time(allowance.BRIEF))
             is_stuck = not (has_progressed or self.running or self.park or self.is_interrupted)
             if is_stuck and self.requests.owed:
                 self.abort(self.owed_error())
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether the handler has been told to stop at once."""
+        """Whether the handler has been told to stop immediately. A graceful shutdown does not count."""
         return self.attempt.stopping not in ("", "draining")
 
-    def time_to_reject(self, seconds: float) -> float:
-        """Shortens the seconds that work outside steps gets for an owed rejection, so that the task can stop before its timeout."""
+    def cap_rejection_time(self, seconds: float) -> float:
+        """Returns how long work outside steps may take to reach an owed rejection, which is at most `seconds`.
+
+        The result is at most half of the attempt's time, so that the task stops with a clear error before it times out.
+        """
         if self.attempt._dry or self.attempt.inline:
             return min(seconds, allowance.DRY)
         return min(seconds, (self.attempt.deadline - self.history.began) / 2)
 
     def owed_error(self) -> replay_errors.Disagreement:
-        """Describes the oldest rejection that this run has not repeated. It needs lock."""
-        return replay_errors.of_owed(next(iter(self.requests.owed.values())), self.reruns.succeeded)
+        """Returns the error for the oldest rejection that this run has not repeated. The caller must hold `lock`."""
+        return replay_errors.describe_owed(next(iter(self.requests.owed.values())), self.reruns.succeeded)
 
     async def disagree(self, error: replay_errors.Disagreement, is_binding: bool, blocking: bool) -> None:
-        """Fails the attempt if the history is binding. An older history may contradict itself, so it gets a warning."""
+        """Reports that the replay contradicts the history.
+
+        The attempt fails if the recorded outcome is binding. Otherwise there is only one warning for the run, because
+        an older history may contradict itself.
+        """
         if is_binding:
             await self.fail(error, blocking)
         if not self._warned_of_disagreement:
             self._warned_of_disagreement = True
             self.warn(str(error))
 
-    def _prevails(self, error: BaseException) -> bool:
-        """Reports whether the attempt ends with what the handler has raised."""
+    def _should_propagate(self, error: BaseException) -> bool:
+        """Reports whether the attempt ends with the handler's `error`, rather than with a suspension or another error."""
         if self.undo_error is not None and isinstance(error, Exception):
             return error is self.undo_error
         return not self.park or is_permanent(error)
 
     def replay(self) -> Replay:
-        """Returns the Replay of the running loop, which a `def` handler may have started itself."""
+        """Returns the Replay of the running event loop, and creates it if needed.
+
+        A `def` handler may start its own loops.
+        """
         loop = asyncio.get_running_loop()
         if not self._replays or loop not in self._replays:
             root = self._root if self._root is not None and self._root.get_loop() is loop else None
             replay = Replay(self, root)
             with self.lock:
                 self._replays = {each: r for each, r in (self._replays or {}).items() if not each.is_closed()} | {loop: replay}
-                self.keepable &= threading.get_ident() == self.thread  # waits on several threads have no order
+                self.keepable &= threading.get_ident() == self.thread  # waits on several threads have no recorded order
         return self._replays[loop]
 
     def notify(self) -> None:
-        """Has the waiting threads and event loops look at the state again."""
+        """Wakes the waiting threads and event loops, so that they check their conditions again."""
         with self.lock:
             self.lock.notify_all()
-        self._poke_loops()
+        self._request_turns()
 
-    def _poke_loops(self) -> None:
+    def _request_turns(self) -> None:
         for loop, replay in (self._replays or {}).items():
             if asyncio._get_running_loop() is loop:
-                replay.poke()
+                replay.request_turn()
             else:
-                with contextlib.suppress(RuntimeError):  # it is closed
-                    loop.call_soon_threadsafe(replay.poke)
+                with contextlib.suppress(RuntimeError):  # the loop is closed
+                    loop.call_soon_threadsafe(replay.request_turn)
 
     def check(self, kind: str, name: str) -> None:
-        """Rejects a step or a wait that cannot be made here."""
+        """Raises if a step or a wait has an invalid name, or is not allowed at this point of the handler."""
         self.check_name(name)
         if inside.get() == VALIDATOR:
             raise Permanent(f"{name!r} is inside {VALIDATOR}, which a replay skips: put steps and waits before validate")
@@ -453,7 +521,7 @@ class Steps:
         self.check_not_unwinding()
 
     def check_name(self, name: str) -> None:
-        """Rejects a name that the masters would reject."""
+        """Raises Permanent for a name that the masters would reject."""
         try:
             size = len(name.encode())
         except UnicodeEncodeError:
@@ -464,18 +532,21 @@ class Steps:
             raise Permanent(f"{_ANY_NAME} has no control characters, got {name!r}")
 
     def check_not_unwinding(self) -> None:
-        """Keeps a suspended or dropped handler from starting anything."""
+        """Raises Parked if the handler is unwinding after a suspension or a drop, so that it cannot start new work."""
         if self.history and self.park and (threading.get_ident() in self.suspension.unwinding or self.suspension.discarded):
-            raise Parked(self.park)  # from a `finally`, or the handler has caught Parked
+            raise Parked(self.park)  # the caller is in a `finally` block, or has caught Parked
 
     def take(self, kind: str, name: str) -> None:
-        """Claims a name. If it were used twice, the second step would get the first one's result."""
+        """Checks and claims the name of a step or a wait.
+
+        A second use of the name raises Permanent, because the second step would get the result of the first step.
+        """
         self.check(kind, name)
         with self.lock:
             self.claim(kind, name)
 
     def claim(self, kind: str, name: str) -> None:
-        """Is take for a name that has passed check. It needs lock."""
+        """Claims a name that has already passed `check`. The caller must hold `lock`."""
         history, key = self.history, (kind, name, 0)
         if key in history.used:
             raise Permanent(f"step {name!r} is used twice in one attempt")
@@ -484,7 +555,10 @@ class Steps:
         self.lock.notify_all()
 
     def reserve(self, name: str, count: int) -> None:
-        """Makes room for more steps or waits, before any of them has an effect."""
+        """Reserves `count` entries in the history, or raises Permanent if the history is full.
+
+        Call this method before the steps or waits have any effect.
+        """
         history = self.history
         with self.lock:
             limit = history.size.exceeded(history.count + count)
@@ -494,27 +568,33 @@ class Steps:
 
     @contextlib.contextmanager
     def doing(self, name: str, is_rerun: bool = False) -> Iterator[None]:
-        """Keeps the handler from being suspended while a step runs. A rerun also holds back later results."""
+        """Counts a step as running during the `with` block, which prevents a suspension.
+
+        If the step is a rerun (see reruns.py), later results are also withheld until the block ends.
+        """
         with self.lock:
             self.running += 1
             barrier = self.reruns.barrier(name, self.requests.owed.values()) if is_rerun else None
             if barrier is not None:
                 self.unconfirmed[name] = barrier
         try:
-            if self.suspension.kept:  # on a thread: an event loop has waited for its turn
-                finish(self.awake(blocking=True))
+            if self.suspension.kept:  # only blocking code gets here, because async code has already awaited its turn
+                finish(self.await_attempt(blocking=True))
             yield
         finally:
             with self.lock:
                 self.running -= 1
                 self.unconfirmed.pop(name, None)
                 self.lock.notify_all()
-            self._poke_loops()
+            self._request_turns()
 
     @contextlib.contextmanager
     def suspending_promptly(self) -> Iterator[None]:
-        """Surrounds a wait that surely ends, so that its suspension need not wait for the I/O of other branches."""
-        _ = self.history  # which creates the lock
+        """Surrounds a wait that is certain to finish soon.
+
+        Its suspension does not wait for the I/O of other branches.
+        """
+        _ = self.history  # reading the property creates the lock
         with self.lock:
             self.catching_up += 1
         try:
@@ -524,8 +604,11 @@ class Steps:
                 self.catching_up -= 1
 
     def record(self, step: Json) -> tuple[Json, Future[str]]:
-        """Has the masters record a step. Returns it with its position, and their answer."""
-        with self.lock:  # so that the masters get the steps in the order of their positions
+        """Sends a step to the masters.
+
+        Returns the step with its position added, and the future of the masters' response.
+        """
+        with self.lock:  # the lock makes the masters receive the steps in the order of their positions
             history = self.history
             history.recorded += 1
             position = self.unconfirmed[step["name"]] = len(history.steps) + history.recorded
@@ -539,21 +622,24 @@ class Steps:
 
     @property
     def stale(self) -> bool:
-        """Whether the attempt has run steps for so long that its waits may have ended unnoticed."""
+        """Whether the attempt has been running steps for so long that its waits may have finished without its knowledge."""
         return self.history.recorded > 0 and time.monotonic() - self.history.began > STALE
 
     def first_unconfirmed(self) -> int:
-        """Returns the position of the earliest step that the handler cannot be given yet."""
+        """Returns the position of the earliest step that the masters have not confirmed.
+
+        Later results have to wait for it.
+        """
         with self.lock:
             return min(self.unconfirmed.values(), default=sys.maxsize)
 
     def confirm(self, name: str, answer: str) -> None:
-        """Raises what the masters' answer to a step means, unless it is recorded."""
+        """Checks the masters' response to a step as check_recorded does, and counts the step as progress of the task."""
         self.check_recorded(name, answer)
         self.attempt._advanced = True
 
     def check_recorded(self, name: str, answer: str) -> None:
-        """Is confirm for something that is no progress of the task."""
+        """Raises the matching error unless the masters' response confirms that they have recorded the entry `name`."""
         if answer == "STEP_VOID":
             self.attempt.stop("lost")
             raise Stopped(self.attempt.stopping)
@@ -567,8 +653,12 @@ class Steps:
             raise TaskraftError(f"step {name!r} is not recorded: {answer}")
 
     def result(self, answer: Future[str]) -> str:
-        """Blocks for an answer of the masters."""
-        # The attempt's report must not overtake a step that a saga may have to compensate.
+        """Blocks until the masters respond, and returns the response.
+
+        Raises Stopped if the attempt has to stop first.
+        """
+        # While a saga is open, wait longer before stopping. The attempt's report must not reach the masters before a
+        # step that the saga may have to compensate.
         patient_until = time.monotonic() + allowance.SLACK * self.has_sagas
         while True:
             try:
@@ -576,12 +666,13 @@ class Steps:
             except TimeoutError:
                 if answer.done():
                     return answer.result()
-            if time.monotonic() >= patient_until and self.attempt.stopping != "draining":  # then there is still time for it
+            # A graceful shutdown leaves enough time for the response.
+            if time.monotonic() >= patient_until and self.attempt.stopping != "draining":
                 self.attempt.check()
 
     @contextlib.contextmanager
     def holding_results(self, holds: bool) -> Iterator[None]:
-        """Keeps the other branches on this event loop from getting results, if holds is true."""
+        """Withholds results from the other branches on this event loop during the `with` block, if `holds` is true."""
         if not holds:
             yield
             return
@@ -591,10 +682,13 @@ class Steps:
             yield
         finally:
             replay.asking -= 1
-            replay.poke()
+            replay.request_turn()
 
     async def ask(self, request: Json, blocking: bool) -> Json:
-        """Makes one of the requests in _worker/workflow_requests.py. No result overtakes a branch that awaits the answer."""
+        """Sends one of the requests in _worker/workflow_requests.py, and returns the response.
+
+        No other branch on the event loop receives a result until the response arrives.
+        """
         answer = self.attempt.record(request)
         with self.holding_results(not blocking):
             text = self.result(answer) if blocking else await asyncio.wrap_future(answer)
@@ -604,7 +698,7 @@ class Steps:
         return said
 
     async def has_level(self, level: int, blocking: bool) -> bool:
-        """Reports whether the cluster has a feature level."""
+        """Reports whether the cluster's feature level is at least `level`."""
         known = self.attempt._has_level(level)
         if known is not None:
             return known
@@ -612,20 +706,23 @@ class Steps:
         return found >= level
 
     def receive(self, match: Match) -> Json:
-        """Notes that the handler gets a signal, and returns its step. It needs lock."""
+        """Notes that the handler receives a signal, and returns the signal's step. The caller must hold `lock`."""
         assert match.position is not None
         step = self.history.steps[match.position]
         self.history.receive(match)
         self.history.see(step)
         for index in match.indexes[:-1]:
             skipped = self.history.steps[self.history.positions[SIGNAL, match.wait.name, index]]
-            if not skipped.get("error"):  # such a timeout belongs to a wait that was given up
+            if not skipped.get("error"):  # a skipped timeout belongs to a cancelled wait, and does not count
                 self.consumed.add(skipped["name"] + skipped.get("request_id", ""), decoded_size(skipped.get("result", "")), 0)
         self.log_skipped([match])
         return step
 
     def consume(self, text: str, payload_bytes: int = 0, result_bytes: int = 0) -> None:
-        """Counts an entry that the handler gets. It leaves out those inside a step, which a replay does not reach."""
+        """Adds an entry that the handler receives to the usage of the history, and warns if the history is nearly full.
+
+        Entries inside a step do not count, because a replay does not reach them.
+        """
         if inside.get():
             return
         with self.lock:
@@ -639,7 +736,7 @@ class Steps:
         return self._history is not None and self.consumed.calls_for_restart(bool(self.requests.unreplied))
 
     def log_skipped(self, matches: list[Match]) -> None:
-        """Warns, once each, of the signals that these waits could not decode."""
+        """Logs one warning for each signal that these waits could not decode."""
         for match in matches:
             name = match.wait.name
             for index, why in match.wait.values.items():
@@ -657,13 +754,17 @@ class Steps:
         log.warning("task %d: %s", self.attempt.task, text)
 
     async def _conclude(self, blocking: bool) -> NoReturn:
-        """Works out the report of a handler that was suspended, or has left a saga unfinished."""
+        """Ends an attempt whose handler was suspended or aborted, or whose compensation has failed.
+
+        Raises the stored error if there is one. Otherwise it stores the suspension's report in `failure`, and raises
+        Parked.
+        """
         if self.undo_error is not None:
             self.failure = None
             raise self.undo_error
         if self.error is not None:
             raise self.error
-        if not blocking and self._replays and (errand := self.replay().errand) and not errand.done():
-            await asyncio.wait([errand])
+        if not blocking and self._replays and (background_request := self.replay().background_request) and not background_request.done():
+            await asyncio.wait([background_request])
         self.failure = self.failure or await self.suspension.report(blocking)
         raise Parked(self.park or {})

@@ -1,4 +1,4 @@
-"""Running a step: its function, its retry policy, and the record of what it returned."""
+"""Runs a step: calls its function, applies its retry policy, and records its result."""
 
 from __future__ import annotations
 
@@ -44,35 +44,77 @@ log = logging.getLogger("taskraft")
 P = ParamSpec("P")
 R = TypeVar("R")
 
-MAX_TRACED = 256 << 10  # bytes of history from which on failed tries have no stack traces
+MAX_TRACED_BYTES = 256 << 10  # once the history has this many bytes, failed tries are recorded without stack traces
 TRACE = "\n\nStack trace:\n"  # separates the error of a failed try from its trace
-DETAILS = "\n\nDetails for a replay: "  # begins the last line of such an error, if it has details
+DETAILS = "\n\nDetails for a replay: "  # starts the last line of a failed try's error, if the try has details
 MAX_DETAILS = 3 << 10  # bytes
 YEAR = 365 * 86400.0
 
-# The result of the failed try after which a step gave up. All SDKs write it alike.
+# The result field of a step's last failed try, after which the step is not retried. All SDKs write the same value.
 FINAL = base64.b64encode(b'{"final":true}').decode()
 
-# For plain functions of async handlers: as many as a worker may have slots.
+# The threads that run the plain step functions of async handlers. The limit equals the most slots that a worker may
+# have.
 _threads = Threads("taskraft-step", 4096)
-_annotations: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()  # evaluating one costs more than a step
+# Caches the return annotations of step functions, because evaluating an annotation costs more than running a step.
+_annotations: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
 
 
 @dataclass(frozen=True, kw_only=True)
 class StepPolicy:
-    """The retry policy and the timeout of a step: `await policy.step("charge", charge, order)`.
+    """The retry policy and the timeout of a workflow step.
 
-    Failed tries are recorded, and do not count as failed attempts of the task. The task is
-    suspended during the backoff, which RetryAfter overrides. After the last try, or Permanent, the
-    step raises StepFailed.
+    Run a step with `await policy.step(name, function, *args)`. A *try* is one call of the step's function. Failed tries
+    are recorded, and do not count as failed attempts of the task. The task is suspended between two tries, unless the
+    step is nested in an async step. The function can raise `RetryAfter` to choose the delay, or `Permanent` to prevent
+    further tries. When no try is left, the step raises `StepFailed`, which the handler may catch.
+
+    Args:
+        max_attempts: The most tries, including the first. The default is 3.
+        backoff: The first and the longest delay between tries. The default is 1 second and 600 seconds.
+        timeout: The time limit of each try. The default, `None`, sets no limit. Like each delay, the limit is a number
+            of seconds, a `timedelta` or a string such as `"30s"`.
+
+    Raises:
+        ValueError: If `max_attempts` is less than 1, `timeout` is not positive, or a duration cannot be parsed. Also if
+            the delays are negative, in the wrong order, or longer than 80 years.
+        TypeError: If an argument has the wrong type.
+
+    Example:
+        ```python
+        import taskraft
+        import taskraft.testing
+
+        payments = taskraft.StepPolicy(max_attempts=5, backoff=("1s", "1m"), timeout="30s")
+
+        async def charge(order: int) -> str:
+            return f"receipt-{order}"
+
+        @taskraft.task
+        async def checkout(order: int) -> str:
+            try:
+                return await payments.step("charge", charge, order)
+            except taskraft.StepFailed:
+                return "not paid"
+
+        with taskraft.testing.inline():
+            print(checkout.submit_sync(42).result_sync())
+        ```
     """
 
     max_attempts: int = 3
-    """How many tries may fail."""
+    """The most tries of the step, including the first. The default is 3."""
     backoff: tuple[Duration, Duration] = (1, 600)
-    """The first delay, which doubles after each failure, and the longest one."""
+    """The first and the longest delay between tries, in seconds or as durations. The default is `(1, 600)`.
+
+    The delay doubles after each failed try, and varies randomly by up to 20 %.
+    """
     timeout: Duration | None = None
-    """The limit of one try. A coroutine is cancelled. A plain function is left to finish unheeded."""
+    """The time limit of each try, in seconds or as a duration. The default, `None`, sets no limit.
+
+    A try that exceeds the limit fails. A coroutine is then cancelled. A plain function cannot be interrupted, so it
+    keeps running on its thread, and its result is ignored.
+    """
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "max_attempts", to_number(self.max_attempts, "max_attempts"))  # the class is frozen
@@ -94,18 +136,53 @@ class StepPolicy:
 
     @must_be_awaited
     async def step(self, name: str, do: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Runs a step with this policy: see taskraft.step."""
+        """Runs a durable step like `taskraft.step`, and retries its function according to this policy.
+
+        If an earlier attempt has recorded the step's result, that result is returned without calling the function.
+
+        Args:
+            name: The step's name, of 1 to 128 bytes. Each step of a task needs a different name.
+            do: The function to call. It may be async. A plain function runs on a thread.
+            *args: The positional arguments for `do`.
+            **kwargs: The keyword arguments for `do`.
+
+        Returns:
+            The function's result, recorded as JSON and converted to the type of the function's return annotation.
+
+        Raises:
+            StepFailed: If the last try has failed, or the function has raised `Permanent`.
+            Permanent: If the name is invalid or already used, the history is full, or the result cannot be recorded.
+            LookupError: If no handler is running.
+        """
         return await run(name, functools.partial(to_function(do, "do"), *args, **kwargs), self, blocking=False)
 
     def step_sync(self, name: str, do: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Runs a step with this policy, in a handler that is a plain function."""
+        """Runs a durable step in a `def` handler, and retries its function according to this policy.
+
+        If an earlier attempt has recorded the step's result, that result is returned without calling the function.
+
+        Args:
+            name: The step's name, of 1 to 128 bytes. Each step of a task needs a different name.
+            do: The function to call. It must not be async.
+            *args: The positional arguments for `do`.
+            **kwargs: The keyword arguments for `do`.
+
+        Returns:
+            The function's result, recorded as JSON and converted to the type of the function's return annotation.
+
+        Raises:
+            StepFailed: If the last try has failed, or the function has raised `Permanent`.
+            Permanent: If the name is invalid or already used, the history is full, or the result cannot be recorded.
+            LookupError: If no handler is running.
+            RuntimeError: If the call would block the event loop of the worker's async handlers.
+        """
         may_block("await step(…)")
         result: R = finish(run(name, functools.partial(to_function(do, "do"), *args, **kwargs), self, blocking=True))
         return result
 
 
 def patience(name: str, wanted: Duration, parameter: str) -> float:
-    """Returns the seconds of a wait, or rejects a duration that the masters would reject."""
+    """Converts the duration of a wait to seconds. Raises Permanent for a duration that the masters would reject."""
     seconds = to_seconds(wanted, f"{parameter} of wait {name!r}")
     if not seconds <= 100 * YEAR:
         raise Permanent(f"wait {name!r} lasts {seconds / 86400:.0f} days, want at most 100 years as its {parameter}")
@@ -120,9 +197,10 @@ async def run(
     discard: bool = False,
     details: Callable[[], str] | None = None,
 ) -> Any:
-    """Returns the recorded result of a step, and runs it first if there is none.
+    """Returns the recorded result of a step. If the history has no result, it runs the step first.
 
-    discard records None. details returns a line of ASCII that is recorded with a failed try: see details_of.
+    If `discard` is true, as it is for a compensation, None is recorded in place of the result. `details` returns a line
+    of ASCII that is recorded with each failed try, and that details_of reads back.
     """
     steps = current()
     name = to_step_name(name)
@@ -135,11 +213,11 @@ async def run(
         with steps.requests.operation(has_effect=True):
             done = await step.done()
     except BaseException as e:
-        steps.history.used.discard((RUN, name, 0))  # the handler may try it again
+        steps.history.used.discard((RUN, name, 0))  # the handler may call the step again
         if isinstance(e, Exception) and step.lacks_record and not inside.get():
             with steps.lock:
                 steps.reruns.note_failure(name)
-            if steps.requests.owed and not blocking:  # the time for the rejection begins now
+            if steps.requests.owed and not blocking:  # the time limit for the owed rejection starts now
                 steps.replay().note_progress()
         raise
     finally:
@@ -151,47 +229,49 @@ async def run(
 
 
 class _OpenWrite(BaseException):
-    """Keeps a step from being recorded, because a rollback could still undo its effect."""
+    """Prevents the recording of a step that has an uncommitted database write, because a rollback could undo the write."""
 
 
 class _Step:
-    """One call of a step."""
+    """One call of a step by the handler, including all of its tries."""
 
     details: Callable[[], str] | None = None
-    lacks_record = True  # the history does not have the error that this call raises
-    _marker: int | None = None  # the position of the marker of reruns.py that names it
-    _rerun = ""  # RERUN, if it runs while a rejection is owed
-    _repeat: cut_off.Repeat | None = None  # set if it runs only so that its saga can compensate it
-    _precedes_cancellation = False  # it may have been cut off before its task was cancelled
-    _is_spared = False  # it has gone on although its branch was cancelled
-    _running = False  # its function
-    _defers_cancellation = False  # SagaSteps counts the running try
-    _is_void = False  # its record has shown that the attempt has to stop, after the other steps of sagas
-    _find_open_write: Callable[[], bool] | None = None  # of the running try
-    _sent: tuple[Json, Future[str]] | None = None  # its result, and the masters' answer to it
-    _began = _ended = 0.0  # when that was last called, and has ended
+    lacks_record = True  # whether the error that this call raises is missing from the history
+    _marker: int | None = None  # the position of the marker that names this step (see reruns.py)
+    _rerun = ""  # the suffix RERUN if the step runs while a rejection is owed, and otherwise ""
+    _repeat: cut_off.Repeat | None = None  # set if the step runs only so that its saga can compensate it
+    _precedes_cancellation = False  # whether the step may have been cut off before the task was cancelled
+    _is_spared = False  # whether the step has continued although its branch was cancelled
+    _running = False  # whether the step's function is running
+    _defers_cancellation = False  # whether SagaSteps counts the running try
+    # Whether the masters' response to this step requires the attempt to stop, once the other saga steps have finished.
+    _is_void = False
+    # Reports whether the running try has an uncommitted database write.
+    _find_open_write: Callable[[], bool] | None = None
+    _sent: tuple[Json, Future[str]] | None = None  # the step's record, and the masters' response to it
+    _began = _ended = 0.0  # the monotonic times at which the function was last called and last finished
 
     def __init__(
         self, steps: Steps, name: str, do: functools.partial[Any], policy: StepPolicy | None, blocking: bool, discard: bool
     ) -> None:
         self._steps, self._name, self._do = steps, name, do
         self._policy, self._blocking, self._discard = policy, blocking, discard
-        self._annotation = Any if discard else _returned_by(do)
+        self._annotation = Any if discard else _return_annotation(do)
         self._outer = inside.get()
         self._nested = NESTED if self._outer else ""
-        self._retried: list[Json] = []  # the failed tries that another try has followed
+        self._retried: list[Json] = []  # the failed tries that were followed by another try
         if steps.history.rerun_markers:
             with steps.lock:
                 self._marker = steps.reruns.marker_of(name, lambda marker: open_result(steps, marker)[0])
 
     async def done(self) -> Json:
-        """Replays the failed tries, and returns the step once it is recorded."""
+        """Replays the step's recorded tries, runs new tries if needed, and returns the record of the successful try."""
         history, name, policy = self._steps.history, self._name, self._policy
         first = index = history.tries.get(name, 0)
         while failure := history.find((FAILURE, name, index)):
             if failure.get("result") == FINAL:
                 await self._deliver(failure, history.positions[FAILURE, name, index])
-                self._give_up(failure)
+                self._raise_final_failure(failure)
             self._retried.append(failure)
             index += 1
         if done := history.find((RUN, name, 0)):
@@ -203,7 +283,7 @@ class _Step:
         if policy is not None:
             if index > first and not self._precedes_cancellation:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
-        await waits.check_moved(self._steps, (RUN, name, 0), self._blocking)
+        await waits.check_kind_unchanged(self._steps, (RUN, name, 0), self._blocking)
         try:
             if self._precedes_cancellation:
                 await self._await_start()
@@ -221,7 +301,10 @@ class _Step:
         return done
 
     async def _run_again(self, index: int, first: int) -> Json:
-        """Makes the remaining tries of a cancelled task's step. Its saga compensates without it only after a permanent error."""
+        """Runs the remaining tries of a cut-off step in a cancelled task.
+
+        The saga compensates without this step's result only if the step fails permanently.
+        """
         steps, block = self._steps, block_of.get()
         assert block is not None
         with steps.sagas.repeating(self._name), awaiting_result(is_running_step=True):
@@ -236,32 +319,37 @@ class _Step:
             except Exception as e:
                 if is_permanent(e) or not self.lacks_record:
                     raise
-                if block.closed or any(each.is_leaving for each in block.outwards()):  # the handler would not get the error
+                # The saga is ending, so the error would never reach the handler.
+                if block.closed or any(each.is_leaving for each in block.outwards()):
                     await steps.come_to_rest(self._blocking)
                     await steps.fail(e, self._blocking)
                 steps.sagas.failed_repeats[self._name] = block, e
                 raise
 
     def _release_rejection(self, done: Json) -> None:
-        """Lets a replay pass a rejection if the handler has called the failed step again after it, with success.
+        """Waives an owed rejection if the step whose failure caused the rejection was later called again with success.
 
-        A loop does that if it uses one name for all tries to pay. No replay can get the error again, and
-        the result is no effect of the rejected request.
+        An example is a loop that uses the same step name for every try at a payment. No replay can get the step's error
+        again, and the recorded result is not an effect of the rejected request.
         """
         steps = self._steps
         if self._marker is None or self._outer or open_result(steps, done)[1].endswith(RERUN):
             return
         with steps.lock:
-            steps.requests.release()
+            steps.requests.waive_rejection()
         steps.notify()
 
     async def _run(self, index: int, first: int) -> Json | None:
-        """Makes one try. Returns None if it has failed, and its backoff has ended within the attempt."""
+        """Runs the try with the number `index`, and returns its record. `first` is the number of this call's first try.
+
+        Returns None if the try has failed, and its backoff has finished without the handler unwinding.
+        """
         history, name, policy = self._steps.history, self._name, self._policy
         is_due = await self._await_rerun()
         if not is_due and not self._precedes_cancellation:
             await self._await_start()
-        if self._steps.attempt._dry:  # a wait that never ends, so that other branches get as far as they can
+        # A replay test runs no new step. Wait for ever instead, so that the other branches get as far as they can.
+        if self._steps.attempt._dry:
             self._steps.attempt._note_skipped(name)
             await waits.wait(self._steps, name, [park_of((RUN, name, 0))], self._blocking)
         self._steps.reserve(name, 1)
@@ -273,7 +361,7 @@ class _Step:
             return done
         if done["result"] == FINAL:
             history.failures += 1
-            self._give_up(done, error)
+            self._raise_final_failure(done, error)
         assert policy is not None
         if self._repeat is cut_off.Repeat.BRANCH_CANCELLED and not self._precedes_cancellation:
             raise asyncio.CancelledError
@@ -286,6 +374,10 @@ class _Step:
         return None
 
     async def _try_and_deliver(self, index: int, earlier: int, is_rerun: bool) -> tuple[Json, Exception | None]:
+        """Runs one try, and returns its record and its error when the branch's turn has come.
+
+        A cancelled branch still receives a recorded result if its saga may have to compensate the step.
+        """
         steps = self._steps
         try:
             with steps.doing(self._name, is_rerun):
@@ -305,11 +397,13 @@ class _Step:
         return done, None
 
     async def _admit_and_try(self, index: int, earlier: int) -> tuple[Json, Exception | None]:
+        """Makes the last checks before a try, sends pending waits to the masters, and runs the try."""
         steps, self._defers_cancellation = self._steps, False
         try:
             try:
                 await self._mark_start()
-                # A cancelled task starts no waits, and the error would end the saga's step around this one.
+                # Do not send waits from inside a saga's step. The masters reject the waits of a cancelled task, and
+                # that error would abort the enclosing step.
                 if not (self._outer and steps.saga_steps.running):
                     await steps.suspension.flush(self._blocking)
                 if steps.sagas.would_compensate and not self._outer:
@@ -324,20 +418,27 @@ class _Step:
             if self._defers_cancellation:
                 steps.saga_steps.end()
         if self._is_void:
-            await steps.saga_steps.outlast(self._blocking)
+            await steps.saga_steps.await_running(self._blocking)
             steps.confirm(self._name, "STEP_VOID")
         return tried
 
     async def _await_rerun(self) -> bool:
-        """Reports whether the step runs now, because an owed rejection may need its error."""
+        """Awaits the turn of a step that a marker names (see reruns.py).
+
+        Returns True if the step has to run now, because an owed rejection may depend on the step's error.
+        """
         if self._marker is None or self._outer or self._blocking:
             return False
-        await self._steps.replay().rerun_turn(self._marker)
+        await self._steps.replay().await_rerun_turn(self._marker)
         check_branch(self._steps, self._blocking)
         return bool(self._steps.requests.owed)
 
     async def _await_start(self) -> None:
-        """Returns when no known result can cancel this branch, no rejection holds it up, and the masters have the handler's cancels."""
+        """Returns when a new try may start.
+
+        By then, no recorded result can still cancel this branch, and no owed rejection blocks the step. The masters
+        have also received the handler's cancellations of child tasks.
+        """
         steps, history = self._steps, self._steps.history
         if not self._blocking and not self._discard:
             self._repeat = await cut_off.await_replay(steps, self._precedes_cancellation)
@@ -347,9 +448,9 @@ class _Step:
                 await steps.sagas.await_ending()
         while True:
             if not self._blocking:
-                await steps.awake(blocking=False)
+                await steps.await_attempt(blocking=False)
                 if history.steps or history.recorded:
-                    await steps.replay().caught_up()
+                    await steps.replay().await_history_end()
             if not self._discard:
                 check_branch(self._steps, self._blocking)
                 is_repeat = self._precedes_cancellation and not cut_off.has_begun_to_compensate(block_of.get())
@@ -363,7 +464,10 @@ class _Step:
                 return
 
     async def _catch_up(self) -> bool:
-        """Suspends the task for a moment if the step has to wait for that, and reports whether it has."""
+        """Suspends the task briefly if it has to synchronize with the masters before the step.
+
+        Returns True if it did.
+        """
         steps, name, blocking = self._steps, self._name, self._blocking
         return (
             await waits.apply_cancels(steps, name, blocking)
@@ -372,7 +476,10 @@ class _Step:
         )
 
     async def _check_waits(self) -> bool:
-        """Lets a signal or a timer end a race between the steps of another branch. True: it has caught up."""
+        """Suspends the task briefly if a wait of another branch may have finished. Returns True if it did.
+
+        That lets a signal or a timer win a race against a long series of steps.
+        """
         steps = self._steps
         if self._blocking or inside.get() or steps.running or not steps.stale:
             return False
@@ -382,21 +489,22 @@ class _Step:
         return True
 
     async def _mark_start(self) -> None:
-        """Records that the step begins after a failure.
+        """Records a "started" marker if the step starts after the handler has received a failure.
 
-        A manual retry forgets a failure that nothing has followed, and the step may have its effect
-        without ever being recorded.
+        A manual retry discards a failure that no entry follows in the history. The marker prevents that, because this
+        step may have its effect without ever being recorded.
         """
         steps, history, failures = self._steps, self._steps.history, self._steps.history.failures
-        if failures <= history.followed:
+        if failures <= history.marked_failures:
             return
-        if steps.marking is not None and steps.marking[0] >= failures:  # another branch is recording one
+        # Another branch is already recording a marker that covers these failures.
+        if steps.last_marker is not None and steps.last_marker[0] >= failures:
             with contextlib.suppress(TaskraftError):
-                await _confirm(steps, self._name, steps.marking[1], self._blocking)
+                await _confirm(steps, self._name, steps.last_marker[1], self._blocking)
                 return
         steps.reserve(self._name, 1)
         with steps.lock:
-            _, name, _ = history.fresh_marker(RUN, self._name, "started")
+            _, name, _ = history.claim_marker(RUN, self._name, "started")
         await mark(steps, {"name": name, "result": ""}, self._blocking)
 
     async def _deliver(self, step: Json, position: int) -> Json:
@@ -405,18 +513,23 @@ class _Step:
         self._steps.history.see(step)
         return step
 
-    def _give_up(self, failure: Json, cause: Exception | None = None) -> NoReturn:
+    def _raise_final_failure(self, failure: Json, cause: Exception | None = None) -> NoReturn:
+        """Raises the error of a step whose last try has failed: StepFailed, or Permanent for a step without a policy."""
         self.lacks_record = False
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
         is_plain = failure.get("content_type") == PLAIN_PERMANENT
-        if self._policy is not None or is_plain:  # otherwise only a replay gets here, for an error that a saga has recorded
+        # Other failures do not count. They were recorded by a saga, and only a replay receives them here.
+        if self._policy is not None or is_plain:
             self._consume(failure["error"], 0)
         if self._policy is None and is_plain:
             raise cause or Permanent(failure["error"])
         raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
 
     def _consume(self, error: str, result_bytes: int) -> None:
-        """Counts the step when it ends. Its earlier tries count only now, because a replay does not deliver them."""
+        """Adds the finished step to the usage of the history.
+
+        Its earlier tries are added only now, because a replay does not deliver them one by one.
+        """
         for failure in self._retried:
             self._steps.consume(self._name + failure["error"])
             self._steps.consume(self._name)  # the backoff
@@ -428,14 +541,20 @@ class _Step:
             await asyncio.sleep(seconds)
             return
         park = park_of((BACKOFF, self._name, index)) | {"patience": duration(seconds)}
-        before = block_of.set(None if self._precedes_cancellation else block_of.get())  # the end of its saga must not cancel a repeat
+        # Wait outside the saga if the step is a repeat (see cut_off.py), so that the saga's end does not cancel the
+        # wait.
+        before = block_of.set(None if self._precedes_cancellation else block_of.get())
         try:
             await waits.wait(self._steps, self._name, [park], self._blocking)
         finally:
             block_of.reset(before)
 
     async def _try(self, index: int, earlier: int) -> tuple[Json, Exception | None]:
-        """Calls the function once. Returns the recorded step, or the recorded failure and its error."""
+        """Calls the step's function once. `earlier` is the number of this call's failed tries.
+
+        Returns the recorded step and None, or the recorded failure and its error. An error that is not recorded is
+        raised.
+        """
         steps, policy = self._steps, self._policy
         self._returned = False
         steps.history.permanent.pop(self._name, None)
@@ -446,7 +565,7 @@ class _Step:
             self._note_running(True)
             with resources.around_step(steps, self._name) as self._find_open_write:
                 if self._blocking:
-                    return await self._call_here(), None
+                    return await self._call_blocking(), None
                 if self._outer or block_of.get() is None:
                     return await self._call(), None
                 return await run_shielded(self._call(), self._may_finish, lambda: bool(steps.park or steps.attempt._stopping)), None
@@ -460,7 +579,8 @@ class _Step:
             if self._nested:
                 failure["content_type"] = values.CONTENT_TYPE + NESTED
             interrupted = steps.attempt.stopping or isinstance(intention_in(e), (Snooze, CannotRun, Unwell))
-            # Without the result of a repeat, its saga cannot undo the step. So its last try only fails the attempt.
+            # A saga cannot undo a repeat (see cut_off.py) that has no result. The last try of a repeat therefore only
+            # fails the attempt, and the next attempt tries again.
             is_retried_with_task = policy is None or (last and self._precedes_cancellation and not is_permanent(e))
             if is_retried_with_task or interrupted or self._returned:
                 with steps.lock:
@@ -470,29 +590,33 @@ class _Step:
                     return await self._record_failure(failure), e
                 with steps.lock:
                     steps.history.count -= 1
-                    if self._binds_handler:
+                    if self._error_blocks_handler:
                         steps.unrecorded.add(self._name, e, block_of.get(), failure | {"result": FINAL})
                 if is_permanent(e):
                     steps.history.permanent[self._name] = failure
                 raise
             self._log_failure(e, earlier + 1, last)
-            return await self._record_failure(failure | {"error": self._traced(e), "elapsed": self._elapsed}), e
+            return await self._record_failure(failure | {"error": self._format_failure(e), "elapsed": self._elapsed}), e
         finally:
             inside.reset(before)
             self._note_running(False)
 
     @property
-    def _binds_handler(self) -> bool:
-        """Whether the handler must not go on from an unrecorded error of this step.
+    def _error_blocks_handler(self) -> bool:
+        """Whether an unrecorded error of this step forbids the handler to start new work.
 
-        An earlier SDK may have replied to a request after the error, and a replay has to get there.
+        It does not while a recorded reply is being replayed. An earlier SDK release may have sent that reply after the
+        error, and the replay has to reach the reply.
         """
         steps = self._steps
         return not (self._outer or self._discard or steps.requests.replays_reply)
 
     def _is_replayable(self, error: Exception) -> bool:
-        """Reports whether a step without a policy records its error. A replay can only make an equal Permanent."""
-        return type(error) is Permanent and not self._returned and self._binds_handler
+        """Reports whether the error of a step without a policy can be recorded.
+
+        Only a plain Permanent qualifies, because a replay cannot recreate any other exception.
+        """
+        return type(error) is Permanent and not self._returned and self._error_blocks_handler
 
     def _note_running(self, running: bool) -> None:
         if running != self._running:
@@ -511,36 +635,45 @@ class _Step:
         """Logs a failed try as the worker logs a failed attempt, so error trackers report it."""
         level, cause = (logging.WARNING, None) if isinstance(intention_in(error), RetryAfter) and not last else (logging.ERROR, error)
         first = _text(error).partition("\n")[0]
-        with contextlib.suppress(Exception):  # from a filter or handler of the application
+        with contextlib.suppress(Exception):  # a logging filter or handler of the application may raise
             log.log(level, "task %d, step %r, try %d: %s", self._steps.attempt.task, self._name, number, first, exc_info=cause)
 
-    def _traced(self, error: Exception) -> str:
-        """Returns the error of a failed try. Errors are not sealed, so that of a sealed task has no trace."""
+    def _format_failure(self, error: Exception) -> str:
+        """Returns the text to record for a failed try, with a stack trace if there is space.
+
+        Errors are not encrypted, so the text for a task with encryption never has a stack trace.
+        """
         details = "" if self.details is None else DETAILS + self.details()
         text = cut(_text(error), MAX_ERROR - len(details))
         room = MAX_ERROR - len((text + TRACE + details).encode())
-        if room < 256 or self._steps.keys is not None or self._steps.history.size.inline >= MAX_TRACED:
+        if room < 256 or self._steps.keys is not None or self._steps.history.size.inline >= MAX_TRACED_BYTES:
             return text + details
         return text + TRACE + cut(describe(error, size=room), room) + details
 
     async def _outlast_cancellation(self, ended: asyncio.Future[Any]) -> None:
-        """Is called if the step is cancelled while its thread or its record goes on. A saga has to learn the outcome."""
+        """Handles a cancellation that arrives while the step's thread is running or its result is being recorded.
+
+        Inside a saga, it waits for `ended`, because the saga has to know the step's outcome.
+        """
         await self._note_cancellation()
         while block_of.get() is not None and not ended.done():
-            with contextlib.suppress(asyncio.CancelledError):  # the caller raises the first one
+            with contextlib.suppress(asyncio.CancelledError):  # the caller re-raises the first cancellation
                 await asyncio.wait([ended])
 
     async def _may_finish(self) -> bool:
         """Reports whether a step whose branch is cancelled runs to its end, because its saga has to compensate it."""
-        # The group that has cancelled the branch may be gone after the first await, so ask for that first.
+        # Check this first, because the task group that has cancelled the branch may be gone after the first await.
         is_with_saga = await self._steps.sagas.is_cancelled_with_branch(is_replayed=False)
         self._is_spared = not await self._note_cancellation() and is_with_saga
         return self._is_spared
 
     async def _note_cancellation(self) -> bool:
-        """Keeps the handler from going on if a timeout of asyncio or anyio has cancelled the step, and reports that."""
+        """Reports whether a timeout of asyncio or anyio has cancelled the step.
+
+        If so, the timeout is stored as an unrecorded error, which forbids the handler to start new work.
+        """
         steps = self._steps
-        if steps.park or steps.is_interrupted or not self._binds_handler or not await idle.has_timed_out(steps, steps.replay().root):
+        if steps.park or steps.is_interrupted or not self._error_blocks_handler or not await idle.has_timed_out(steps, steps.replay().root):
             return False
         with steps.lock:
             steps.unrecorded.add(self._name, None, block_of.get())
@@ -551,7 +684,11 @@ class _Step:
         timeout = self._policy and self._policy.timeout
         return to_seconds(timeout) if timeout else None
 
-    async def _call_here(self) -> Json:
+    async def _call_blocking(self) -> Json:
+        """Calls the function and records its result, for blocking code.
+
+        With a timeout, the function runs on a pool thread.
+        """
         if self._timeout is None:
             value = self._do()
         elif wait([ended := _on_thread(self._do)], self._timeout).done:
@@ -575,7 +712,7 @@ class _Step:
             return None, finish(self._record(value, blocking=True))
 
         if self._timeout is not None:
-            pending = _within(do, self._timeout)
+            pending = _call_with_timeout(do, self._timeout)
         elif inspect.iscoroutinefunction(do):
             pending = do()
         else:
@@ -601,13 +738,17 @@ class _Step:
         return done
 
     def _confirm(self, answer: str) -> None:
-        """Raises what the masters' answer means, unless that would interrupt a saga's step around or beside this one."""
+        """Checks the masters' response to this step, and raises if the step is not recorded.
+
+        The error is postponed if it would interrupt an enclosing or concurrent step of a saga.
+        """
         if self._steps.saga_steps.postpones(answer, own=self._defers_cancellation):
             self._is_void = not self._outer
         else:
             self._steps.confirm(self._name, answer)
 
     def _encode(self, value: Any) -> Json:
+        """Returns the record for the function's result, which is encrypted if the task has keys."""
         self._returned = True
         self._note_running(False)
         if self._find_open_write is not None and self._find_open_write():
@@ -628,7 +769,7 @@ class _Step:
         return {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type, "elapsed": self._elapsed}
 
     def read(self, step: Json) -> Any:
-        """Returns a recorded result, as the function's annotation wants it."""
+        """Decodes a recorded result into the type of the function's return annotation."""
         data, content_type = open_result(self._steps, step)
         self._consume("", len(data))
         read = values.reader(self._annotation)
@@ -639,10 +780,13 @@ class _Step:
 
 
 def check_branch(steps: Steps, blocking: bool) -> None:
-    """Ends a branch whose saga or handler has failed, or whose attempt is no longer valid."""
+    """Raises if the running branch must not continue, because its saga or handler has failed, or its attempt has to
+    stop.
+    """
     if inside.get():
         return
-    if steps.attempt._stopping and steps.is_interrupted and sys.exc_info()[1] is None:  # cleanup may go on
+    # Cleanup code, which runs while an exception is being handled, may continue.
+    if steps.attempt._stopping and steps.is_interrupted and sys.exc_info()[1] is None:
         raise Stopped(steps.attempt.stopping) if blocking else asyncio.CancelledError
     if (block := block_of.get()) is not None and block.closed:
         raise Compensating
@@ -665,20 +809,23 @@ def details_of(failure: Json) -> str:
 
 
 async def record(steps: Steps, step: Json, blocking: bool) -> Json:
-    """Returns a step once it is recorded. A cancelled handler waits for that too."""
+    """Records a step, and returns it with its position.
+
+    The wait for the masters continues even if the caller is cancelled.
+    """
     done, answer = steps.record(step)
     await _confirm(steps, step["name"], answer, blocking)
     return done
 
 
 async def mark(steps: Steps, marker: Json, blocking: bool) -> None:
-    """Records a marker, which follows all failures that the handler has got."""
+    """Records a marker. In the history, the marker follows all failures that the handler has received so far."""
     failures = steps.history.failures
     with steps.doing(marker["name"]):
         _, answer = steps.record(marker)
-        steps.marking = failures, answer
+        steps.last_marker = failures, answer
         await _confirm(steps, marker["name"], answer, blocking)
-    steps.history.followed = max(steps.history.followed, failures)
+    steps.history.marked_failures = max(steps.history.marked_failures, failures)
 
 
 async def _confirm(steps: Steps, name: str, answer: Future[str], blocking: bool) -> None:
@@ -686,12 +833,15 @@ async def _confirm(steps: Steps, name: str, answer: Future[str], blocking: bool)
     if steps.saga_steps.postpones(outcome):
         if inside.get():
             return
-        await steps.saga_steps.outlast(blocking)
+        await steps.saga_steps.await_running(blocking)
     steps.confirm(name, outcome)
 
 
 async def outcome_of(steps: Steps, answer: Future[str], blocking: bool, on_cancel: OnCancel | None = None) -> str:
-    """Returns the masters' answer to a step. A cancelled handler waits for it too."""
+    """Waits for the masters' response to a step, and returns it.
+
+    If the caller is cancelled, this function calls `on_cancel`, and still waits for the response before it re-raises.
+    """
     if blocking:
         return steps.result(answer)
     if answer.done():
@@ -720,8 +870,8 @@ def unreadable(step: Json, why: ValueError) -> Permanent:
     return Permanent(f"read what step {step['name']!r} has left: {why}")
 
 
-def _returned_by(do: Callable[..., Any]) -> Any:
-    """Returns the annotation of what a function returns; for a class that is the class."""
+def _return_annotation(do: Callable[..., Any]) -> Any:
+    """Returns the return annotation of a function. For a class, it returns the class itself."""
     while isinstance(do, functools.partial):
         do = do.func
     function = do.__func__ if inspect.ismethod(do) else do
@@ -733,6 +883,7 @@ def _returned_by(do: Callable[..., Any]) -> Any:
 
 
 def _delay(policy: StepPolicy, earlier: int) -> float:
+    """Returns the seconds of exponential backoff, with jitter, for a failed try that had `earlier` tries before it."""
     base, most = backoff_seconds(policy.backoff)
     return min(base * 2.0 ** min(earlier, 64), most) * random.uniform(0.8, 1.2)
 
@@ -745,6 +896,7 @@ def _text(error: Exception) -> str:
 
 
 def _on_thread(do: Callable[[], Any]) -> Future[Any]:
+    """Starts a step's function on a pool thread, and returns the future of its result."""
     ended: Future[Any] = Future()
     ended.set_running_or_notify_cancel()
     context, steps = contextvars.copy_context(), current()
@@ -759,7 +911,7 @@ def _on_thread(do: Callable[[], Any]) -> Future[Any]:
     return ended
 
 
-async def _within(do: Callable[[], Any], seconds: float) -> Any:
+async def _call_with_timeout(do: Callable[[], Any], seconds: float) -> Any:
     async def call() -> Any:
         value = do() if inspect.iscoroutinefunction(do) else await asyncio.wrap_future(_on_thread(do))
         return await value if inspect.isawaitable(value) else value

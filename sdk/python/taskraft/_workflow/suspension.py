@@ -1,6 +1,10 @@
-"""Suspending a task. Its handler either unwinds, or is kept alive and continues in a later attempt.
+"""Suspends a task while it waits, which frees the task's slot.
 
-unwind, keep, wake and block need Steps.lock.
+The handler then either unwinds or is kept. A handler that unwinds is ended by an exception, and a later attempt replays
+it. A kept handler stays in the worker's memory without an attempt, and continues in a later attempt. The worker may
+drop a kept handler, which then unwinds.
+
+The callers of unwind, keep, wake and block must hold Steps.lock.
 """
 
 from __future__ import annotations
@@ -21,15 +25,15 @@ from .resources import libraries
 from .saga_steps import SagaSteps
 from .unfinished_sagas import SagaHost, UnfinishedSagas
 
-MAX_STARTS = 1000  # waits in one request
+MAX_STARTS = 1000  # the most waits that one request starts
 MAX_START_BYTES = 768 << 10
-MAX_REPORTED_BYTES = 192 << 10  # of the waits in a report, which shares its request with others
+MAX_REPORTED_BYTES = 192 << 10  # the most bytes of waits in a report, which shares a request with other reports
 
 _CUT_OFF = "suspended while the handler awaits I/O outside a step: move it into a step"
 
 
 class SuspensionHost(SagaHost, Protocol):
-    """The parts of Steps that a Suspension uses."""
+    """The members of Steps that a Suspension uses."""
 
     failure: Json | None
     keepable: bool
@@ -44,39 +48,42 @@ class SuspensionHost(SagaHost, Protocol):
 
 
 class Suspension:
-    """The suspensions of one run of a handler."""
+    """Carries out the suspensions of one run of a handler, and tracks the handler while it is kept."""
 
     def __init__(self, steps: SuspensionHost) -> None:
         self._steps = steps
-        self.kept = False  # the handler is alive without an attempt
-        self.discarded = False  # no attempt will continue it
-        self.unwinding = {steps.thread}  # the threads that may start nothing once Steps.park is set
+        self.kept = False  # whether the handler is alive without an attempt
+        self.discarded = False  # whether the kept handler was dropped, so that no attempt will continue it
+        self.unwinding = {steps.thread}  # the threads that may start no new work once Steps.park is set
         self.allowance = allowance.Allowance(steps.attempt.assignment, steps.attempt.inline)
-        self.since = 0.0  # when the handler was last kept
+        self.since = 0.0  # the monotonic time at which the handler was last kept
         self._first_kept: float | None = None
-        self._until = 0.0  # when it is dropped at the latest
-        self._activity: Activity | None = None  # of the kept handler, if it has been probed
-        self._fence = 0  # of the attempt that has kept the handler
-        self._woken = False  # the kept handler has asked for the next attempt
-        self._replay_after = 0.0  # the seconds until the second run of a handler that unwinds; 0: it needs none
-        self._postponed = False  # this is a second run, and the worker has no room for it
+        self._until = 0.0  # the monotonic time by which the kept handler is dropped
+        self._activity: Activity | None = None  # the kept handler's activity, or None if it has not been probed
+        self._fence = 0  # the fencing token of the attempt whose suspension has kept the handler
+        self._woken = False  # whether the kept handler has requested its next attempt
+        # The seconds until the second run (see allowance.py) of a handler that unwinds, or 0 if it needs no second run.
+        self._replay_after = 0.0
+        self._postponed = False  # whether this is a second run for which the worker has no capacity
         self._is_saga_wait_unconfirmed = False
-        self._signals: list[Match] = []  # that an unwinding handler has waited for
+        self._signals: list[Match] = []  # the signal waits that were open when the handler unwound
 
     @property
-    def advice(self) -> float:
-        """For how many seconds the masters advise keeping the handler. 0: a replay is cheap."""
+    def advised_keep_time(self) -> float:
+        """The seconds for which the masters advise keeping the handler. It is 0 if a replay is cheap."""
         return seconds(self._steps.attempt.assignment.get("keep", ""))
 
     @property
     def can_keep(self) -> bool:
-        """Whether nothing is known that rules out keeping the handler."""
+        """Whether the handler's state and the worker's capacity currently allow keeping the handler."""
         return self._steps.keepable and self._steps.attempt._can_keep()
 
     async def flush(self, blocking: bool) -> None:
-        """Starts waits while the attempt continues."""
+        """Sends the new waits to the masters without suspending the task."""
         steps, history = self._steps, self._steps.history
-        if self._is_saga_wait_unconfirmed and steps.sagas:  # another branch is sending it, and no effect may come before it
+        # Another branch is still sending the wait for the CANCELLATION signal. Send that wait again, because no step of
+        # a saga may have an effect before the masters have it.
+        if self._is_saga_wait_unconfirmed and steps.sagas:
             with steps.lock:
                 history.starts[CANCELLATION] = park_of(CANCELLATION)
         while history.starts:
@@ -88,25 +95,27 @@ class Suspension:
             try:
                 said = await steps.ask({"ask": "waits", "start": start}, blocking)
                 if said.get("outcome") == "STEP_VOID" and not inside.get():
-                    await steps.saga_steps.outlast(blocking)
+                    await steps.saga_steps.await_running(blocking)
                 steps.confirm("", said.get("outcome", ""))
             except BaseException:
-                with steps.lock:  # sending them again does no harm
+                with steps.lock:  # queue the waits again, since sending a wait twice does no harm
                     history.starts.update({key_of(p): history.open.pop(key_of(p), p) for p in start})
                 raise
             if has_saga_wait:
                 self._is_saga_wait_unconfirmed = False
-            if said.get("deferred"):  # the masters have no room for more child tasks, so a later attempt starts them
+            # The masters have no capacity for more child tasks, so a later attempt starts the remaining ones.
+            if said.get("deferred"):
                 with steps.lock:
                     history.send([park for park in history.starts.values() if "call" in park])
 
     async def _fit_into_report(self, blocking: bool) -> None:
+        """Sends the new waits ahead of the suspension if they are too large for its report."""
         starts = list(self._steps.history.starts.values())
         if len(starts) > 1 and len(_fitting(starts, MAX_REPORTED_BYTES)) < len(starts):
             await self.flush(blocking)
 
     def time_in_slot(self, activity: Activity, since: float) -> float:
-        """Returns the seconds from since for which a handler that cannot be kept holds its slot."""
+        """Returns how many seconds after the monotonic time `since` a handler that cannot be kept may hold its slot."""
         attempt = self._steps.attempt
         if attempt._dry:
             return min(self.allowance.in_slot(activity), allowance.DRY)
@@ -116,8 +125,8 @@ class Suspension:
         left = attempt.deadline - since
         return min(self.allowance.in_slot(activity), max(0.9 * left, left - allowance.BRIEF))
 
-    def cut_off(self, activity: Activity) -> None:
-        """Plans the second run of a handler that unwinds after its time in a slot."""
+    def plan_second_run(self, activity: Activity) -> None:
+        """Schedules the second run for a handler that has to unwind while it still has work outside steps."""
         if self._postponed:
             self._replay_after = allowance.POSTPONED
         elif self.allowance.second_run:
@@ -130,7 +139,10 @@ class Suspension:
             self._steps.warn(_CUT_OFF)
 
     def unwind(self, key: Key | None, signals: list[Match]) -> None:
-        """Decides that the handler ends for this wait and these signals, and is replayed later."""
+        """Marks the handler as unwinding for the wait `key` and these signal waits.
+
+        The caller must then end the handler.
+        """
         steps = self._steps
         self._signals += signals
         self.unwinding.add(threading.get_ident())
@@ -148,7 +160,10 @@ class Suspension:
         return {"suspend": suspend}
 
     async def prepare(self, blocking: bool) -> bool:
-        """Does the part of keep that may have to wait. False: the handler cannot be kept."""
+        """Prepares to keep the handler, by sending large waits and releasing database connections.
+
+        Call this method before `keep`, which cannot wait. Returns False if the handler cannot be kept.
+        """
         if not self.can_keep:
             return False
         await self._fit_into_report(blocking)
@@ -158,7 +173,10 @@ class Suspension:
         return True
 
     def keep(self, signals: list[Match], activity: Activity | None) -> bool:
-        """Suspends the task and keeps its handler alive, if the worker has room for it. None: it was not probed."""
+        """Suspends the task and keeps its handler alive. Returns False if the handler cannot be kept.
+
+        `activity` is None if the handler has not been probed.
+        """
         steps, history = self._steps, self._steps.history
         start, cancel = history.changes(signals)
         steps.log_skipped(signals)
@@ -167,9 +185,10 @@ class Suspension:
         if self._first_kept is None:
             self._first_kept = self.since
         if activity is Activity.IDLE:
-            self._until = self.since + (self.advice or allowance.BRIEF)
+            self._until = self.since + (self.advised_keep_time or allowance.BRIEF)
         else:
-            given = max(self.advice + allowance.BRIEF, self.allowance.longest)  # it is probed after the advice
+            # The handler is probed only when the advised time has passed, so its limit has to be later than that.
+            given = max(self.advised_keep_time + allowance.BRIEF, self.allowance.longest)
             self._until = self.since + given
             handler["replay_after"] = duration(given + allowance.SLACK)
         self._activity = activity
@@ -183,21 +202,28 @@ class Suspension:
         return True
 
     def review(self, activity: Activity) -> None:
-        """Drops a kept handler that has had the time for its present activity."""
+        """Stores the kept handler's current activity, and drops the handler if its time for that activity is used up."""
         self._activity = activity
         if not self._woken and time.monotonic() - self.since >= self.allowance.kept(activity):
             self._steps.attempt._drop(self._fence)
 
     def is_overdue(self, now: float, blocks_others: bool) -> bool:
-        """Reports whether the worker should drop the kept handler."""
+        """Reports whether the worker should drop the kept handler.
+
+        `blocks_others` is true if the handler may be blocking another attempt.
+        """
         if blocks_others and not self.allowance.second_run:
             return True
-        if blocks_others and self._activity is not None:  # it does as much harm as in a slot
+        # A handler that blocks other tasks does as much harm as a handler that holds a slot, so the same limit applies.
+        if blocks_others and self._activity is not None:
             return now - self.since >= self.allowance.in_slot(self._activity)
         return now >= self._until
 
     def drop_report(self, expired: bool) -> dict[str, bool]:
-        """Returns the fields of the HandlerReport for dropping the kept handler. expired: it has had all its time."""
+        """Returns the fields of the API's HandlerReport for dropping the kept handler.
+
+        `expired` is true if the handler has used up all of its time.
+        """
         if self._woken:
             return {"cut_off": True, "resume": True}
         if self._activity is Activity.IDLE or self._steps.catching_up or (expired and self.allowance.second_run):
@@ -205,7 +231,10 @@ class Suspension:
         return {"cut_off": True, "resume": self._activity is Activity.AWAITED_IO}
 
     def wake(self) -> None:
-        """Asks for a new attempt if the handler is kept, because it has moved on."""
+        """Requests a new attempt for a kept handler that has made progress.
+
+        It does nothing if the handler is not kept.
+        """
         if not self.kept or self._woken:
             return
         self._woken = True
@@ -219,7 +248,7 @@ class Suspension:
         attempt.record({"ask": "waits", "fence": str(fence), "start": [], "resume": True}).add_done_callback(answered)
 
     def block(self) -> None:
-        """Blocks while the handler is kept. Raises Parked if it is discarded."""
+        """Blocks the calling thread while the handler is kept. Raises Parked if the handler is dropped."""
         self._steps.lock.wait_for(lambda: not self.kept)
         if self.discarded:
             raise Parked(self._steps.park or {})
@@ -229,12 +258,17 @@ class Suspension:
         with self._steps.lock:
             self._steps.history.extend(assignment)
             if self._first_kept is not None and time.monotonic() - self._first_kept >= allowance.SECOND_RUN:
-                self.allowance.end_second_run()  # a loop of waits would never run the code before it again
+                # With the long limits of a second run, a handler in a loop of waits would be kept for ever. The code
+                # before the loop, which may fetch a token that expires, would then never run again.
+                self.allowance.end_second_run()
             self.kept = False
         self._steps.notify()
 
     def discard(self) -> None:
-        """Has a kept handler unwind as in any other suspension, which the masters already have."""
+        """Makes a dropped handler unwind as in an ordinary suspension.
+
+        The masters have already recorded that suspension.
+        """
         steps = self._steps
         with steps.lock:
             steps.park = park_of(next(iter(steps.history.open), ("", "", 0)))
@@ -244,7 +278,7 @@ class Suspension:
 
 
 def _fitting(parks: list[Json], room: int) -> list[Json]:
-    """Returns the waits that fit into one request."""
+    """Returns the leading waits that fit into one request of `room` bytes. The first wait is always included."""
     for i, park in enumerate(parks):
         room -= len(json.dumps(park))
         if i == MAX_STARTS or (i and room < 0):

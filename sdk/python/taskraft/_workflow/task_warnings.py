@@ -1,19 +1,19 @@
-"""The warnings that this process has given about tasks, because every replay finds their causes again."""
+"""Deduplicates warnings about a task within this process, because every replay would find their causes again."""
 
 from __future__ import annotations
 
 from .protocols import Assigned
 
-_MAX_WARNINGS = 10_000  # beyond them, warnings may be repeated
-_given: set[tuple[int, str, str]] = set()  # by the task's id and submit time, and the topic
+_MAX_WARNINGS = 10_000  # the most warnings that are stored. Beyond this limit, warnings may be repeated.
+_issued: set[tuple[int, str, str]] = set()  # the task id, submit time and topic of each warning
 
 
 def is_new(attempt: Assigned, topic: str) -> bool:
-    """Remembers a warning about the task of an attempt, and reports whether it is the first on its topic."""
+    """Stores a warning about an attempt's task, and reports whether it is the task's first warning on `topic`."""
     warning = attempt.task, attempt.assignment.get("submit_time", ""), topic
-    if warning in _given:
+    if warning in _issued:
         return False
-    if len(_given) >= _MAX_WARNINGS:
-        _given.clear()
-    _given.add(warning)
+    if len(_issued) >= _MAX_WARNINGS:
+        _issued.clear()
+    _issued.add(warning)
     return True

@@ -1,8 +1,13 @@
-"""The sagas that have neither completed nor compensated, and when they compensate without having failed.
+"""Tracks the sagas that have neither completed nor compensated, and compensates sagas that end without failing.
 
-That is the case when their task is cancelled or passes its deadline, when they lose a race, and when
-the handler succeeds without them. A cancelled branch does not know its cause: after a retryable error
-the next attempt continues the saga. So it compensates only once the handler goes on.
+Such a saga compensates when its task is cancelled or passes its deadline, when the saga loses a race, and when the
+handler succeeds without completing the saga.
+
+A cancelled branch does not know why it was cancelled. If the cause is a retryable error, the next attempt continues the
+saga. The saga of a cancelled branch therefore compensates only once the handler continues.
+
+A cancelled task is replayed so that its sagas add their compensations again. The replay meets the cancellation when it
+has got as far as the task had got. cut_off.py explains repeats.
 """
 
 from __future__ import annotations
@@ -22,33 +27,33 @@ from .history import History, Json, Key
 from .protocols import HandlerRun
 from .saga_block import Block, Compensating, Undos, block_of
 
-_POLL_INTERVAL = 0.25  # seconds between two checks whether a handler that waits for its threads has to stop
+_POLL_INTERVAL = 0.25  # seconds between checks for a stop request while a handler waits for its threads
 _NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation"
-_THREAD_LAG = 1.0  # seconds by which a handler's thread may be behind the others in a replay
+_THREAD_LAG = 1.0  # seconds by which one of a handler's threads may lag behind the others in a replay
 
 
 async def _compensate_on_loop(block: Block) -> None:
-    """Runs the compensations of a cancelled saga, until an outer saga takes them over.
+    """Runs the compensations of a cancelled saga, and returns early if an outer saga takes them over.
 
-    Compensating must not end the asyncio task, because only the first of those that await a
-    cancelled task gets its exception. The others would take it for their own cancellation.
+    The Compensating exception must not escape and cancel the asyncio task. Only the first waiter of a cancelled task
+    receives the original exception, and the other waiters would mistake it for their own cancellation.
     """
     with contextlib.suppress(Compensating):
         await block.compensate(False)
 
 
 class SagaReplay(Protocol):
-    """The parts of Replay that UnfinishedSagas uses."""
+    """The members of Replay that UnfinishedSagas uses."""
 
     def start_compensations[R](self, work: Coroutine[Any, Any, R]) -> asyncio.Task[R]: ...
     async def await_compensations[R](self, task: asyncio.Task[R]) -> R: ...
     async def until(self, condition: Callable[[], bool]) -> None: ...
     def orphan_branches(self) -> None: ...
-    def poke(self) -> None: ...
+    def request_turn(self) -> None: ...
 
 
 class SagaHost(HandlerRun, Protocol):
-    """The parts of Steps that UnfinishedSagas uses."""
+    """The members of Steps that UnfinishedSagas uses."""
 
     lock: threading.Condition
     park: Json | None
@@ -64,32 +69,42 @@ class SagaHost(HandlerRun, Protocol):
 
 
 class UnfinishedSagas:
-    """The unfinished sagas of one run of a handler, except for those inside steps."""
+    """The unfinished sagas of one run of a handler, except for sagas inside steps. It is truthy while there are any."""
 
     def __init__(self, steps: SagaHost) -> None:
         self._steps = steps
+        # The sagas whose blocks are running.
         self._entered: dict[Block, None] = {}
-        self._cancelled: dict[Block, None] = {}  # they compensate before the handler goes on
-        self._interrupted: dict[Block, None] = {}  # by a retryable error. They compensate if the handler ends without one.
-        self._completed: list[tuple[Block, Undos, float]] = []  # in a cancelled task, with History.progress at their ends
-        self._unreported: Block | None = None  # the last of those, if no other saga was open then or since, in a child task
-        self.reports_to_masters = False  # the cluster lets a cancelled task compensate
+        self._cancelled: dict[Block, None] = {}  # the cancelled sagas, which compensate before the handler continues
+        # The sagas that a retryable error has exited. They compensate if the handler ends without such an error.
+        self._interrupted: dict[Block, None] = {}
+        # The sagas that have completed in the replay of a cancelled task. Each entry also has the saga's compensations,
+        # and the value of History.progress when the saga completed.
+        self._completed: list[tuple[Block, Undos, float]] = []
+        # In a cancelled child task, the last completed saga, provided that no other saga was open then or since. The
+        # masters had not yet learned that this saga had completed.
+        self._unreported: Block | None = None
+        self.reports_to_masters = False  # whether the cluster's feature level lets a cancelled task compensate
         self._has_handler_ended = False
         self._handler_error: Exception | None = None
         self._compensating_thread = threading.RLock()
-        self._threads_due: float | None = None  # when all threads are taken to have reached their cut-off steps
+        # The monotonic time by which all threads are assumed to have reached their cut-off steps.
+        self._threads_due: float | None = None
         self._watcher: asyncio.Task[None] | None = None
-        self.has_met_cancellation = False  # the replay of a cancelled task has got as far as the task had come
-        self.has_got_cancelled_child = False  # the handler has got the outcome of a child that was cancelled with the task
-        self.failed_compensations: dict[str, str] = {}  # the descriptions of permanent failures, by the compensation's name
-        self.repeats: set[str] = set()  # the steps of a cancelled task that are being called again, or are in their backoffs
-        self.failed_repeats: dict[str, tuple[Block, Exception]] = {}  # the sagas and retryable errors of such steps
+        self.has_met_cancellation = False  # whether the replay of a cancelled task has got as far as the task had got
+        # Whether the handler has received the outcome of a child task that was cancelled together with this task.
+        self.has_got_cancelled_child = False
+        # The descriptions of the compensations that have failed permanently, by name.
+        self.failed_compensations: dict[str, str] = {}
+        self.repeats: set[str] = set()  # the names of the repeated steps that are running or in a backoff
+        # By step name, the saga and the error of each repeated step that has failed with a retryable error.
+        self.failed_repeats: dict[str, tuple[Block, Exception]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._entered or self._cancelled or self._interrupted)
 
     def enter(self, block: Block, reports_to_masters: bool) -> None:
-        """Notes that the handler begins a saga."""
+        """Notes that the handler enters a saga's block."""
         steps = self._steps
         with steps.lock:
             self._entered[block] = None
@@ -97,52 +112,63 @@ class UnfinishedSagas:
             self.reports_to_masters |= reports_to_masters
             self._update_wait()
         if block.owner is not None and self.awaits_cancellation and (self._watcher is None or self._watcher.done()):
-            # The block may be waiting for something that is not durable, which would keep the replay from noticing its end.
+            # Keep one waiter in the Replay. The block may await something that is not durable, and a Replay without
+            # waiters would never notice that it has reached the end of the history.
             self._watcher = asyncio.Task(steps.replay().until(lambda: self.has_met_cancellation))
 
     def is_entered(self, block: Block) -> bool:
-        """Reports whether a block is running, and has not been compensated behind its back."""
+        """Reports whether a saga's block is still running, and the SDK has not compensated the saga from outside."""
         return block in self._entered
 
     def note_cancelled(self, block: Block) -> None:
-        """Notes that a block was cancelled."""
+        """Notes that a saga was cancelled, and has to compensate."""
         block.is_cancelled = True
         self._move(block, self._cancelled)
 
     def note_interrupted(self, block: Block) -> None:
-        """Notes that a retryable error has left a block."""
+        """Notes that a retryable error has exited a saga's block."""
         self._move(block, self._interrupted)
 
     def note_finished(self, block: Block) -> None:
-        """Notes that a block has completed or compensated. In the second case, it has compensated its inner sagas too."""
+        """Notes that a saga has completed or compensated.
+
+        A saga that has compensated has also compensated its inner sagas.
+        """
         for inner in (*self._cancelled, *self._interrupted) if block.stopped else ():
             if block.contains(inner) and inner.compensation is None:
                 self._move(inner, None)
         self._move(block, None)
 
     def note_skipped_work(self) -> None:
-        """Notes that the running branch skips a value or a reply that is not recorded. Its sagas were open at the cancellation."""
+        """Notes that the running branch skips a published value or a reply that no earlier run has recorded.
+
+        That proves that the branch's sagas were still open when the task was cancelled.
+        """
         here = block_of.get()
         if here is not None and self.awaits_cancellation and self._steps.went_on() is None:
             for block in here.outwards():
                 block.has_skipped_work = True
 
     def keep_if_last_work(self, block: Block) -> None:
-        """Is called before a block completes."""
+        """Stores the compensations of an outermost saga that is about to complete in the replay of a cancelled task.
+
+        The saga still has to compensate if it turns out to be the task's last work.
+        """
         if self.awaits_cancellation and block.outer is None and not block.stopped:
             self._completed.append((block, dict(block.undos), self._steps.history.progress))
             if self._steps.attempt.assignment.get("is_child") and [*self._entered, *self._cancelled, *self._interrupted] == [block]:
                 self._unreported = block
 
     def _reopen_last_sagas(self, has_returned: bool) -> None:
-        """Makes the sagas compensate that were the last work of a cancelled task. Its caller never gets its result.
+        """Makes the completed sagas compensate that were the last work of a cancelled task.
 
-        After such a saga the handler has only returned, or a child task has not yet told the masters of its end.
+        They have to compensate because the task's caller never receives the result. A saga was the last work if the
+        handler has only returned after it, or if a child task had not yet reported the saga's end to the masters.
         """
         steps = self._steps
         for block, undos, progress in reversed(self._completed):
             if block is self._unreported and (later := steps.history.find_work_before_cancellation(progress)):
-                steps.undo_error = steps.undo_error or replay_errors.of_work_after_saga(later)
+                steps.undo_error = steps.undo_error or replay_errors.describe_work_after_saga(later)
             elif block is self._unreported or (has_returned and progress == steps.history.progress):
                 block.undos = undos
                 self.note_cancelled(block)
@@ -157,13 +183,14 @@ class UnfinishedSagas:
         self._steps.notify()
 
     def _update_wait(self) -> None:
+        """Makes the task wait for the CANCELLATION signal exactly while it has an unfinished saga."""
         steps = self._steps
         if self.reports_to_masters and not steps.park:
             steps.history.await_cancellation(bool(self))
 
     @property
     def would_compensate(self) -> bool:
-        """Whether a compensating run would follow a cancellation of the task."""
+        """Whether the task would run again to compensate if it were cancelled now."""
         return self.reports_to_masters and bool(self)
 
     @property
@@ -173,7 +200,7 @@ class UnfinishedSagas:
 
     @property
     def is_any_leaving(self) -> bool:
-        """Whether a cancellation is on its way out of a block."""
+        """Whether a saga is being cancelled, but the cancellation has not exited its block yet."""
         return any(block.is_leaving for block in list(self._entered))
 
     def _is_any_awaiting_steps(self) -> bool:
@@ -181,14 +208,20 @@ class UnfinishedSagas:
         return any(block.running_steps and (block.stopped or block.is_leaving) for block in blocks)
 
     async def await_ending(self) -> None:
-        """Is called on an event loop before anything new is recorded. It returns when no saga that is ending has a running step."""
+        """Returns when no ending saga has a running step.
+
+        Async code must call this method before it records anything new.
+        """
         here = block_of.get()
         if self._is_any_awaiting_steps() and not inside.get() and not (here is not None and here.closed):
             await self._steps.replay().until(lambda: not self._is_any_awaiting_steps())
 
     @contextlib.contextmanager
     def repeating(self, step: str) -> Iterator[None]:
-        """Surrounds the tries and backoffs of a cancelled task's step, which precede the compensations."""
+        """Surrounds the tries and backoffs of a repeated step in a cancelled task.
+
+        The compensations wait for the block.
+        """
         steps = self._steps
         with steps.lock:
             self.repeats.add(step)
@@ -201,16 +234,20 @@ class UnfinishedSagas:
             steps.notify()
 
     def await_slower_threads(self) -> None:
-        """Blocks before a cancelled task gets past its cancellation, so that other threads can ask for their cut-off steps.
+        """Gives the other threads of a cancelled task time to ask for their cut-off steps.
 
-        Unlike an asyncio task, a thread is unknown to the SDK until it calls a step.
+        Call this method before a thread continues past the cancellation. It sleeps because a thread, unlike an asyncio
+        task, is unknown to the SDK until it calls a step.
         """
         if self._steps.attempt.assignment.get("cut_off"):
             self._threads_due = self._threads_due or time.monotonic() + _THREAD_LAG
             time.sleep(max(self._threads_due - time.monotonic(), 0))
 
     def await_repeats(self) -> None:
-        """Blocks until the repeats of other threads have ended. Raises Parked if one has suspended the task or failed the attempt."""
+        """Blocks until the repeated steps on other threads have finished.
+
+        Raises Parked if such a step has suspended the task or failed the attempt.
+        """
         steps = self._steps
         with steps.lock:
             steps.lock.wait_for(lambda: not self.repeats or bool(steps.park))
@@ -218,7 +255,10 @@ class UnfinishedSagas:
             raise Parked(steps.park)
 
     def find_failed_repeat(self) -> Exception | None:
-        """Returns the error of a repeat that the next attempt has to try again. The handler may have failed its saga instead."""
+        """Returns the error of a repeated step that the next attempt has to try again, or None.
+
+        A step does not count if the handler has reacted to the error by failing the step's saga.
+        """
         return next((error for block, error in list(self.failed_repeats.values()) if not block.closed), None)
 
     def start_compensations(self) -> None:
@@ -239,7 +279,10 @@ class UnfinishedSagas:
         self.note_finished(block)
 
     async def compensate(self, block: Block, blocking: bool) -> None:
-        """Returns when a cancelled block has compensated. A failure is left in Steps.undo_error."""
+        """Returns when a cancelled saga has compensated.
+
+        The error of a failed compensation is stored in Steps.undo_error.
+        """
         if not blocking:
             with contextlib.suppress(Exception):
                 await self._steps.replay().await_compensations(self._start(block))
@@ -247,7 +290,7 @@ class UnfinishedSagas:
         with self._compensating_thread:
             if block not in self._cancelled:
                 return
-            if block.owner is not None:  # its event loop has ended, and its compensations may need one
+            if block.owner is not None:  # the saga's event loop has ended, and its compensations may need a loop
                 asyncio.run(self.compensate(block, blocking=False))
                 return
             try:
@@ -276,15 +319,19 @@ class UnfinishedSagas:
             await self.compensate(block, blocking=False)
 
     async def lose_race(self, tasks: Container[idle.Task]) -> None:
-        """Is called before wait_any cancels these asyncio tasks. It returns when their sagas are ready for that."""
+        """Prepares the sagas of these asyncio tasks for losing a race.
+
+        `wait_any` must call it before it cancels the tasks.
+        """
         for block in list(self._entered):
             block.has_lost_race |= block.owner in tasks
         await self._drain(lambda block: block.owner in tasks)
 
     async def _drain(self, is_wanted: Callable[[Block], bool]) -> None:
-        """Is called before these sagas are cancelled. It returns when they have got the results that are sure to come.
+        """Waits until the sagas that `is_wanted` selects have received their pending results.
 
-        A cancelled gather or TaskGroup would discard those results, from which the block makes its compensations.
+        Call this method before cancelling those sagas. A cancelled `gather` or TaskGroup would discard the results,
+        which the sagas need in order to add their compensations.
         """
         steps, loop = self._steps, asyncio.get_running_loop()
         wanted = [block for block in list(self._entered) if is_wanted(block) and block.owner is not None and block.owner.get_loop() is loop]
@@ -295,7 +342,9 @@ class UnfinishedSagas:
         await steps.replay().until(lambda: not any(block.pending_results for block in wanted))
 
     async def _cancel_branches(self, is_wanted: Callable[[Block], bool]) -> None:
-        """Cancels the asyncio tasks that are inside these sagas, and returns when they have left them."""
+        """Cancels the asyncio tasks inside the sagas that `is_wanted` selects, and waits until the tasks have left the
+        sagas.
+        """
         await self._drain(is_wanted)
         replay, loop = self._steps.replay(), asyncio.get_running_loop()
         wanted = filter(is_wanted, list(self._entered))
@@ -306,7 +355,7 @@ class UnfinishedSagas:
             else:
                 block.is_cancelled = True
         for owner in {owner for block, owner in owners.items() if block in self._entered}:
-            owner.add_done_callback(lambda _: replay.poke())
+            owner.add_done_callback(lambda _: replay.request_turn())
             owner.cancel()
         if owners:
             await replay.until(lambda: all(block not in self._entered or owner.done() for block, owner in owners.items()))
@@ -321,49 +370,54 @@ class UnfinishedSagas:
             await self.compensate_cancelled(blocking=False)
 
     async def compensate_all(self, blocking: bool) -> None:
-        """Compensates every saga that a handler leaves unfinished although its task will not continue it."""
+        """Compensates every saga that the handler has left unfinished, when no later attempt will continue the sagas."""
         steps = self._steps
         if not blocking:
             await self.end_branches()
         for block in list(self._entered):
             block.is_cancelled = True
-            if block.owner is not None and block.owner.done():  # it was cancelled while it left the block
+            # The owner was cancelled while it was leaving the block.
+            if block.owner is not None and block.owner.done():
                 self.note_cancelled(block)
-        while blocking and self._entered and not steps.park:  # on other threads
+        while blocking and self._entered and not steps.park:  # wait for the sagas on other threads
             steps.attempt.check()
             with steps.lock:
                 steps.lock.wait_for(lambda: not self._entered, _POLL_INTERVAL)
         await self.compensate_interrupted(blocking)
 
     async def compensate_interrupted(self, blocking: bool) -> None:
-        """Compensates the sagas that the handler has left, by a cancellation or by an error that it has caught."""
+        """Compensates the sagas that were exited by a cancellation, or by an error that the handler has caught."""
         await self.compensate_cancelled(blocking)
-        while self._interrupted:  # inner ones come first
+        while self._interrupted:  # inner sagas come first
             self.note_cancelled(next(iter(self._interrupted)))
             await self.compensate_cancelled(blocking)
 
     def find_failed_compensation(self) -> Permanent | None:
-        """Returns the error for a run that would end without one, although a compensation has failed permanently."""
+        """Returns the error that prevents a run from succeeding after a compensation has failed permanently, or None."""
         if not self.failed_compensations:
             return None
         return Permanent("\n".join([*self.failed_compensations.values(), _NOT_UNDONE]))
 
     def find_other_branch(self) -> str | None:
-        """Returns a compensation of an open saga that does not surround the running branch."""
+        """Returns the name of a compensation in an open saga that does not enclose the running branch, or None."""
         here = block_of.get()
         around = [] if here is None else list(here.outwards())
         return next((name for block in list(self._entered) if block not in around for name in block.undos), None)
 
     async def lets_branch_take_result(self, is_replayed: bool) -> bool:
-        """Is called when a branch is cancelled although its step or call has succeeded.
+        """Reports whether a cancelled branch should still receive the result of its successful step or call.
 
-        If that cancels its saga too, the branch should still get the result, so that it adds the
-        compensation. It does so with Replay.turn_despite_cancellation.
+        The branch needs the result if its saga is cancelled too, so that it can add the compensation. The caller then
+        delivers the result with Replay.turn_despite_cancellation.
         """
         return not inside.get() and await self.is_cancelled_with_branch(is_replayed)
 
     async def is_cancelled_with_branch(self, is_replayed: bool) -> bool:
-        """Is called when a branch is cancelled. Reports whether that cancels its saga too, or an error may, while the attempt goes on."""
+        """Reports whether the cancellation of the running branch also ends its saga, while the attempt continues.
+
+        The result is also True if an error in a TaskGroup has caused the cancellation, because that error may fail the
+        saga. `is_replayed` is true if the branch was waiting for a result of an earlier attempt.
+        """
         steps, block = self._steps, block_of.get()
         if block is None or steps.park or steps.attempt.stopping:
             return False
@@ -378,11 +432,11 @@ class UnfinishedSagas:
 
     @property
     def awaits_cancellation(self) -> bool:
-        """Whether the task runs only to compensate, and the replay has not got to the cancellation yet."""
+        """Whether the task runs only to compensate, and the replay has not reached the cancellation yet."""
         return self._steps.history.cancellation is not None and not self.has_met_cancellation
 
     async def meet_cancellation(self, blocking: bool) -> NoReturn:
-        """Ends a branch of a cancelled task, once all branches have got as far as the history takes them."""
+        """Raises Compensating in a branch of a cancelled task, once all branches have replayed as much as they can."""
         steps = self._steps
         if not self.has_met_cancellation:
             if not blocking:
@@ -401,21 +455,32 @@ class UnfinishedSagas:
         raise Compensating
 
     def find_unreached(self) -> Exception | None:
-        """Returns the error for a run that may lack compensations, because it ends before the history does or a repeat has failed."""
+        """Returns the error for a run of a cancelled task that may lack compensations, or None.
+
+        Compensations may be missing if the run ends before the history does, or if a repeated step has failed.
+        """
         key = self._steps.went_on()
-        return self.find_failed_repeat() if key is None else self._handler_error or replay_errors.of_unreached(key[1])
+        return self.find_failed_repeat() if key is None else self._handler_error or replay_errors.describe_unreached(key[1])
 
     def deliver_cancellation(self) -> bool:
-        """Is called when no branch on the event loop can get any further. Reports whether the handler is still running."""
+        """Marks the open async sagas as cancelled, and reports whether the handler is still running.
+
+        The Replay calls this method when no branch on its event loop can get any further.
+        """
         self.has_met_cancellation = True
         for block in list(self._entered):
             block.is_cancelled |= block.owner is not None
         return not self._has_handler_ended
 
     async def end_cancelled_task(self, error: BaseException | None, blocking: bool) -> bool:
-        """Is called when the handler of a cancelled task has ended. True: every saga has had its turn to compensate."""
+        """Compensates the sagas of a cancelled task whose handler has returned, or has raised `error`.
+
+        Returns True if every saga has had the chance to compensate. Returns False if the attempt should fail with
+        `error` instead.
+        """
         steps = self._steps
-        # A saga that has lost a race in an earlier run ends the handler with Compensating, if the winner now waits to compensate too.
+        # The handler can also end with Compensating before the cancellation is met. That happens if a saga has lost a
+        # race in an earlier run, and the winner of the race is now waiting to compensate too.
         if error is not None and not self.has_met_cancellation and not isinstance(error, Compensating):
             if not isinstance(error, Exception) or steps.undo_error is not None or not (self or final_in(error)):
                 return False  # the next attempt may get further

@@ -1,7 +1,7 @@
-"""The errors of steps that a replay would not get, because the history does not have them.
+"""Tracks the step errors that are missing from the history, and that a replay would therefore not get.
 
-A handler may translate such an error, return, or call the step again. It must not go on to
-anything else: in a replay the step could succeed, and both paths would have their effects.
+After such an error, a handler may raise another error, return, or call the step again. It must not start any other
+work. The step could succeed in a replay, and the task would then have the effects of both code paths.
 """
 
 from __future__ import annotations
@@ -20,16 +20,19 @@ _TIME = "Use StepPolicy(timeout=…).step and catch StepFailed, or taskraft.wait
 
 @dataclass
 class UnrecordedError:
-    """The way in which a step's last try has ended."""
+    """The failure of a step's last try, which the history does not contain."""
 
     step: str
-    error: Exception | None  # None: a timeout of asyncio or anyio has cancelled the step
+    error: Exception | None  # the step's error, or None if a timeout of asyncio or anyio has cancelled the step
     block: Block | None  # the step's saga
-    ahead: set[Key]  # History.ahead when the try ended
+    ahead: set[Key]  # the result of History.ahead when the try failed
     failure: Json | None = None  # the fields with which a saga can record the error
 
     def explain(self, going_on: str) -> Exception:
-        """Returns the error with which the attempt ends instead of going on."""
+        """Returns the error that ends the attempt when the handler tries to continue.
+
+        `going_on` describes the new work.
+        """
         if self.error is None:
             problem = f"step {self.step!r} was cancelled by an asyncio or anyio timeout, and may have had its effect"
             return Permanent(f"{problem}\nA replay would not time out, so the handler cannot go on to {going_on}. {_TIME}")
@@ -43,30 +46,39 @@ class UnrecordedError:
 
 
 class UnrecordedErrors:
-    """The unrecorded errors of one run of a handler. Steps.lock guards it."""
+    """The unrecorded errors of one run of a handler. The caller must hold Steps.lock."""
 
     def __init__(self, history: History) -> None:
         self._history = history
         self.by_step: dict[str, UnrecordedError] = {}
 
     def add(self, step: str, error: Exception | None, block: Block | None, failure: Json | None = None) -> None:
-        """Notes that a try has ended without a record."""
+        """Stores the failure of a try that has left no entry in the history."""
         self.by_step[step] = UnrecordedError(step, error, block, self._history.ahead(), failure)
 
     def find(self, next_step: str) -> UnrecordedError | None:
-        """Returns an error that keeps the handler from calling a step, or from doing anything else new if next_step is ""."""
+        """Returns an error that forbids the handler to call the step `next_step`, or None.
+
+        Pass "" for other new work.
+        """
         is_retry = next_step in self.by_step
         for one in list(self.by_step.values()):
-            if not one.ahead.isdisjoint(self._history.asked):  # an earlier SDK has gone on from this error
+            # A run with an earlier SDK release has continued after this error, so the replay may continue too.
+            if not one.ahead.isdisjoint(self._history.asked):
                 del self.by_step[one.step]
                 continue
-            has_failed_saga = one.block is not None and one.block.closed  # which keeps the step from running again
+            # A failed saga prevents the step from running again, so the error is harmless.
+            has_failed_saga = one.block is not None and one.block.closed
             if not has_failed_saga and (one.error is None or not is_retry):
                 return one
         return None
 
     def find_timeout(self, block: Block | None) -> UnrecordedError | None:
-        """Returns a step that a timeout has cancelled in a saga, which therefore cannot compensate it. None stands for any saga."""
+        """Returns the entry of a saga's step that a timeout has cancelled, and that the saga therefore cannot
+        compensate.
+
+        If `block` is None, all sagas are searched.
+        """
         for one in self.by_step.values():
             if one.error is not None or one.block is None or not one.ahead.isdisjoint(self._history.asked):
                 continue
@@ -75,7 +87,7 @@ class UnrecordedErrors:
         return None
 
     def take_failures(self, block: Block) -> dict[str, Json]:
-        """Removes the errors of a saga's steps, and returns their records by step."""
+        """Removes the errors of a saga's steps, and returns the records to write for them, by step name."""
         found = [one for one in self.by_step.values() if one.block is not None and block in one.block.outwards()]
         for one in found:
             del self.by_step[one.step]

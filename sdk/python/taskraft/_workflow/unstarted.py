@@ -1,7 +1,7 @@
-"""Steps, waits and replies that a handler calls without `await`, which Python would silently skip.
+"""Detects steps, waits and replies that a handler calls without `await`, which Python would silently skip.
 
-Right code also drops coroutines: after an error, and together with a cancelled asyncio task that was
-going to await them. So a coroutine is no longer followed once either may have happened.
+Correct code also drops coroutines: after an error, and when the asyncio task that was going to await them is cancelled.
+A coroutine is therefore no longer tracked once either of those events may have happened.
 """
 
 from __future__ import annotations
@@ -21,11 +21,12 @@ from ..errors import Permanent
 from . import idle
 from .context import inside, of_attempt
 
-_RECENT = 8  # coroutines that are looked at before each step, which avoids quadratic time
+# The number of recent coroutines that are checked before each step. The limit avoids quadratic time.
+_MAX_CHECKED_COROUTINES = 8
 
 
 class UnstartedHost(Protocol):
-    """The parts of Steps that must_be_awaited uses."""
+    """The members of Steps that must_be_awaited uses."""
 
     unstarted: Unstarted | None
 
@@ -33,14 +34,18 @@ class UnstartedHost(Protocol):
 
 
 def must_be_awaited[F: Callable[..., Coroutine[Any, Any, Any]]](function: F) -> F:
-    """Decorates an `async def` operation of workflows, so that the task stops if its handler never starts the coroutine."""
+    """Decorates an async workflow operation, so that the task stops if the handler never starts the operation's
+    coroutine.
+    """
 
     @functools.wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
         steps = cast("UnstartedHost | None", of_attempt.get(None))
         if steps is None or (not steps.unstarted and awaits_result(sys._getframe().f_back)):
             return function(*args, **kwargs)
-        if inside.get() and not discards_result(sys._getframe().f_back):  # a cancelled step drops the coroutine that its function returns
+        # Inside a step, track only a discarded coroutine. A cancelled step legitimately drops the coroutine that its
+        # function has returned.
+        if inside.get() and not discards_result(sys._getframe().f_back):
             return function(*args, **kwargs)
         return steps.follow_unstarted().add(function, args, kwargs)
 
@@ -49,30 +54,32 @@ def must_be_awaited[F: Callable[..., Coroutine[Any, Any, Any]]](function: F) -> 
 
 
 class Unstarted:
-    """The coroutines of one run of a handler that have not begun."""
+    """Tracks the coroutines that one run of a handler has created, but has not started yet."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
         self._numbers = itertools.count()
-        self._coroutines: dict[int, tuple[Coroutine[Any, Any, Any], str, str]] = {}  # with the function's name, and its first string
+        # Each entry has the coroutine, the name of its function, and its first string argument, such as a step's name.
+        self._coroutines: dict[int, tuple[Coroutine[Any, Any, Any], str, str]] = {}
         self._error: Permanent | None = None
-        self._is_look_due = False
+        self._is_check_scheduled = False
 
     def __bool__(self) -> bool:
         return bool(self._coroutines) or self._error is not None
 
     def add(self, function: Callable[..., Coroutine[Any, Any, Any]], args: Any, kwargs: Any) -> Coroutine[Any, Any, Any]:
-        """Returns a coroutine that calls an operation."""
-        self._excuse_after_error()
+        """Returns a coroutine that calls `function`, and tracks that coroutine until it starts."""
+        self._stop_tracking_after_error()
         number = next(self._numbers)
         coroutine: Any = self._run(number, function, args, kwargs)
         coroutine.__qualname__ = function.__qualname__
         name = next((arg for arg in args[:2] if isinstance(arg, str)), "")
         with self._lock:
             self._coroutines[number] = coroutine, function.__name__, name
-        if not self._is_look_due and (loop := asyncio._get_running_loop()) is not None:
-            self._is_look_due = True
-            loop.call_soon(self._look_for_new_tasks, asyncio.current_task())  # before the tasks that get this coroutine
+        if not self._is_check_scheduled and (loop := asyncio._get_running_loop()) is not None:
+            self._is_check_scheduled = True
+            # This callback runs before any new asyncio task that is given the coroutine.
+            loop.call_soon(self._look_for_new_tasks, asyncio.current_task())
         return cast(Coroutine[Any, Any, Any], coroutine)
 
     async def _run(self, number: int, function: Callable[..., Coroutine[Any, Any, Any]], args: Any, kwargs: Any) -> Any:
@@ -81,32 +88,32 @@ class Unstarted:
         try:
             return await function(*args, **kwargs)
         except BaseException:
-            self.excuse()
+            self.stop_tracking()
             raise
 
     def _look_for_new_tasks(self, creator: idle.Task | None) -> None:
-        self._is_look_due = False
+        self._is_check_scheduled = False
         if self._coroutines and idle.may_run_other_task(of_attempt.get(), creator):
             self.hand_over()
 
     def hand_over(self) -> None:
-        """Stops following the coroutines that are still in use, because other asyncio tasks may have them."""
+        """Checks for dropped coroutines, and stops tracking the others, because other asyncio tasks may now own them."""
         self._find_dropped(None)
-        self.excuse()
+        self.stop_tracking()
 
-    def excuse(self) -> None:
-        """Stops following the present coroutines."""
+    def stop_tracking(self) -> None:
+        """Stops tracking all coroutines that have been created so far."""
         with self._lock:
             self._coroutines.clear()
 
-    def _excuse_after_error(self) -> None:
+    def _stop_tracking_after_error(self) -> None:
         if sys.exc_info()[1] is not None:
-            self.excuse()
+            self.stop_tracking()
 
     def find_dropped(self) -> Permanent | None:
-        """Returns the error for a coroutine that nothing can await any more."""
-        self._excuse_after_error()
-        self._find_dropped(_RECENT)
+        """Returns the error for an unstarted coroutine that the handler no longer refers to, or None."""
+        self._stop_tracking_after_error()
+        self._find_dropped(_MAX_CHECKED_COROUTINES)
         return self._error
 
     def _find_dropped(self, most: int | None) -> None:
@@ -123,7 +130,10 @@ class Unstarted:
                     self._coroutines[number] = held, function, name
 
     def find_any(self) -> Permanent | None:
-        """Returns the error for a coroutine that a handler has not started although it has returned."""
+        """Returns the error for any coroutine that is still unstarted, or None.
+
+        Call it after the handler has returned.
+        """
         with self._lock:
             for coroutine, function, name in self._coroutines.values():
                 if _is_unstarted(coroutine):

@@ -1,4 +1,4 @@
-"""Waiting for sleeps, child tasks and signals, on an event loop or on a thread."""
+"""Waits for sleeps, child tasks and signals, on an event loop or on a thread."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ from .history import (
     is_replayed,
     key_of,
     marker_name,
-    moved,
+    describe_changed_kind,
     park_of,
 )
 from .idle import Activity
-from .replay import MOVED
+from .replay import TWIN_TIMEOUT
 from .saga_block import Compensating, awaiting_result, block_of
 from .state import Steps
 
 
 async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> list[Json]:
-    """Starts sleeps, backoffs or calls, and returns their steps once all of them have ended."""
+    """Starts sleeps, backoffs or calls of child tasks, and returns their steps once all of them have finished."""
     history, keys = steps.history, [key_of(p) for p in parks]
     missing = {k: p for k, p in zip(keys, parks, strict=True) if k not in history.positions}
     try:
@@ -43,13 +43,13 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
             await _start(steps, name, missing, blocking)
         if not blocking:
             with contextlib.nullcontext() if missing else awaiting_result():
-                await steps.replay().ends(keys)
+                await steps.replay().await_finished(keys)
         while key := next((k for k in missing if k not in history.positions), None):
             await _suspend_thread(steps, key, [])
     except asyncio.CancelledError:
         if blocking or not await _awaits_results_anyway(steps, keys):
             if not steps.park and not steps.attempt.stopping:
-                _give_up(steps, missing)
+                _cancel_waits(steps, missing)
             raise
     done = [history.steps[history.positions[k]] for k in keys]
     for step in done:
@@ -61,13 +61,17 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
     return done
 
 
-def _give_up(steps: Steps, keys: Collection[Key]) -> None:
-    """Cancels the waits of a cancelled branch. A saga that is ending needs the outcomes of its running child tasks."""
+def _cancel_waits(steps: Steps, keys: Collection[Key]) -> None:
+    """Cancels the waits of a cancelled branch.
+
+    If the branch's saga is ending, its running child tasks may finish their attempts, because the saga needs their
+    outcomes.
+    """
     here, is_saga_ending = block_of.get(), False
     with steps.lock:
         for block in () if here is None else here.outwards():
             if block.surrounds_lost_race():
-                block.waits.difference_update(keys)  # the loser is interrupted, even if the saga fails next
+                block.waits.difference_update(keys)  # the loser of a race is interrupted, even if the saga fails next
             else:
                 is_saga_ending |= block.stopped or block.is_leaving
         for key in keys:
@@ -80,7 +84,10 @@ def _was_cancelled_with_task(steps: Steps, key: Key) -> bool:
 
 
 async def _awaits_results_anyway(steps: Steps, keys: list[Key]) -> bool:
-    """Gives a cancelled branch the results of its child tasks, if its saga may have to compensate them. False: it does not."""
+    """Lets a cancelled branch receive the results of its finished child tasks, if its saga may have to compensate them.
+
+    Returns True after the turn of those results has come, and False if the branch does not receive them.
+    """
     calls = [steps.history.find(key) if key[0] == CALL else None for key in keys]
     if not all(calls) or all(call.get("error") for call in filter(None, calls)):
         return False
@@ -92,7 +99,10 @@ async def _awaits_results_anyway(steps: Steps, keys: list[Key]) -> bool:
 
 
 async def deliver(steps: Steps, step: Json, position: int, blocking: bool) -> Json:
-    """Returns the result of an earlier attempt's step at its turn, even to a cancelled branch whose saga has to compensate it."""
+    """Returns a step of an earlier attempt when its turn has come.
+
+    A cancelled branch also receives the step if its saga has to compensate the step.
+    """
     try:
         if not blocking:
             await steps.replay().turn(position)
@@ -105,6 +115,7 @@ async def deliver(steps: Steps, step: Json, position: int, blocking: bool) -> Js
 
 
 async def _start(steps: Steps, name: str, parks: dict[Key, Json], blocking: bool) -> None:
+    """Checks that these waits may start, and queues the new ones for the next request to the masters."""
     history = steps.history
     if any(key[0] == CALL and not history.has(key) for key in parks):
         await steps.await_rejections(blocking)
@@ -112,7 +123,7 @@ async def _start(steps: Steps, name: str, parks: dict[Key, Json], blocking: bool
     with steps.lock:
         new = {k: p for k, p in parks.items() if not history.has(k)}
     for key in new:
-        await check_moved(steps, key, blocking)
+        await check_kind_unchanged(steps, key, blocking)
     steps.reserve(name, len(new))
     with steps.lock:
         history.starts.update(new)
@@ -142,17 +153,21 @@ async def signal(steps: Steps, wait: SignalWait, blocking: bool) -> Json:
 
 
 async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool) -> None:
-    """Notes the waits of a saga, and ends a branch that must not continue, for example because its saga has failed."""
+    """Registers waits with the enclosing sagas.
+
+    Raises if the branch must not continue, for example in a failed saga.
+    """
     block = block_of.get()
     if block is not None and not inside.get():
         with steps.lock:
             for each in block.outwards():
                 each.waits.update(keys)
         if steps.history.compensates and not blocking:  # the replay first has to find all compensations
-            await steps.replay().caught_up()
+            await steps.replay().await_history_end()
         if block.closed:
             raise Compensating
-    is_own = all(kind in (RUN, BACKOFF) or is_marker(each) for kind, each, _ in keys)  # the SDK waits, not the handler
+    # Whether the SDK has created these waits for its own purposes, rather than the handler.
+    is_own = all(kind in (RUN, BACKOFF) or is_marker(each) for kind, each, _ in keys)
     if steps.sagas and not is_own and not blocking:
         await steps.sagas.await_ending()
     is_closed_backoff = steps.history.cancellation is not None and any(kind == BACKOFF for kind, _, _ in keys)
@@ -160,33 +175,40 @@ async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool)
         await admission.check(steps, f"the wait for {name!r}", blocking)
 
 
-async def check_moved(steps: Steps, key: Key, blocking: bool) -> None:
-    """Fails the task before a step or a call starts that earlier code has made as the other type."""
+async def check_kind_unchanged(steps: Steps, key: Key, blocking: bool) -> None:
+    """Fails the task if a new step has the name of a recorded call, or a new call has the name of a recorded step.
+
+    The handler may use one name for both, so the task continues if another branch asks for the recorded entry in time.
+    """
     history = steps.history
-    if (other := history.unclaimed_twin(key)) is None:
+    if (other := history.find_unclaimed_twin(key)) is None:
         return
     if not blocking:
-        await steps.replay().claimed(other)
+        await steps.replay().await_twin(other)
         return
     with steps.lock:
         alone = threading.get_ident() == steps.thread
-        if not steps.lock.wait_for(lambda: other in history.asked, 0 if alone else MOVED):
-            steps.abort(moved(other))
+        if not steps.lock.wait_for(lambda: other in history.asked, 0 if alone else TWIN_TIMEOUT):
+            steps.abort(describe_changed_kind(other))
             raise Parked(steps.park or {})
 
 
 async def catch_up(steps: Steps, name: str, note: str, blocking: bool) -> None:
-    """Suspends the task for a moment: the masters get its cancels, and it gets the waits that have ended."""
+    """Suspends the task briefly to synchronize with the masters.
+
+    The masters receive the handler's cancellations of waits, and the handler receives the waits that have finished. The
+    history gets a marker that is built from `name` and `note`.
+    """
     with steps.lock:
-        key = steps.history.fresh_marker(SLEEP, name, note)
+        key = steps.history.claim_marker(SLEEP, name, note)
     with steps.suspending_promptly():
         await wait(steps, name, [park_of(key) | {"patience": "0s"}], blocking)
 
 
 async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
-    """Catches up if the handler has cancelled a child task, and reports whether it has.
+    """Calls catch_up if the handler has cancelled a child task, and returns True in that case.
 
-    The child must not run on beside a step that undoes its work, and it may have succeeded meanwhile.
+    The child must not keep running while a step undoes its work. The child may also have succeeded in the meantime.
     """
     with steps.lock:
         cancelled = any(key[0] == CALL for key in steps.history.cancels) and not inside.get()
@@ -196,10 +218,11 @@ async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
 
 
 async def report_closed_sagas(steps: Steps, name: str, blocking: bool) -> bool:
-    """Catches up before a step of a child task whose last saga has closed, and reports whether it has.
+    """Calls catch_up before a step if this task is a child whose last saga has closed, and returns True in that case.
 
-    The masters would otherwise interrupt the step for a compensating run that has nothing to undo. Another
-    branch may open a saga before each such suspension, so a step gets only one.
+    Without that report, a cancellation would make the masters interrupt the step for a compensating run that has
+    nothing to undo. Another branch may open a new saga before each suspension, so each step causes at most one
+    suspension.
     """
     history = steps.history
     if CANCELLATION not in history.cancels or not steps.attempt.assignment.get("is_child") or inside.get() or steps.is_interrupted:
@@ -211,19 +234,20 @@ async def report_closed_sagas(steps: Steps, name: str, blocking: bool) -> bool:
 
 
 async def _suspend_thread(steps: Steps, key: Key | None, signals: list[Match]) -> None:
-    """Raises Parked, or returns when a new attempt has continued the handler."""
+    """Suspends the task from blocking code. Returns when a kept handler is resumed, and otherwise raises Parked."""
     suspension = steps.suspension
-    is_skipped_step = key is not None and key[0] == RUN  # in a replay test. A rejection may depend on its error.
+    # A replay test waits for a step that it has skipped. An owed rejection may depend on that step's error.
+    is_skipped_step = key is not None and key[0] == RUN
     if not is_skipped_step:
         await steps.await_rejections(blocking=True)
     with steps.lock:
-        steps.keepable &= threading.get_ident() == steps.thread  # waits on several threads have no order
+        steps.keepable &= threading.get_ident() == steps.thread  # Waits on several threads have no recorded order.
         if suspension.kept:
-            await steps.awake(blocking=True)
+            await steps.await_attempt(blocking=True)
             return
     if steps.running:
         await suspension.flush(blocking=True)
-    prepared = suspension.advice and not inside.get() and await suspension.prepare(blocking=True)
+    prepared = suspension.advised_keep_time and not inside.get() and await suspension.prepare(blocking=True)
     with steps.lock:
         steps.lock.wait_for(lambda: not steps.running or bool(inside.get()))
         if prepared and suspension.keep(signals, Activity.IDLE):
