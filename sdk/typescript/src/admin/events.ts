@@ -1,4 +1,4 @@
-/** The event log. */
+/** Reads the cluster's event log. */
 
 import { boolean, integer, listOf, type Shape, text } from "../core/checks.js";
 import { toRecord } from "../core/convert.js";
@@ -11,17 +11,21 @@ import { LONG_WAIT, type Masters } from "../transport/masters.js";
 import { Limit, REQUEST, type RequestOptions } from "../transport/timeouts.js";
 
 
-/** Which events to read. `timeout` bounds each search for a master, and `signal` the whole iteration. */
+/** Selects the events to read. `timeout` bounds each search for a master, and `signal` aborts the iteration. */
 export interface EventOptions extends RequestOptions {
-  /** An event's `cursor`, "oldest" or "now". Default: "oldest". */
+  /** Where to start reading: the `cursor` of an event, "oldest" or "now". Default: "oldest". */
   since?: string | undefined;
+  /** Yields only the events of the task with this id. */
   task?: number | undefined;
+  /** Yields only the events of this queue. */
   queue?: string | undefined;
+  /** Yields only the events of the worker with this id. */
   worker?: string | undefined;
+  /** Yields only the events of the batch with this id. */
   batch?: number | undefined;
-  /** Such as ["completed", "dead"]: see docs/operate/events.md. */
+  /** Yields only events of these types, such as `["completed", "dead"]`. docs/operate/events.md lists the types. */
   types?: readonly string[] | undefined;
-  /** false: stop after the events that exist now. Default: wait for more. */
+  /** Whether to wait for new events. If false, the iteration stops after the existing events. Default: true. */
   wait?: boolean | undefined;
 }
 
@@ -42,8 +46,9 @@ export async function* events(masters: Masters, options: EventOptions): AsyncGen
   const { task, queue, worker, batch, types, wait = true, timeout = masters.patience, signal } = options;
   const filter = { task, queue, worker_id: worker, batch, types: types?.join(","), page_size: 1000 };
   let { since = "oldest" } = options;
-  // A follower may lag, so the end of the log is asked of the leader. A new cursor is returned without waiting.
-  const last = wait ? Infinity : await lastIndex(masters, request);
+  // A follower may lag, so the leader is asked for the end of the log. The first request does not wait for events, so
+  // that it returns a cursor immediately.
+  const last = wait ? Infinity : await readLastIndex(masters, request);
   let cluster: string | undefined;
   for (let first = true; ; first = false) {
     const waits = wait && !first ? LONG_WAIT : 0;
@@ -64,6 +69,6 @@ export async function* events(masters: Masters, options: EventOptions): AsyncGen
   }
 }
 
-async function lastIndex(masters: Masters, request: RequestOptions): Promise<number> {
+async function readLastIndex(masters: Masters, request: RequestOptions): Promise<number> {
   return Number((await masters.get("/v1/queues?consistency=linearizable&page_size=1", request)).position?.index ?? 0);
 }

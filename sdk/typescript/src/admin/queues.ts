@@ -1,4 +1,4 @@
-/** Queues: their counters and settings. */
+/** Reads the counters of queues, and changes their settings. */
 
 import { anyDate, anyDuration, anyText, boolean, converted } from "../core/checks.js";
 import { fromRecord, toRecord } from "../core/convert.js";
@@ -12,14 +12,18 @@ import type { Cancellation } from "./tasks.js";
 
 const PAUSE = { until: anyDate };
 
-/** A rate limit: `tokens` attempts start in each `period`, and at most `burst` together. */
+/** A rate limit on the attempts that start in a queue. */
 export interface RateLimit {
+  /** The number of attempts that may start in each `period`, from 1 to 1,000,000. */
   tokens: number;
+  /** The period of the rate limit, as seconds or as text such as "1m", from 1 ms to 24 h. */
   period: Duration;
+  /** The maximum number of attempts that may start together. Default: 1. */
   burst?: number;
 }
 
-interface Friendlier {
+/** The more convenient types that some queue settings accept in addition to the types of their record. */
+interface ConvenientSettings {
   timeout: Duration;
   retain: Duration;
   retainDead: Duration;
@@ -33,21 +37,21 @@ interface Friendlier {
   archive: "all" | "failed" | "none";
 }
 
-/** Settings to change. null resets one to its default. */
+/** The queue settings to change. An omitted setting stays unchanged, and null resets a setting to its default. */
 export type QueueSettings = {
   [Name in keyof QueueSettingsRecord]?:
     | QueueSettingsRecord[Name]
-    | (Name extends keyof Friendlier ? Friendlier[Name] : never)
+    | (Name extends keyof ConvenientSettings ? ConvenientSettings[Name] : never)
     | null;
 };
 
 /** Selects the statistics of `queues.kinds()`. */
 export interface KindOptions extends RequestOptions {
-  /** Default: all queues that you may watch. */
+  /** The queue to report on. Default: all queues that you have permission to watch. */
   queue?: string | undefined;
-  /** How far back to look, from a minute to an hour. Default: an hour. */
+  /** How far back the statistics reach, as seconds or as text, from a minute to an hour. Default: an hour. */
   window?: Duration | undefined;
-  /** true: any master responds from its own state, which may lag. Default: the leader responds. */
+  /** If true, any master responds from its own state, which may lag. By default, the leader responds. */
   stale?: boolean | undefined;
 }
 
@@ -55,7 +59,7 @@ const KINDS = { queue: anyText, window: anyDuration, stale: boolean };
 
 const convert = (json: Json): QueueRecord => toRecord("Queue", json);
 
-/** `client.queues`. */
+/** Inspects, configures, pauses and deletes queues. Use the instance `client.queues`. */
 export class Queues {
   readonly #masters: Masters;
 
@@ -64,17 +68,34 @@ export class Queues {
     this.#masters = masters;
   }
 
-  /** Yields all queues. */
+  /**
+   * Yields all queues.
+   *
+   * @param options `limit` is the maximum number of items (default: no limit), and `stale` lets any master respond.
+   *   `timeout` bounds the request for each page, and `signal` aborts the iteration.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   list(options: ListOptions = {}): AsyncGenerator<QueueRecord, void, void> {
     return list(this.#masters, { where: "queues.list()", path: "/v1/queues", field: "queues", convert }, options);
   }
 
-  /** Returns a queue's settings and the number of its tasks in each state. */
+  /**
+   * Returns a queue's settings and the number of its tasks in each state.
+   *
+   * @param name The name of the queue.
+   * @param options The `timeout` of the call (default: the client's timeout) and an abort `signal`.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async get(name: string, options: RequestOptions = {}): Promise<QueueRecord> {
     return convert(await this.#masters.get(`/v1/queues/${named(name)}`, checked("queues.get()", options)));
   }
 
-  /** Returns the run time, rate, failures and latency of each kind, the most run time first. */
+  /**
+   * Returns the run time, rate, failures and latency of each task kind. The kind with the most run time comes first.
+   *
+   * @param options Selects the queue (default: all queues) and the time window (default: an hour).
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async kinds(options: KindOptions = {}): Promise<KindReportRecord> {
     const request = checked("queues.kinds()", options, KINDS);
     const { queue, window, stale } = converted(options, KINDS);
@@ -86,7 +107,17 @@ export class Queues {
     return toRecord("KindReport", await this.#masters.get(`/v1/kinds?${query(parameters)}`, request));
   }
 
-  /** Changes the given settings, and creates the queue if it does not exist. `dryRun` only counts `deadLettersDeleted`. */
+  /**
+   * Changes a queue's settings, and creates the queue if it does not exist.
+   *
+   * @param name The name of the queue.
+   * @param settings The settings to change. null resets a setting to its default.
+   * @param options `dryRun` changes nothing, and only computes `deadLettersDeleted` (default: false). `timeout` and
+   *   `signal` bound the call.
+   * @returns The updated queue.
+   * @throws `TypeError` if a setting is unknown.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async update(name: string, settings: QueueSettings, options: RequestOptions & { dryRun?: boolean } = {}): Promise<QueueRecord> {
     const request = checked("queues.update()", options, { dryRun: boolean });
     const changed = fromRecord("QueueSettings", settings);
@@ -97,21 +128,45 @@ export class Queues {
     return convert(await this.#masters.change("PATCH", `/v1/queues/${named(name)}?${mask}`, changed, request));
   }
 
-  /** Stops assigning the queue's tasks, until the given time or until it is resumed. Running tasks continue. */
+  /**
+   * Stops assigning the tasks of a queue to workers. Running tasks continue.
+   *
+   * @param name The name of the queue.
+   * @param options `until` is the time at which the queue resumes (default: when `resume` is called). `timeout` and
+   *   `signal` bound the call.
+   * @returns The updated queue.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async pause(name: string, options: RequestOptions & { until?: Date } = {}): Promise<QueueRecord> {
     const request = checked("queues.pause()", options, PAUSE);
     const body = { until: converted(options, PAUSE).until?.toISOString() };
     return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:pause`, body, request));
   }
 
-  /** Resumes a paused queue, and ends the holds of handlers. `dryRun` only counts `deadLettersDeleted`. */
+  /**
+   * Resumes a paused queue. It also lifts the holds that handlers have placed with `Snooze`.
+   *
+   * @param name The name of the queue.
+   * @param options `dryRun` changes nothing, and only computes `deadLettersDeleted` (default: false). `timeout` and
+   *   `signal` bound the call.
+   * @returns The updated queue.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async resume(name: string, options: RequestOptions & { dryRun?: boolean } = {}): Promise<QueueRecord> {
     const request = checked("queues.resume()", options, { dryRun: boolean });
     const body = options.dryRun ? { validateOnly: true } : {};
     return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:resume`, body, request));
   }
 
-  /** Cancels the queue's waiting tasks, and with `running` the running tasks too. `dryRun` only counts them. */
+  /**
+   * Cancels all waiting tasks of a queue.
+   *
+   * @param name The name of the queue.
+   * @param options `running` cancels the running tasks too, and `dryRun` only counts the tasks (both default to false).
+   *   `timeout` and `signal` bound the call.
+   * @returns The number of tasks, and the id of the bulk operation.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async purge(name: string, options: RequestOptions & { running?: boolean; dryRun?: boolean } = {}): Promise<Cancellation> {
     const request = checked("queues.purge()", options, { running: boolean, dryRun: boolean });
     const body = { running: options.running, validateOnly: options.dryRun };
@@ -119,7 +174,15 @@ export class Queues {
     return { count: Number(count), sweep: Number(sweep) };
   }
 
-  /** Deletes a queue without unfinished tasks. `records` deletes its task records too; their number is returned. */
+  /**
+   * Deletes a queue. The queue must have no unfinished tasks.
+   *
+   * @param name The name of the queue.
+   * @param options `records` also deletes the records of the queue's finished tasks (default: false). `timeout` and
+   *   `signal` bound the call.
+   * @returns The number of deleted task records.
+   * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
+   */
   async delete(name: string, options: RequestOptions & { records?: boolean } = {}): Promise<number> {
     const request = checked("queues.delete()", options, { records: boolean });
     const records = options.records ?? false;

@@ -1,27 +1,31 @@
-/** Many tasks as several messages. Positions, in `afterItems` and in errors, count from the start of the caller's array. */
+/**
+ * Splits a large submit into several requests. A task's position, both in `afterItems` and in errors, is its index in
+ * the caller's whole array.
+ */
 
 import { NoMaster, Refused, TaskraftError } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Submitted } from "../tasks/submitted.js";
 import { MAX_BYTES, MAX_TASKS } from "../transport/submit-batcher.js";
 
-const ID_BYTES = 20; // of an id that replaces a position
+/** The bytes reserved for a task id that replaces a position in `afterItems`. */
+const ID_BYTES = 20;
 
-/** The tasks of one message. */
+/** The tasks that are sent in one request. */
 export interface Part {
-  /** The position of its first task. */
+  /** The position of the part's first task in the caller's array. */
   first: number;
   specs: Json[];
   texts: string[];
 }
 
-/** Divides tasks into messages that masters take. */
+/** Splits tasks into parts that each fit the masters' limits for one request. */
 export function divide(specs: readonly Json[]): Part[] {
   const parts: Part[] = [];
   let size = 0;
   specs.forEach((spec, i) => {
     const text = JSON.stringify(spec);
-    const bytes = (first: number): number => Buffer.byteLength(text) + ID_BYTES * itemsOf(spec).filter((item) => item < first).length;
+    const bytes = (first: number): number => Buffer.byteLength(text) + ID_BYTES * dependencyPositions(spec).filter((item) => item < first).length;
     let part = parts.at(-1);
     if (!part || part.specs.length === MAX_TASKS || size + bytes(part.first) > MAX_BYTES) {
       parts.push((part = { first: i, specs: [], texts: [] }));
@@ -34,16 +38,19 @@ export function divide(specs: readonly Json[]): Part[] {
   return parts;
 }
 
-/** Returns the message that has these tasks. */
+/** Returns the JSON body of a request that submits the tasks, which are already encoded. */
 export function message(texts: readonly string[]): string {
   return `{"tasks":[${texts.join(",")}]}`;
 }
 
-/** Throws if the parts cannot be submitted one after the other. The masters check a single part themselves. */
+/**
+ * Throws a RangeError if a task depends on a position that is out of range or in a later part. A single part is not
+ * checked, because the masters check it.
+ */
 export function checkPositions(parts: readonly Part[], total: number): void {
   for (const { first, specs } of parts.length > 1 ? parts : []) {
     specs.forEach((spec, i) => {
-      for (const item of itemsOf(spec)) {
+      for (const item of dependencyPositions(spec)) {
         const got = `submitMany(): tasks[${first + i}].afterItems: got ${item}`;
         if (!Number.isInteger(item) || item < 0 || item >= total) {
           throw new RangeError(`${got}, want a position below ${total}`);
@@ -56,10 +63,10 @@ export function checkPositions(parts: readonly Part[], total: number): void {
   }
 }
 
-/** Returns the request of a part, in which tasks of earlier requests are named by their ids. */
+/** Returns the request body for a part. Dependencies on tasks of earlier parts are converted from positions to ids. */
 export function request({ first, specs, texts }: Part, earlier: readonly { id: number }[]): string {
   const rebased = specs.map((spec, i) => {
-    const items = itemsOf(spec);
+    const items = dependencyPositions(spec);
     if (first === 0 || items.length === 0) {
       return texts[i]!;
     }
@@ -70,7 +77,10 @@ export function request({ first, specs, texts }: Part, earlier: readonly { id: n
   return message(rebased);
 }
 
-/** Returns the error of a request as that of the whole call, of which `submitted` are stored. */
+/**
+ * Converts the error of one request to the error of the whole call. `submitted` lists the tasks that earlier requests
+ * have stored. Positions in the error are shifted to count from the start of the caller's array.
+ */
 export function partialFailure(cause: unknown, submitted: Submitted<unknown>[]): unknown {
   const count = submitted.length;
   if (count === 0) {
@@ -87,12 +97,13 @@ export function partialFailure(cause: unknown, submitted: Submitted<unknown>[]):
   } else if (cause instanceof NoMaster) {
     error = new NoMaster(cause.message + note, true);
   } else {
-    error = new TaskraftError(`${(cause as Error)?.message ?? String(cause)}${note}`, { cause }); // a signal's reason is shared
+    // The cause is wrapped instead of modified, because other calls may share an abort signal's reason.
+    error = new TaskraftError(`${(cause as Error)?.message ?? String(cause)}${note}`, { cause });
   }
   return Object.assign(error, { submitted });
 }
 
-function itemsOf(spec: Json): number[] {
+function dependencyPositions(spec: Json): number[] {
   const items: unknown = spec.afterItems ?? spec.after_items;
   return Array.isArray(items) ? items.map(Number) : [];
 }

@@ -1,13 +1,16 @@
-/** The clusters that a client can reach. */
+/** Holds the connections to the clusters that a client can reach. */
 
 import { Masters } from "../transport/masters.js";
 import type { Settings } from "../transport/settings.js";
 import { Clusters } from "./clusters.js";
 
-/** A file that says in which cluster a queue is, instead of the settings for one cluster. */
+/** Settings for a client of several clusters. `clusters` names a file that maps queues to clusters. */
 export type ClustersFile = Required<Pick<Settings, "clusters">> & Pick<Settings, "timeout">;
 
-/** @internal Where tasks may go. A cluster is opened when it is needed: a program may have no token for others. */
+/**
+ * @internal The clusters to which a client can send tasks, by name. A cluster from a clusters file is opened on first
+ * use, because the application may have no token for the other clusters.
+ */
 export class Places {
   readonly clusters: Clusters | undefined;
   readonly #settings: ReadonlyMap<string, Settings>;

@@ -1,4 +1,4 @@
-/** A handler's submit of its own unique key, which creates the successor of its task. */
+/** Supports successors. When a handler submits a task with its own task's unique key, the new task is its successor. */
 
 import { lacks, SUCCESSORS } from "../core/feature.js";
 import { notice } from "../core/log.js";
@@ -7,7 +7,9 @@ import type { Json } from "../core/values.js";
 import type { Call } from "../tasks/call.js";
 import type { Submitted } from "../tasks/submitted.js";
 
-/** @internal Names the task whose handler is calling in a spec with a unique key, and returns the spec. */
+/**
+ * @internal Records the calling handler's task as `submittedBy` in a spec that has a unique key. Returns the same spec.
+ */
 export function withSubmitter(spec: Json, cluster: string): Json {
   const caller = spec.uniqueKey ? runningTask() : undefined;
   if (caller?.cluster === cluster && caller.level >= SUCCESSORS) {
@@ -16,7 +18,10 @@ export function withSubmitter(spec: Json, cluster: string): Json {
   return spec;
 }
 
-/** @internal Warns if a handler's submit has returned the handler's own task, so that no successor will run. */
+/**
+ * @internal Warns if a handler's submit was deduplicated against the handler's own task, because no successor will then
+ * run.
+ */
 export function warnOfOwnTask(call: Call<unknown>, submitted: Submitted<unknown>): void {
   const caller = submitted.existing && !submitted.replaced ? runningTask() : undefined;
   if (caller?.task === submitted.id && caller.cluster === submitted.cluster) {

@@ -1,4 +1,4 @@
-/** OpenTelemetry: one trace from the submit to the handler. */
+/** Traces tasks with OpenTelemetry, so that a submit and its handler appear in one trace. */
 
 import { describe, explain, isError } from "../core/describe.js";
 import { notice } from "../core/log.js";
@@ -6,11 +6,16 @@ import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
 
 const SCOPE = "github.com/taskraft/taskraft";
-const [PRODUCER, CONSUMER] = [3, 4]; // of SpanKind
-const ERROR = 2; // of SpanStatusCode
+/** Values of OpenTelemetry's SpanKind. */
+const [PRODUCER, CONSUMER] = [3, 4];
+/** A value of OpenTelemetry's SpanStatusCode. */
+const ERROR = 2;
 const TRACEPARENT = /^00-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})$/;
 
-/** The package @opentelemetry/api, as far as it is used. It is passed in, so that this package does not depend on it. */
+/**
+ * The part of the package `@opentelemetry/api` that this SDK uses. The application passes the package to `traceWith`,
+ * so that the SDK does not depend on it.
+ */
 export interface OpenTelemetryApi {
   trace: {
     getTracer(name: string): { startSpan(name: string, options?: any, context?: any): Span };
@@ -38,8 +43,11 @@ declare module "../core/shared.js" {
 }
 
 /**
- * Traces submits and handlers from now on, as in `traceWith(await import("@opentelemetry/api"))`. Call it in
- * producers and in workers. undefined turns tracing off.
+ * Traces submits and handlers with OpenTelemetry from now on. Call it in both producers and workers, as in
+ * `traceWith(await import("@opentelemetry/api"))`.
+ *
+ * @param api The module `@opentelemetry/api`, or undefined to turn tracing off.
+ * @throws `TypeError` if `api` is not that module.
  */
 export function traceWith(api: OpenTelemetryApi | undefined): void {
   if (api !== undefined && typeof api?.trace?.getTracer !== "function") {
@@ -48,11 +56,11 @@ export function traceWith(api: OpenTelemetryApi | undefined): void {
   shared.tracing = api && new Tracing(api);
 }
 
-/** @internal A span that has begun. */
+/** @internal A span that has started. */
 export interface Traced {
-  /** `traceparent` and `tracestate` of the span, as a task has them. */
+  /** The span's `traceparent` and `tracestate`, as fields to add to a task. */
   readonly fields: Json;
-  /** Calls a function with the span as the active one. */
+  /** Calls a function while this span is the active span. */
   within<T>(act: () => T): T;
   fail(error: unknown): void;
   end(attributes?: Record<string, string | number>): void;
@@ -60,8 +68,11 @@ export interface Traced {
 
 const UNTRACED: Traced = { fields: {}, within: (act) => act(), fail: () => undefined, end: () => undefined };
 
-/** Calls the tracer. An error, such as one of a span processor, costs the span and never the task. */
-function guarded<T>(act: () => T): T | undefined {
+/**
+ * Calls into the tracer, and returns undefined if the tracer throws. An error, such as from a span processor, must lose
+ * only the span and never fail the task.
+ */
+function callTracer<T>(act: () => T): T | undefined {
   try {
     return act();
   } catch (e) {
@@ -70,21 +81,24 @@ function guarded<T>(act: () => T): T | undefined {
   }
 }
 
-/** @internal Makes the spans, under the names that the Go SDK uses. */
+/** @internal Creates the SDK's spans. They have the same names as in the Go SDK. */
 export class Tracing {
   constructor(readonly api: OpenTelemetryApi) {}
 
-  /** Begins the span of a submit, under the active span. */
+  /** Starts the span of a submit, as a child of the active span. */
   submit(attributes: Json): Traced {
-    return guarded(() => this.#start("taskraft.submit", PRODUCER, attributes, this.api.context.active())) ?? UNTRACED;
+    return callTracer(() => this.#start("taskraft.submit", PRODUCER, attributes, this.api.context.active())) ?? UNTRACED;
   }
 
-  /** Begins the span of a handler, under the span of its attempt. */
+  /** Starts the span of a handler, as a child of the span of its attempt. */
   run(assignment: Json, attributes: Json): Traced {
-    return guarded(() => this.#start("taskraft.run", CONSUMER, attributes, this.#remote(assignment))) ?? UNTRACED;
+    return callTracer(() => this.#start("taskraft.run", CONSUMER, attributes, this.#remote(assignment))) ?? UNTRACED;
   }
 
-  /** Begins the span of a collector's call. A call serves many traces, so it begins a new one, with links to the attempts. */
+  /**
+   * Starts the span of a collector's call. One call serves tasks of many traces, so the span starts a new trace, with
+   * links to the attempts.
+   */
   collect(assignments: readonly Json[], count: number): Traced {
     const start = (): Traced => {
       const links = assignments.flatMap((assignment) => {
@@ -93,19 +107,19 @@ export class Tracing {
       });
       return this.#start("taskraft.collect", CONSUMER, { "taskraft.tasks": count }, this.api.ROOT_CONTEXT, links);
     };
-    return guarded(start) ?? UNTRACED;
+    return callTracer(start) ?? UNTRACED;
   }
 
-  /** Calls a function under a span of another thread or process. */
+  /** Calls a function in the context of a span from another thread or process. `fields` identifies the span. */
   under<T>(fields: Json, act: () => T): T {
-    const remote = guarded(() => this.#remote(fields));
+    const remote = callTracer(() => this.#remote(fields));
     return remote ? this.api.context.with(remote, act) : act();
   }
 
   #remote(fields: Json): unknown {
     const { trace, ROOT_CONTEXT } = this.api;
     const remote = this.#spanContext(fields);
-    // Not the active context, which is that of whoever started the worker.
+    // The active context is not used, because it belongs to the code that started the worker.
     return remote ? trace.setSpanContext(ROOT_CONTEXT, remote) : ROOT_CONTEXT;
   }
 
@@ -129,12 +143,12 @@ export class Tracing {
       within: (act) => context.with(active, act),
       fail: (error) => {
         const message = isError(error) ? explain(error) : describe(error);
-        guarded(() => span.recordException(isError(error) ? error : message));
-        guarded(() => span.setStatus({ code: ERROR, message }));
+        callTracer(() => span.recordException(isError(error) ? error : message));
+        callTracer(() => span.setStatus({ code: ERROR, message }));
       },
       end: (more = {}) => {
-        guarded(() => span.setAttributes(more));
-        guarded(() => span.end());
+        callTracer(() => span.setAttributes(more));
+        callTracer(() => span.end());
       },
     };
   }

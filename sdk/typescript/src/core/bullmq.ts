@@ -1,8 +1,8 @@
-/** Hints for programs that come from BullMQ. */
+/** Provides hints for applications that migrate from BullMQ. */
 
 import { log } from "./log.js";
 
-/** The remedies for options that have no counterpart with another name. */
+/** Advice for each BullMQ option that Taskraft does not simply offer under another name. */
 export const OPTION_HINTS: Readonly<Record<string, string>> = {
   repeat: "use client().schedule(name, cron, call)",
   limiter: "use client().queues.update(name, { rate })",
@@ -13,8 +13,9 @@ export const OPTION_HINTS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Logs a remedy, once, when a program reads a method of BullMQ from an instance of a class. The method stays undefined,
- * because programs may test for it. A process warning would be too late for the TypeError that follows.
+ * Adds a getter to a class for each BullMQ method in `remedies`. The getter logs the remedy once, and returns
+ * undefined, because applications may test whether the method exists. It uses the log, because a process warning would
+ * be emitted only after the TypeError that follows.
  */
 export function hintAtMethods(type: { prototype: object }, remedies: Record<string, string>): void {
   for (const [name, remedy] of Object.entries(remedies)) {

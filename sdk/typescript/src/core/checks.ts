@@ -1,12 +1,13 @@
-/** Checks of options at run time, for programs that no compiler has checked. */
+/** Validates options at run time, for callers whose code is not type-checked. */
 
 import { inspect, types } from "node:util";
 
 import { OPTION_HINTS } from "./bullmq.js";
 import { asArray, asDate, asDuration, asFields, asNumber, asText } from "./coerce.js";
 
-/** The values that an option accepts. */
+/** A validation rule, which describes the values that an option accepts. */
 export interface Rule {
+  /** Describes the accepted values in error messages, as in "an integer". */
   want: string;
   accepts(value: any): boolean;
   /** Converts a value before `accepts` sees it. The code that reads the option must call `converted`. */
@@ -20,18 +21,18 @@ export function rule(want: string, accepts: (value: any) => boolean): Rule {
   return { want, accepts };
 }
 
-/** Returns a rule that also accepts the values that a function of coerce.ts converts. */
+/** Returns a rule that applies `convert`, a function of coerce.ts, to a value before it checks the `target` rule. */
 export function converting(convert: (value: unknown) => unknown, target: Rule): Rule {
   return { ...target, convert };
 }
 
-/** Returns the known options that are given, with their values converted by their rules. */
+/** Returns the options of `shape` that are set, with each value converted by its rule. */
 export function converted<Options extends object>(options: Options, shape: Record<string, Rule>): Options {
   const entries = Object.entries(shape).map(([name, by]) => [name, convertValue(by, options[name as keyof Options] ?? undefined)]);
   return defined(Object.fromEntries(entries)) as Options;
 }
 
-/** Returns one value as its rule converts it. */
+/** Converts a value with the rule's `convert` function, if the rule has such a function. */
 export function convertValue(by: Rule | undefined, value: unknown): unknown {
   return by?.convert ? by.convert(value) : value;
 }
@@ -53,7 +54,7 @@ export function isObject(value: unknown): value is Record<string, unknown> {
   return Object.prototype.toString.call(value) === "[object Object]";
 }
 
-/** Returns an object without its undefined fields, which count as not given. */
+/** Returns a copy of an object without its undefined fields, because an undefined option counts as not set. */
 export function defined<Fields extends object>(fields: Fields): Partial<Fields> {
   return Object.fromEntries(Object.entries(fields ?? {}).filter(([, value]) => value !== undefined)) as Partial<Fields>;
 }
@@ -78,8 +79,8 @@ export const anyDate = converting(asDate, date);
 export const anyLabels = converting(asFields, labels);
 export const anyAmounts = converting(asFields, amounts);
 
-/** What other queues call an option. */
-const ELSEWHERE: Record<string, string> = {
+/** Maps the option names of other task queues, in lower case, to Taskraft's names. */
+const OPTION_ALIASES: Record<string, string> = {
   attempts: "maxAttempts",
   retries: "maxAttempts",
   jobid: "requestId",
@@ -95,22 +96,22 @@ const ELSEWHERE: Record<string, string> = {
   url: "masters",
 };
 
-/** Throws a TypeError for an unknown option, or for one of the wrong type. */
+/** Throws a TypeError if an option is unknown or has the wrong type. `where` names the call in the message. */
 export function requireOptions(where: string, options: unknown, shape: Record<string, Rule>): void {
-  const found = problems(options, shape);
+  const found = findProblems(options, shape);
   if (found.length > 0) {
     throw new TypeError(`${where}: ${found.join("; ")}`);
   }
 }
 
-/** Does what `requireOptions` does, for options where null counts as not given. */
+/** Validates options like `requireOptions`, but treats a null option as not set. */
 export function requireOptionsOrNull(where: string, options: unknown, shape: Record<string, Rule>): void {
   const hasNull = isObject(options) && Object.values(options).includes(null);
   const given = hasNull ? Object.fromEntries(Object.entries(options).map(([name, value]) => [name, value ?? undefined])) : options;
   requireOptions(where, given, shape);
 }
 
-function problems(options: unknown, shape: Record<string, Rule>): string[] {
+function findProblems(options: unknown, shape: Record<string, Rule>): string[] {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     return [`options: got ${showWithoutUrl(options)}, want an object`];
   }
@@ -118,7 +119,8 @@ function problems(options: unknown, shape: Record<string, Rule>): string[] {
     return ["options: got an AbortSignal, want { signal }"];
   }
   if (types.isPromise(options) || types.isMap(options) || types.isDate(options)) {
-    return [`options: got a ${Object.prototype.toString.call(options).slice(8, -1)}, want a plain object`]; // its content may be secret
+    // The message names only the type, because the content may be secret.
+    return [`options: got a ${Object.prototype.toString.call(options).slice(8, -1)}, want a plain object`];
   }
   const found: string[] = [];
   for (const [name, value] of Object.entries(options)) {
@@ -137,12 +139,13 @@ export function invalidOption(name: string, value: unknown, want: string, cause?
 }
 
 /**
- * Returns what `write` makes of an option, for the API's JSON. If that fails, or the result has no JSON form, it throws
- * a TypeError with the option's name.
+ * Converts an option to the API's JSON with `write`. Throws a TypeError that names the option if `write` fails, or if
+ * the result cannot be serialized as JSON.
  */
 export function writeOption(name: string, value: unknown, want: string, write: (value: any) => unknown = (same) => same): unknown {
   if (typeof value === "number" && !Number.isFinite(value)) {
-    throw invalidOption(name, value, "a finite number"); // JSON would make it null, which means the default
+    // JSON would turn NaN and Infinity into null, which selects the default.
+    throw invalidOption(name, value, "a finite number");
   }
   try {
     const written = write(value);
@@ -155,14 +158,17 @@ export function writeOption(name: string, value: unknown, want: string, write: (
   }
 }
 
-/** Throws the TypeError of `writeOption` for the first value that JSON cannot carry. */
+/** Throws a TypeError that names the first of the values that cannot be serialized as JSON. */
 export function requireWritable(values: object, shape: Record<string, Rule>): void {
   for (const [name, value] of Object.entries(values)) {
     writeOption(name, value, (shape[name] ?? text).want);
   }
 }
 
-/** Returns the reason of a cancellation. Options in its place would not bound the call, and masters reject them. */
+/**
+ * Returns the reason of a cancellation, or throws a TypeError if the caller has passed options in its place. Such
+ * options would not bound the call, and the masters would reject them as a reason.
+ */
 export function reasonOf(method: string, reason: string): string {
   if (isObject(reason) && !reason.toJSON) {
     throw new TypeError(`${method}(): got the reason ${show(reason)}, want a string: ${method}(reason, options)`);
@@ -170,10 +176,13 @@ export function reasonOf(method: string, reason: string): string {
   return reason;
 }
 
-/** Returns the known option that a name stands for: itself, a similar spelling, or another queue's word for it. */
+/**
+ * Returns the known option that the caller probably means by `name`. It matches the exact name, a similar spelling, or
+ * another task queue's name for the option.
+ */
 export function meantBy(name: string, known: string[]): string | undefined {
   const plain = name.toLowerCase().replace(/[_-]/g, "");
-  return known.includes(name) ? name : known.find((one) => one === ELSEWHERE[plain] || oneEditApart(one.toLowerCase(), plain));
+  return known.includes(name) ? name : known.find((one) => one === OPTION_ALIASES[plain] || oneEditApart(one.toLowerCase(), plain));
 }
 
 function hint(name: string, known: string[]): string {
@@ -184,7 +193,7 @@ function hint(name: string, known: string[]): string {
   return Object.hasOwn(OPTION_HINTS, name) ? OPTION_HINTS[name]! : `want one of ${known.join(", ")}`;
 }
 
-/** Reports whether two words differ by at most one missing, added or changed letter, or two swapped ones. */
+/** Reports whether two words differ by at most one missing, added or changed letter, or by two swapped letters. */
 function oneEditApart(a: string, b: string): boolean {
   let i = 0;
   while (i < a.length && a[i] === b[i]) {
@@ -194,13 +203,13 @@ function oneEditApart(a: string, b: string): boolean {
   return rests(1, 0) || rests(0, 1) || rests(1, 1) || (a[i] === b[i + 1] && a[i + 1] === b[i] && rests(2, 2));
 }
 
-/** Is `show`, but hides a value with a URL, whose user information or query may be secret. */
+/** Formats a value like `show`, but hides a value that contains a URL. A URL's credentials or query may be secret. */
 function showWithoutUrl(value: unknown): string {
   const shown = show(value);
   return /:\/\/|:\S*@|\?\S*=/.test(shown) ? "a value with a URL" : shown;
 }
 
-/** Returns a value as a message shows it. */
+/** Formats a value for an error message, in at most 120 characters. */
 export function show(value: unknown): string {
   return inspect(value, { depth: 1, breakLength: Infinity, maxArrayLength: 4, maxStringLength: 60 }).slice(0, 120);
 }

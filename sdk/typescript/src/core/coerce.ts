@@ -1,8 +1,9 @@
 /**
- * Converts the values of JavaScript and its usual libraries to the types of options.
+ * Converts the values of JavaScript and of popular libraries to the types that options need.
  *
- * Each function returns a value without a plain meaning unchanged, so that the caller's check can name the option.
- * Libraries are recognized by their methods, because this package has no dependencies.
+ * Each function returns a value unchanged if it has no obvious conversion, so that the caller's validation can reject
+ * the value and name the option. Libraries are recognized by their methods, because this package does not depend on
+ * them.
  */
 
 import { types } from "node:util";
@@ -10,7 +11,7 @@ import { types } from "node:util";
 const DECIMAL = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)\s*$/;
 const TIME_WITH_ZONE = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
 
-/** Returns what a method of an object returns, or undefined if the method is missing or throws. */
+/** Calls a method of an object, and returns the result. Returns undefined if the method is missing or throws. */
 function callMethod(value: unknown, name: string, ...args: unknown[]): unknown {
   if (typeof value !== "object" || value === null) {
     return undefined;
@@ -23,10 +24,11 @@ function callMethod(value: unknown, name: string, ...args: unknown[]): unknown {
   }
 }
 
-/** Returns the text of an object whose class defines one, such as an ObjectId, a Decimal or a URL. */
-function ownText(value: unknown): string | undefined {
+/** Returns the string form of an object whose class defines `toString`, such as an ObjectId, a Decimal or a URL. */
+function customString(value: unknown): string | undefined {
   if (Array.isArray(value) || ArrayBuffer.isView(value) || types.isDate(value) || types.isNativeError(value)) {
-    return undefined; // their texts lose content, or depend on the machine
+    // The string forms of these types lose content, or depend on the machine.
+    return undefined;
   }
   const text = callMethod(value, "toString");
   return typeof text === "string" && !text.startsWith("[object ") ? text : undefined;
@@ -34,7 +36,7 @@ function ownText(value: unknown): string | undefined {
 
 /**
  * Converts a key or a name to a string. `toJSON` takes precedence over `toString`, as in a request's JSON. A number
- * beyond 2^53 stays, because two IDs may have been rounded to that number.
+ * beyond 2^53 is not converted, because two different IDs may have been rounded to that number.
  */
 export function asText(value: unknown): unknown {
   if (typeof value === "bigint" || Number.isSafeInteger(value)) {
@@ -44,7 +46,7 @@ export function asText(value: unknown): unknown {
   if (typeof json === "string" || Number.isFinite(json)) {
     return String(json);
   }
-  return ownText(value) ?? value;
+  return customString(value) ?? value;
 }
 
 /** Converts a bigint, a numeric string or a decimal type to a number. */
@@ -70,7 +72,7 @@ export function asDuration(value: unknown): unknown {
 export function asDate(value: unknown): unknown {
   if (typeof value === "string") {
     const day = TIME_WITH_ZONE.exec(value)?.[1];
-    // Date would read 31 February as a day in March.
+    // The day is checked, because Date would read 31 February as a day in March.
     return day && new Date(day).toJSON()?.startsWith(day) ? new Date(value) : value;
   }
   const date = callMethod(value, "toJSDate") ?? callMethod(value, "toDate");
@@ -87,17 +89,23 @@ export function asTimeZone(value: unknown): unknown {
   return typeof name === "string" ? name : asText(value);
 }
 
-/** Converts a Set to an array. It leaves a generator alone, because an option is read again for every submit. */
+/**
+ * Converts a Set to an array. A generator is not converted, because it could be read only once, and an option is read
+ * again for every submit.
+ */
 export function asArray(value: unknown): unknown {
   return types.isSet(value) ? [...value] : value;
 }
 
-/** Converts labels or amounts, which may be in a Map, to an object. Bigints and objects with a text become strings. */
+/**
+ * Converts labels or resource amounts, given as a Map or an object, to a plain object. Bigints, and objects that define
+ * `toString`, become strings.
+ */
 export function asFields(value: unknown): unknown {
   const isMap = types.isMap(value);
   if (!isMap && Object.prototype.toString.call(value) !== "[object Object]") {
     return value;
   }
   const entries = isMap ? [...value] : Object.entries(value as object);
-  return Object.fromEntries(entries.map(([name, item]) => [name, typeof item === "bigint" ? String(item) : (ownText(item) ?? item)]));
+  return Object.fromEntries(entries.map(([name, item]) => [name, typeof item === "bigint" ? String(item) : (customString(item) ?? item)]));
 }

@@ -1,8 +1,8 @@
 /**
- * The API's JSON as typed records, and back.
+ * Converts between the API's JSON and typed records.
  *
- * A type in FIELDS is the name of a record, or a key of READERS. "[]" after it makes it a list, "{}" a map, and "?"
- * undefined if it is absent. Other absent fields have their zero value.
+ * Each type in FIELDS is the name of a record or a key of READERS. The suffix "[]" marks a list, and "{}" marks a map.
+ * The suffix "?" marks a field that is undefined when absent. Other absent fields get their zero value.
  */
 
 import { isObject, show } from "./checks.js";
@@ -21,7 +21,7 @@ const READERS: Record<string, (value: any) => unknown> = {
   timestamp: (value) => new Date(value),
 };
 
-/** Converts a message of the API. Fields of later versions are left out. */
+/** Converts the API message `name` to a typed record. Fields that this SDK version does not know are dropped. */
 export function toRecord<Record>(name: string, json: Json): Record {
   const record: Json = {};
   for (const [field, type] of Object.entries(FIELDS[name]!)) {
@@ -52,7 +52,7 @@ function read(type: string, value: any): unknown {
   return READERS[type] ? READERS[type](value) : toRecord(type, value);
 }
 
-/** Converts a part of a record to the API's JSON, in which null resets a field. The masters check the values. */
+/** Converts a partial record to the API's JSON, in which null resets a field. The masters validate the values. */
 export function fromRecord(name: string, record: unknown): Json {
   if (!isObject(record)) {
     throw new TypeError(`got ${show(record)}, want an object with the fields of ${name}Record`);
@@ -66,7 +66,8 @@ export function fromRecord(name: string, record: unknown): Json {
     }
     const type = noted!.replace("?", "");
     if (typeof value === "number" && !Number.isFinite(value)) {
-      throw new TypeError(`${key}: got ${value}, want a finite number`); // JSON would make it null
+      // JSON would turn the number into null, which resets the field.
+      throw new TypeError(`${key}: got ${value}, want a finite number`);
     }
     if (value === null) {
       json[field] = null;

@@ -1,37 +1,41 @@
-/** Whatever a handler has thrown, as text. */
+/** Formats any value that a handler has thrown as text. */
 
 import { inspect, types } from "node:util";
 
-const MAX_CAUSES = 40; // in all
-const MAX_ERRORS = 5; // of an AggregateError
-const MAX_MESSAGE = 1500; // characters, so that the causes have room too
-const MAX_STACK = 2 << 10; // bytes
+/** The maximum number of causes to list, over all levels. */
+const MAX_CAUSES = 40;
+/** The maximum number of errors to list for an AggregateError. */
+const MAX_ERRORS = 5;
+/** The length to which a message is truncated, so that the causes fit too. */
+const MAX_MESSAGE_CHARS = 1500;
+/** The size to which a stack trace is truncated. */
+const MAX_STACK_BYTES = 2 << 10;
 
-/** The property of an error that has been described in another thread or process. */
+/** The key under which an error from another thread or process carries the text that `describe` produced there. */
 export const DESCRIBED = Symbol("described");
-/** The same for `explain`. */
+/** The key under which an error from another thread or process carries the text that `explain` produced there. */
 export const EXPLAINED = Symbol("explained");
 
-/** Reports whether a value is an error, also one of another realm, as under Jest. */
+/** Reports whether a value is an error. It also recognizes errors from another realm, as under Jest. */
 export function isError(value: unknown): value is Error {
   return value instanceof Error || types.isNativeError(value) || Object.prototype.toString.call(value) === "[object DOMException]";
 }
 
-/** Returns an error with its causes, and after an empty line the beginning of its stack. It never throws. */
+/** Formats an error with its causes, followed by an empty line and the start of its stack trace. It never throws. */
 export function describe(error: unknown): string {
-  return safely(() => {
+  return formatSafely(() => {
     if (isError(error) && DESCRIBED in error) {
       return String(error[DESCRIBED]);
     }
     const text = [headline(error), ...causes(error, new Set([error]), "")].join("\n");
     const frames = isError(error) ? String(error.stack).split("\n").filter((line) => /^\s+at /.test(line)) : [];
-    return frames.length > 0 ? `${text}\n\n${cut(frames.join("\n"), MAX_STACK)}` : text;
+    return frames.length > 0 ? `${text}\n\n${cut(frames.join("\n"), MAX_STACK_BYTES)}` : text;
   });
 }
 
 /** Returns the message of an error that a handler throws on purpose, such as Permanent, with its causes. */
 export function explain(error: Error): string {
-  return safely(() => {
+  return formatSafely(() => {
     if (EXPLAINED in error) {
       return String(error[EXPLAINED]);
     }
@@ -39,7 +43,7 @@ export function explain(error: Error): string {
   });
 }
 
-function safely(write: () => string): string {
+function formatSafely(write: () => string): string {
   try {
     return write();
   } catch {
@@ -50,12 +54,13 @@ function safely(write: () => string): string {
 function headline(error: unknown): string {
   if (!isError(error)) {
     const plain = typeof error === "string" && error !== "";
-    return plain ? error : inspect(error, { depth: 2, breakLength: Infinity, maxArrayLength: 10 }).slice(0, MAX_MESSAGE);
+    return plain ? error : inspect(error, { depth: 2, breakLength: Infinity, maxArrayLength: 10 }).slice(0, MAX_MESSAGE_CHARS);
   }
   const name = error.name === "Error" ? error.constructor?.name || "Error" : String(error.name);
   const whole = typeof error.message === "string" ? error.message : inspect(error.message);
-  const message = error.cause === undefined ? whole : whole.slice(0, MAX_MESSAGE);
-  // Only these: the other fields of an HTTP client's error often hold the request with its credentials.
+  const message = error.cause === undefined ? whole : whole.slice(0, MAX_MESSAGE_CHARS);
+  // Only these fields are shown, because the other fields of an HTTP client's error often hold the request with its
+  // credentials.
   const fields = ["code", "status", "statusCode"].flatMap((field) => {
     const value = (error as unknown as Record<string, unknown>)[field];
     const told = (typeof value === "string" || typeof value === "number") && !message.includes(String(value));
@@ -88,7 +93,10 @@ function causes(error: unknown, seen: Set<unknown>, indent: string): string[] {
   return lines;
 }
 
-/** Returns at most so many bytes of a text, as valid Unicode: the masters reject half a surrogate pair. */
+/**
+ * Truncates a text to at most `most` bytes of UTF-8. The result is valid Unicode, because the masters reject half a
+ * surrogate pair.
+ */
 export function cut(text: string, most: number): string {
   const data = Buffer.from(text);
   let end = Math.min(most, data.length);

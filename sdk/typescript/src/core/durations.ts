@@ -1,15 +1,15 @@
-/** Durations, as users write them and as the API's JSON has them. */
+/** Converts durations between the forms that users write and the form of the API's JSON. */
 
-/** Seconds, or text such as "90s", "5m" and "1h 30m". */
+/** A duration: a number of seconds, or text such as "90s", "5m" or "1h 30m". */
 export type Duration = number | string;
 
-/** The spellings that masters accept, in any case, and their seconds. */
+/** The unit names that the masters accept, each with its length in seconds. Most names are case-insensitive. */
 const UNITS: [RegExp, number][] = [
   [/^ns$/i, 1e-9],
   [/^[uµμ]s$/i, 1e-6],
   [/^(ms|msecs?|milliseconds?)$/i, 1e-3],
   [/^(s|secs?|seconds?)$/i, 1],
-  [/^m$/, 60], // M may mean a month
+  [/^m$/, 60], // only in lower case, because "M" may mean a month
   [/^(mins?|minutes?)$/i, 60],
   [/^(h|hrs?|hours?)$/i, 3600],
   [/^(d|days?)$/i, 86400],
@@ -17,7 +17,7 @@ const UNITS: [RegExp, number][] = [
 ];
 const PART = /(\d+(?:\.\d+)?|\.\d+)\s*([a-zµμ]+)\s*/gi;
 
-/** Returns the seconds of a duration, or NaN if it is none. */
+/** Converts a duration to seconds. Returns NaN if the value is not a valid duration. */
 export function parseSeconds(value: unknown): number {
   if (typeof value !== "string") {
     return typeof value === "number" ? value : NaN;
@@ -34,7 +34,7 @@ export function parseSeconds(value: unknown): number {
   return text && !rest ? sum : NaN;
 }
 
-/** Returns the seconds of a duration that this process has to wait for. */
+/** Converts a duration to seconds, for a wait in this process. Throws a TypeError if the duration is invalid. */
 export function toSeconds(value: Duration): number {
   const found = parseSeconds(value);
   if (Number.isNaN(found)) {
@@ -48,12 +48,12 @@ export function isNegative(value: Duration): boolean {
   return typeof value === "number" ? value < 0 : typeof value === "string" && /^\s*-/.test(value) && parseSeconds(value.replace("-", "")) >= 0;
 }
 
-/** Writes a duration as the API's JSON has it. */
+/** Formats a duration for the API's JSON. Text is passed on unchanged. */
 export function duration(value: Duration): string {
   return typeof value === "number" ? `${value.toFixed(9).replace(/\.?0+$/, "")}s` : value;
 }
 
-/** Reads a duration of a response. */
+/** Converts a duration in a response, such as "1.5s", to seconds. A missing duration is 0. */
 export function seconds(text = ""): number {
   return parseFloat(text) || 0;
 }

@@ -1,7 +1,7 @@
 /**
- * The code that other threads and processes run: the body of a function that takes `require`, and returns a function
- * that loads the modules of EMBEDDED_ROOTS in build.mjs by their paths.
+ * The source code that the SDK's own threads and child processes run. It is the body of a function that takes `require`
+ * and returns a module loader. The loader takes the path of a module that EMBEDDED_ROOTS in build.mjs lists.
  *
- * build.mjs fills it in. It is a string, not a file, so that it survives any bundler.
+ * build.mjs fills in the value. The code is a string instead of a file, so that it survives any bundler.
  */
 export const EMBEDDED: string = "";

@@ -1,16 +1,18 @@
 /** The lowest feature level that this SDK works with. */
 export const OLDEST_LEVEL = 7;
 
-/** Workers report hung handlers and blocked event loops, and a late success counts. */
+/** The feature level from which workers report hung handlers and blocked event loops, and a late success counts. */
 export const SUPERVISION = 8;
 
-/** A declared schedule has an owner without an application, and belongs to its queue. */
+/**
+ * The feature level from which a declared schedule belongs to its queue, and has an owner even without an application.
+ */
 export const DECLARATIONS = 8;
 
-/** A handler's submit of its own unique key creates its successor. */
+/** The feature level from which a handler can create a successor by submitting its own task's unique key. */
 export const SUCCESSORS = 8;
 
-/** A saga compensates when its task is cancelled or passes its deadline. */
+/** The feature level from which a saga compensates when its task is cancelled or passes its deadline. */
 export const COMPENSATIONS = 8;
 
 /** Returns the message for a feature that a cluster does not have yet. */

@@ -1,4 +1,7 @@
-/** Node's HTTP module. An ESM import of it reads all its exports, and so loads Node's fetch engine, which takes about 60 ms. */
+/**
+ * Node's HTTP module, loaded without `import`. An ESM import would read all exports of the module, and thereby load
+ * Node's fetch engine, which takes about 60 ms.
+ */
 
 import type * as Http from "node:http";
 

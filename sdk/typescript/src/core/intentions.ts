@@ -1,26 +1,40 @@
-/** Finding a handler's intention, such as Snooze or Permanent, in the error that it has thrown. */
+/**
+ * Finds the intention in an error that a handler has thrown. An intention is an error that tells the worker how to
+ * treat the task: RetryAfter, Snooze, Unwell, CannotRun or Permanent.
+ */
 
 import { isError } from "./describe.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from "./errors.js";
 import { HOLD, retrySeconds, snoozeSeconds } from "./retry-delay.js";
 
-const BY_STRENGTH = [RetryAfter, Snooze, Unwell, CannotRun, Permanent]; // the weakest first
-const HOLDS = [undefined, "key", "queue"]; // the narrowest first
-const MAX_ERRORS = 100_000; // a getter can make up causes forever
+/** The classes of intentions, from the weakest to the strongest. */
+const BY_STRENGTH = [RetryAfter, Snooze, Unwell, CannotRun, Permanent];
+/** The scopes that a Snooze can hold, from the narrowest to the widest. */
+const HOLDS = [undefined, "key", "queue"];
+/** Bounds the search, because a getter can generate causes forever. */
+const MAX_ERRORS = 100_000;
 
-/** @internal The key of an error's intention, or of null, if another thread or process has already searched the error. */
+/**
+ * @internal The key under which an error from another thread or process carries the intention that was found there. The
+ * value is null if the error has no intention.
+ */
 export const INTENTION = Symbol("intention");
 
 /**
- * @internal Returns the error if it is an intention, or else the strongest one among its `errors` and causes, at any
- * depth. The cause of a TaskraftError does not count, such as the last try's error behind a StepFailed. The error of
- * Promise.any is permanent only if all its members are. It never throws.
+ * @internal Returns the error itself if it is an intention. Otherwise returns the strongest intention among its
+ * `errors` and causes, at any depth. It never throws.
+ *
+ * The cause of a TaskraftError is ignored, such as the last try's error behind a StepFailed. The error of `Promise.any`
+ * is permanent only if all its members are permanent.
  */
 export function intentionIn(error: unknown): Error | undefined {
   return searchIntention(error, new Map());
 }
 
-/** `alternatives` has the errors of Promise.any that the search has reached, with the intentions that count in each. */
+/**
+ * Implements `intentionIn`. `alternatives` caches the relevant intentions of each `Promise.any` error that the search
+ * has reached.
+ */
 function searchIntention(error: unknown, alternatives: Map<Error, unknown[]>): Error | undefined {
   let strongest: Error | undefined;
   const reached = new Set([error]);
@@ -42,21 +56,28 @@ function searchIntention(error: unknown, alternatives: Map<Error, unknown[]>): E
         reached.add(one.cause);
       }
     } catch {
-      // A getter or a proxy has thrown. The other errors keep their effect.
+      // A getter or a proxy has thrown. The search continues with the other errors.
     }
   }
   return strongest;
 }
 
-/** Only the engine's message tells the error of Promise.any from a group of errors. Bun's engine gives it none. */
+/**
+ * Reports whether an error comes from `Promise.any`. Only the engine's message distinguishes it from other
+ * AggregateErrors. In Bun, that message is empty.
+ */
 function isFromPromiseAny(error: Error): error is AggregateError {
   return error instanceof AggregateError && (error.message === "All promises were rejected" || (error.message === "" && "Bun" in globalThis));
 }
 
-/** Returns the intentions of the members, without the permanent ones if a retry may help another member. */
+/**
+ * Returns the intentions of the members of a `Promise.any` error. Permanent intentions are left out if a retry may help
+ * another member.
+ */
 function intentionsOfAlternatives(error: AggregateError, known: Map<Error, unknown[]>): unknown[] {
   if (!known.has(error)) {
-    known.set(error, []); // a member may lead back to the error
+    // This entry stops the recursion if a member refers back to the error.
+    known.set(error, []);
     const intentions = error.errors.map((member) => searchIntention(member, known));
     const retryable = intentions.filter((intention) => !(intention instanceof Permanent));
     known.set(error, retryable.length > 0 ? retryable : intentions);
@@ -64,18 +85,21 @@ function intentionsOfAlternatives(error: AggregateError, known: Map<Error, unkno
   return known.get(error)!;
 }
 
-/** @internal Returns the Permanent that rules out a retry after an error, if there is one. */
+/** @internal Returns the error's intention if that is a Permanent, which rules out a retry. */
 export function permanentIn(error: unknown): Permanent | undefined {
   const intention = intentionIn(error);
   return intention instanceof Permanent ? intention : undefined;
 }
 
-/** Returns -1 for an error that is no intention. */
+/** Returns the strength of an intention's class, or -1 if the error is not an intention. */
 function rankOf(error: Error): number {
   return BY_STRENGTH.findLastIndex((type) => error instanceof type);
 }
 
-/** Compares intentions by their class, then by the width of their hold, and then by their delay. */
+/**
+ * Reports whether intention `a` outranks `b`. It compares their classes, then the scopes of their holds, and then their
+ * delays.
+ */
 function isStronger(a: Error, b: Error): boolean {
   return (rankOf(a) - rankOf(b) || holdWidth(a) - holdWidth(b) || delayOf(a) - delayOf(b)) > 0;
 }

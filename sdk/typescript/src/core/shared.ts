@@ -1,8 +1,12 @@
-/** The state that all copies of this package in one thread share. Bundlers such as that of Next.js make several. */
+/**
+ * Holds the state that all copies of this package in one thread share. Bundlers such as that of Next.js can load
+ * several copies.
+ */
 
 /**
- * Copies of different versions meet here: add fields, and never change one. Each field is declared beside its type,
- * in client/client.ts, client/tracing.ts, core/tracking.ts, handler/task.ts, sealed/registry.ts and worker/periodic.ts.
+ * The shared state. Copies of different versions use the same object, so you may add a field, but never change an
+ * existing field. Each field is declared next to its type, in client/client.ts, client/tracing.ts, core/tracking.ts,
+ * handler/task.ts, sealed/registry.ts or worker/periodic.ts.
  */
 export interface Shared {}
 

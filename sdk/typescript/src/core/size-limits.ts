@@ -1,37 +1,45 @@
-/** The size limits of values, and the values that a record lacks because they are blobs. */
+/**
+ * Defines the size limits of payloads and results, and detects values that a record lacks because they are stored as
+ * blobs.
+ */
 
 import { Refused } from "./errors.js";
 import type { Json } from "./values.js";
 
-export const DEFAULT_SIZE = 64 << 10; // of --max-payload and --max-result
-export const MAX_INLINE = 1 << 20; // that they can be raised to
-const MAX_BLOB = 16 << 20;
+/** The default of the masters' --max-payload and --max-result, in bytes. */
+export const DEFAULT_SIZE = 64 << 10;
+/** The highest value of --max-payload and --max-result, in bytes. */
+export const MAX_INLINE = 1 << 20;
+const MAX_BLOB_BYTES = 16 << 20;
 
-/** The content type of all encrypted data. The original one is inside. */
+/** The content type of all encrypted data. The original content type is encrypted together with the data. */
 export const SEALED = "application/vnd.taskraft.sealed";
 
-/** Returns the bytes of a value in base64. */
+/** Returns the size in bytes of a base64 value after decoding. */
 export function decodedSize(data = ""): number {
   return Buffer.byteLength(data, "base64");
 }
 
-/** Reports whether a value in base64 may have to be a blob. */
+/** Reports whether a base64 value exceeds the default inline limit, so that it may have to be sent as a blob. */
 export function isLarge(data = ""): boolean {
   return data.length > DEFAULT_SIZE && decodedSize(data) > DEFAULT_SIZE;
 }
 
-/** Returns how many bytes a value can have, with room for its encryption. */
+/** Returns the maximum size of a value in bytes. An encrypted value gets an allowance for the encryption's overhead. */
 export function largest(contentType = ""): number {
-  return MAX_BLOB + (contentType === SEALED ? 1024 : 0);
+  return MAX_BLOB_BYTES + (contentType === SEALED ? 1024 : 0);
 }
 
-/** Returns the error with which masters reject a value. */
+/** Returns the error with which the masters would reject a value that is too large. */
 export function tooLarge(field: string, size: number, most: number, note: string): Refused {
   const description = `got ${size} bytes, want at most ${most}; ${note}`;
   return new Refused(400, { reason: "INVALID_FIELD", detail: `${field}: ${description}`, fields: [{ field, description }] });
 }
 
-/** Returns a message whose payload cannot be a blob, or throws Refused if no setting allows its size. */
+/**
+ * Checks the size of a payload that cannot be sent as a blob, and returns the message. Throws Refused if the payload
+ * exceeds the highest limit that the masters can have.
+ */
 export function checkInline(message: Json, what: string): Json {
   const size = decodedSize(message.payload);
   if (size > MAX_INLINE) {
@@ -40,12 +48,15 @@ export function checkInline(message: Json, what: string): Json {
   return message;
 }
 
-/** Returns the reference of a "payload" or "result" that has not been downloaded. */
+/**
+ * Returns the blob reference of `holder[field]` if that value has not been downloaded. `field` is "payload" or
+ * "result".
+ */
 export function absent(holder: Json, field: string): string | undefined {
   return holder[field] ? undefined : holder[`${field}_blob`];
 }
 
-/** Returns a value in base64, or throws Refused if it is absent. */
+/** Returns the base64 value `holder[field]`. Throws Refused if the value is a blob that has not been downloaded. */
 export function inline(holder: Json, field: string): string | undefined {
   if (absent(holder, field)) {
     throw new Refused(404, { reason: "BLOB_GONE", detail: `the ${field} is a blob that this record lacks: use get(), unless retention has removed it` });
@@ -53,7 +64,10 @@ export function inline(holder: Json, field: string): string | undefined {
   return holder[field];
 }
 
-/** Makes a property throw if its value is absent, so that it does not look empty. The record can still be printed. */
+/**
+ * Makes a record's property throw on access if its value is a blob that has not been downloaded. Otherwise the value
+ * would look empty. The property is not enumerable, so the record can still be printed.
+ */
 export function guard(record: object, property: string, holder: Json, field: string): void {
   if (absent(holder, field)) {
     Object.defineProperty(record, property, { enumerable: false, get: () => inline(holder, field) });

@@ -1,4 +1,7 @@
-/** What a master checks in a submitted task, for where none sees it in time: in inline mode and in the outbox. */
+/**
+ * Validates a submitted task as a master would. Inline mode has no master, and a task in the outbox reaches a master
+ * only after the commit.
+ */
 
 import { show } from "./checks.js";
 import { parseSeconds } from "./durations.js";
@@ -7,9 +10,10 @@ import { FIELDS } from "./records.js";
 import { decodedSize, largest } from "./size-limits.js";
 import type { Json } from "./values.js";
 
-const MAX_AHEAD = 100 * 365 * 86400; // seconds
+/** How far in the future a task's start time may be. */
+const MAX_AHEAD_SECONDS = 100 * 365 * 86400;
 
-/** Returns what is wrong with a value, if anything is. */
+/** Returns a description of the problem with a value, or false if the value is valid. */
 type Check = (value: any) => string | false;
 
 const integer = (least: number, most: number): Check => (value) =>
@@ -51,28 +55,34 @@ const pause = LIMITS.backoff;
 const CHECKS: Record<string, Check> = {
   ...LIMITS,
   queue: (name) => !/^([a-z0-9][a-z0-9_.-]{0,63})?$/.test(name) && `got ${show(name)}, want 1 to 64 of the characters a-z 0-9 _ . -, first a letter or digit`,
-  run_at: (time) => Date.parse(time) > Date.now() + 1000 * MAX_AHEAD && `got ${time}, want at most 100 years ahead`,
+  run_at: (time) => Date.parse(time) > Date.now() + 1000 * MAX_AHEAD_SECONDS && `got ${time}, want at most 100 years ahead`,
   backoff: ({ base, max }) =>
     (base && pause(base)) || (max && pause(max)) || (parseSeconds(base) > parseSeconds(max) && `got ${max}, want at least the base ${base}`),
   labels,
   require: labels,
 };
 
-/** @internal Throws Refused for tasks that a master would reject. The keys are the prefixes of their fields in errors. `maxPayload` is for callbacks. */
+/**
+ * @internal Throws Refused if a master would reject any of the tasks. Each key of `specs` is the prefix of that task's
+ * field names in the error. `maxPayload` limits the payloads of callbacks, in bytes.
+ */
 export function checkSpecs(specs: Record<string, Json>, maxPayload: number): void {
-  const fields = Object.entries(specs).flatMap(([prefix, spec]) => violations(prefix, spec, maxPayload));
+  const fields = Object.entries(specs).flatMap(([prefix, spec]) => findViolations(prefix, spec, maxPayload));
   if (fields.length > 0) {
     throw new Refused(400, { reason: "INVALID_FIELD", detail: `${fields[0]!.field}: ${fields[0]!.description}`, fields });
   }
 }
 
-/** @internal Returns the field, expires_in or deadline, that ends a task before it can start. `spec` has the names of a response. */
+/**
+ * @internal Returns "expires_in" or "deadline" if that limit would expire before the task can start. `spec` must have
+ * snake_case field names, as in a response.
+ */
 export function limitBeforeStart(spec: Json): string | undefined {
   const wait = spec.run_at ? (Date.parse(spec.run_at) - Date.now()) / 1000 : parseSeconds(spec.delay);
   return ["expires_in", "deadline"].find((name) => parseSeconds(spec[name]) <= Math.min(wait, parseSeconds(spec.at_latest) || Infinity));
 }
 
-function violations(prefix: string, given: Json, maxPayload: number, isCallback = false): { field: string; description: string }[] {
+function findViolations(prefix: string, given: Json, maxPayload: number, isCallback = false): { field: string; description: string }[] {
   const found: { field: string; description: string }[] = [];
   const add = (name: string, description: string | false | undefined): unknown => description && found.push({ field: prefix + name, description });
   const spec: Json = {};
@@ -92,7 +102,7 @@ function violations(prefix: string, given: Json, maxPayload: number, isCallback 
   add(limit ?? "", limit && "the task would never run: want more than the time until its start, because both count from the submit");
   add("unique_until", spec.unique_until && !spec.unique_key && "given without a unique_key");
   for (const name of ["on_success", "on_dead"]) {
-    (spec[name] ?? []).forEach((callback: Json, i: number) => found.push(...violations(`${prefix}${name}[${i}].`, callback, maxPayload, true)));
+    (spec[name] ?? []).forEach((callback: Json, i: number) => found.push(...findViolations(`${prefix}${name}[${i}].`, callback, maxPayload, true)));
   }
   return found;
 }

@@ -1,10 +1,10 @@
-/** Decoding the text files that configure a client: tokens, certificates, keys and cluster files. */
+/** Decodes the text files that configure a client: tokens, certificates, keys and cluster files. */
 
 const UTF16_BY_MARK: Record<string, string> = { fffe: "utf-16le", feff: "utf-16be" };
 
 /**
- * Decodes UTF-8 with or without a byte order mark, and UTF-16 with a mark. Any other encoding gets a TypeError that
- * names `file`.
+ * Decodes UTF-8 with or without a byte order mark, and UTF-16 with a byte order mark. For any other encoding, it throws
+ * a TypeError that names `file`.
  */
 export function decodeText(data: Uint8Array, file: string): string {
   const mark = Buffer.from(data.subarray(0, 2)).toString("hex");
@@ -16,7 +16,7 @@ export function decodeText(data: Uint8Array, file: string): string {
       return text;
     }
   } catch {
-    // The decoder's message names neither the file nor the remedy.
+    // The error below replaces the decoder's error, which names neither the file nor the remedy.
   }
   throw new TypeError(`${file} is not UTF-8 text: save it as UTF-8`);
 }

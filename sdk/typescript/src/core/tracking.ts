@@ -1,6 +1,6 @@
 /**
- * Which task's handler is running the current code. The client needs that for a task's successor and for its waits, and
- * the worker to tell a slow handler from a hung one.
+ * Tracks which task's handler is running the current code. The client uses this to create a task's successor and to
+ * count a handler's waits for other tasks. The worker uses it to distinguish a slow handler from a hung handler.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -10,9 +10,12 @@ import { shared } from "./shared.js";
 export interface RunningTask {
   readonly task: number;
   readonly cluster: string;
-  /** The cluster's feature level, as far as the worker has made use of it. */
+  /** The cluster's feature level, up to the level whose features the worker uses. */
   readonly level: number;
-  /** Weak, because a socket that the handler has opened keeps its context alive. */
+  /**
+   * The running attempt. The reference is weak, because a socket that the handler has opened keeps the async context
+   * alive.
+   */
   readonly attempt: WeakRef<TrackedAttempt>;
 }
 
@@ -32,17 +35,20 @@ declare module "./shared.js" {
 
 const storage = (shared.runningTasks ??= new AsyncLocalStorage());
 
-/** @internal Calls the handler of an attempt, so that its code knows its task. */
+/** @internal Calls the handler of an attempt in an async context in which `runningTask` returns the attempt's task. */
 export function asRunningTask<T>(attempt: TrackedAttempt, level: number, handler: () => T): T {
   return storage.run({ task: attempt.task, cluster: attempt.cluster, level, attempt: new WeakRef(attempt) }, handler);
 }
 
-/** @internal Returns the task whose handler is calling. */
+/** @internal Returns the task whose handler is running the current code, or undefined outside a handler. */
 export function runningTask(): RunningTask | undefined {
   return storage.getStore();
 }
 
-/** @internal Wraps a client's wait for another task. If the caller is a handler, it occupies a slot meanwhile. */
+/**
+ * @internal Wraps a client's wait for another task. If the caller is a handler, the wait is counted on its attempt,
+ * because the handler occupies a slot while it waits.
+ */
 export function waitingForTask<T>(wait: Promise<T>): Promise<T> {
   const attempt = runningTask()?.attempt.deref();
   if (!attempt) {

@@ -1,4 +1,4 @@
-/** Errors on their way from an isolated handler to its worker. */
+/** Serializes errors, so that an isolated handler can send them to its worker. */
 
 import { show } from "../core/checks.js";
 import { describe, DESCRIBED, explain, EXPLAINED, isError } from "../core/describe.js";
@@ -8,68 +8,76 @@ import { INTENTION, intentionIn } from "../core/intentions.js";
 import { HOLD } from "../core/retry-delay.js";
 import { Disagreement } from "../workflow/replay-errors.js";
 
-/** What is left of an error in JSON. */
+/** An error in a form that can be sent as JSON. */
 export interface FlatError {
-  /** The key of CLASSES or BUILT_IN, if it is one of these. */
+  /** The error's class as a key of CLASSES or BUILT_IN, or undefined for any other class. */
   type: string | undefined;
   name: string;
   message: string;
   stack: string | undefined;
-  /** With its causes, as the task's record gets it. */
+  /** The result of `describe`: the error with its causes, as the task's record stores it. */
   text?: string | undefined;
-  /** The same without the name and the stack. */
+  /** The result of `explain`: the message with its causes, without the error's name and stack. */
   explained?: string | undefined;
-  /** Seconds, a step or a StopReason. */
+  /** The constructor argument that the class needs: a delay in seconds, a step's name or a StopReason. */
   detail: string;
-  /** Of a Snooze. */
+  /** The option `hold`, if the error is a Snooze. */
   hold?: SnoozeOptions["hold"];
-  /** Its own strings, numbers and booleans, such as `code`. */
+  /** The error's own string, number and boolean properties, such as `code`. */
   fields?: Record<string, unknown>;
-  cause?: Inner | undefined;
-  /** Of an AggregateError. */
-  errors?: Inner[] | undefined;
-  /** The intention among its errors and causes, or null. The copies of those may be incomplete, and have lost their classes. */
+  cause?: InnerError | undefined;
+  /** The members of an AggregateError. */
+  errors?: InnerError[] | undefined;
+  /**
+   * The intention among the error's members and causes, or null. It is sent separately, because the copies of the
+   * members and causes may be incomplete, and may have lost their classes.
+   */
   intention?: FlatError | null;
 }
 
-/** A cause can be any value. */
-type Inner = { error: FlatError } | { value: unknown };
+/** A serialized cause or member of an error. It need not be an error itself. */
+type InnerError = { error: FlatError } | { value: unknown };
 
-const MAX_INNER = 100; // errors behind one error
+/** The maximum number of causes and members that are serialized with one error. */
+const MAX_INNER_ERRORS = 100;
 const BUILT_IN = { EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError };
 
 const CLASSES = { Disagreement, Permanent, RetryAfter, Snooze, CannotRun, Unwell, Stopped, Parked };
 
+/** Serializes any thrown value. `revive` is the inverse. */
 export function flatten(error: unknown): FlatError {
   const text = describe(error);
   try {
     if (isError(error)) {
       const found = intentionIn(error);
       const intention = found && found !== error ? toFlat(found, [], { left: 0 }) : null;
-      return { ...toFlat(error, [], { left: MAX_INNER }), text, explained: explain(error), intention };
+      return { ...toFlat(error, [], { left: MAX_INNER_ERRORS }), text, explained: explain(error), intention };
     }
   } catch {
-    // A getter of it throws.
+    // A getter of the error has thrown, so only the description is sent.
   }
   return { type: undefined, name: "Error", message: text, stack: undefined, text, detail: "" };
 }
 
-/** `path` has the errors that lead to this one. */
+/**
+ * Serializes one error. `path` lists the enclosing errors, to detect cycles. `room` limits the number of inner errors.
+ */
 function toFlat(error: Error, path: unknown[], room: { left: number }): FlatError {
   const type = Object.entries({ ...CLASSES, ...BUILT_IN }).find(([, one]) => error instanceof one)?.[0];
   const { seconds, why, step, errors } = error as Partial<RetryAfter & Stopped & Parked & AggregateError>;
   const above = [...path, error];
-  const inner = (value: unknown): Inner[] => {
+  const inner = (value: unknown): InnerError[] => {
     try {
       if (above.includes(value) || room.left-- <= 0) {
         return [];
       }
-      return [isError(value) ? { error: toFlat(value, above, room) } : { value: isPlain(value) || value === null ? value : show(value) }];
+      return [isError(value) ? { error: toFlat(value, above, room) } : { value: isJsonScalar(value) || value === null ? value : show(value) }];
     } catch {
-      return []; // the outer error must keep its effect
+      // The inner error is dropped, so that the outer error still has its effect on the task.
+      return [];
     }
   };
-  const own = Object.entries(Object.getOwnPropertyDescriptors(error)).filter(([, { enumerable, value }]) => enumerable && isPlain(value));
+  const own = Object.entries(Object.getOwnPropertyDescriptors(error)).filter(([, { enumerable, value }]) => enumerable && isJsonScalar(value));
   return {
     type,
     name: String(error.name),
@@ -79,15 +87,15 @@ function toFlat(error: Error, path: unknown[], room: { left: number }): FlatErro
     hold: error instanceof Snooze ? error[HOLD] : undefined,
     fields: Object.fromEntries(own.map(([name, { value }]) => [name, value])),
     cause: error.cause === undefined ? undefined : inner(error.cause)[0],
-    errors: Array.isArray(errors) ? errors.slice(0, MAX_INNER).flatMap(inner) : undefined,
+    errors: Array.isArray(errors) ? errors.slice(0, MAX_INNER_ERRORS).flatMap(inner) : undefined,
   };
 }
 
-function isPlain(value: unknown): boolean {
+function isJsonScalar(value: unknown): boolean {
   return typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
 }
 
-/** Returns an error that has the same effect on the task as the original. */
+/** Rebuilds a serialized error. The result has the same effect on the task as the original error. */
 export function revive(flat: FlatError): Error {
   const { name, stack, text, explained, fields = {}, cause, errors, intention } = flat;
   const error = construct(flat);
@@ -97,7 +105,7 @@ export function revive(flat: FlatError): Error {
     }
   };
   Object.entries(fields).forEach(([key, value]) => define(key, value, true));
-  const reviveInner = (inner: Inner): unknown => ("error" in inner ? revive(inner.error) : inner.value);
+  const reviveInner = (inner: InnerError): unknown => ("error" in inner ? revive(inner.error) : inner.value);
   define("cause", cause && reviveInner(cause));
   define("errors", errors?.map(reviveInner));
   define(INTENTION, intention && revive(intention));

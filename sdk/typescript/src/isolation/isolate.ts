@@ -1,4 +1,7 @@
-/** A worker thread or a child process that runs one handler at a time, and can be terminated. */
+/**
+ * Controls one isolate from the worker's side. An isolate is a worker thread or a child process that runs one handler
+ * at a time, and that the worker can terminate.
+ */
 
 import { spawn } from "node:child_process";
 import * as threads from "node:worker_threads";
@@ -14,7 +17,8 @@ import { revive } from "./flat-error.js";
 import type { Finished, FromIsolate, ToIsolate } from "./isolated.js";
 import { Tree } from "./process-tree.js";
 
-const GRACE = 1; // seconds for a handler to obey its signal, and for an idle isolate to exit
+/** The time that a handler gets to react to its stop signal, and that an idle isolate gets to exit. */
+const GRACE_SECONDS = 1;
 
 const SERVE = `({ source, module }) => new Function("require", source)(require)("isolation/isolated.js").serve(port, module, (url) => import(url))`;
 
@@ -24,8 +28,9 @@ const port = { send: (message) => parentPort.postMessage(message), receive: (lis
 parentPort.once("message", ${SERVE});
 }`;
 
-// A handler that computes does not notice that its worker has died, so a thread looks out for that.
-const ORPHAN = `
+// A CPU-bound handler cannot notice that its worker has died. This script runs in a separate thread of the child
+// process, and kills the process tree when the parent is gone.
+const ORPHAN_WATCH_SCRIPT = `
 const { parent, source } = require("node:worker_threads").workerData;
 setInterval(() => {
   if (process.ppid !== parent) {
@@ -34,7 +39,8 @@ setInterval(() => {
   }
 }, 500);`;
 
-// A service manager sends its signal to all processes, but the worker decides when a handler has to stop.
+// The child process ignores SIGTERM and SIGINT. A service manager sends them to all processes, but only the worker
+// decides when a handler has to stop.
 const BOOT_PROCESS = `{
 const send = process.send.bind(process);
 const port = { send: (message) => send(message, () => {}), receive: (listener) => process.on("message", listener) };
@@ -42,39 +48,50 @@ process.on("SIGTERM", () => {}).on("SIGINT", () => {}).once("message", ${SERVE})
   process.argv = argv;
   if (process.platform !== "win32") {
     const { Worker } = require("node:worker_threads");
-    new Worker(${JSON.stringify(ORPHAN)}, { eval: true, execArgv: [], env: {}, workerData: { parent, source } });
+    new Worker(${JSON.stringify(ORPHAN_WATCH_SCRIPT)}, { eval: true, execArgv: [], env: {}, workerData: { parent, source } });
   }
 });
 }`;
 
-/** The flags of Node that decide how modules load. Others, such as --inspect and --test, must not be inherited. */
-const INHERITED = /^(-r|-C|--(require|import|loader|conditions|enable-source-maps|no-(warnings|strip-types|require-module)|(no-)?experimental-(?!test).*?))(=|$)/;
+/**
+ * Matches the Node flags that affect how modules load. An isolate must not inherit others, such as --inspect and
+ * --test.
+ */
+const INHERITED_FLAGS = /^(-r|-C|--(require|import|loader|conditions|enable-source-maps|no-(warnings|strip-types|require-module)|(no-)?experimental-(?!test).*?))(=|$)/;
 
+/** The worker's handle on an isolate's thread or process. */
 interface Remote {
   send(message: object): void;
   kill(): void;
-  /** Reports whether processes that its handlers have started are alive, and remembers them for `kill`. */
+  /**
+   * Reports whether any subprocess that a handler has started is alive. It also records the subprocesses for `kill`.
+   */
   hasChildren(): boolean;
 }
 
 export class Isolate {
-  /** Resolves when the thread or process is gone, with the reason. */
+  /** Resolves with the reason when the thread or process has exited. */
   readonly exited: Promise<Error>;
-  /** Resolves when it has imported its module, or has failed to. */
+  /** Resolves when the isolate has imported its module, or has failed to import it. */
   readonly started: Promise<void>;
   isStarting = true;
   startError: Error | undefined;
-  /** It can take another attempt. */
+  /** Whether the isolate can run another attempt. */
   usable = true;
-  /** Until when a handler that was dropped in it may make a late request. */
+  /**
+   * The time until which the isolate must stay alive, because a handler that was dropped in it may still make a late
+   * request.
+   */
   neededUntil = 0;
   readonly #remote: Remote;
-  readonly #hosts = new Map<string, Host>(); // by cluster, for the late requests of dropped handlers
-  #tainted = false; // by an uncaught error
+  /** The host of each cluster, which receives the late requests of dropped handlers. */
+  readonly #hosts = new Map<string, Host>();
+  /** Whether a finished handler has thrown an uncaught error in the isolate, which must then not be reused. */
+  #hadStrayError = false;
   #receive: ((message: FromIsolate) => void) | undefined;
   #interrupt: ((why: Error) => void) | undefined;
 
-  /** `module` is a URL, and `startTimeout` is the seconds for its import. */
+  /** Starts an isolate that imports the module at the URL `module`. The import may take `startTimeout` seconds. */
   constructor(how: "thread" | "process", module: string, startTimeout: number, log: (text: string) => void) {
     let resolveStarted: () => void;
     this.started = new Promise((resolve) => (resolveStarted = resolve));
@@ -85,7 +102,8 @@ export class Isolate {
       this.isStarting = false;
       this.startError = error;
       disarm();
-      if (error && this.usable) { // otherwise the worker has closed it
+      // An isolate that is no longer usable was closed by the worker, so its error is expected.
+      if (error && this.usable) {
         log(`cannot start a ${how} for isolated handlers: ${describe(error)}`);
         this.#kill();
       }
@@ -101,7 +119,8 @@ export class Isolate {
     };
     const receive = (message: FromIsolate): void => {
       if (typeof message !== "object" || !message?.fence) {
-        return; // a handler or its libraries may use the channel too, as in process.send("ready")
+        // The message is not from the SDK. A handler or a library may use the channel too, as in process.send("ready").
+        return;
       }
       if ("started" in message) {
         return endStart(message.error && revive(message.error));
@@ -113,15 +132,15 @@ export class Isolate {
         return this.#receive?.(message);
       }
       log(message.stray);
-      this.#tainted = true;
-      this.#retire();
+      this.#hadStrayError = true;
+      this.#closeAfterStrayError();
     };
     this.#remote = (how === "thread" ? startThread : startProcess)(receive, gone);
     const disarm = after(startTimeout, () => endStart(new Error(`importing ${module} has not finished in ${Math.round(startTimeout)} s`)));
     this.#remote.send({ source: EMBEDDED, module, parent: process.pid, argv: [process.execPath, "isolate", ...process.argv.slice(2)] });
   }
 
-  /** Runs the handler of an attempt, and returns or throws what it does. */
+  /** Runs the handler of an attempt in the isolate. Returns the handler's result, or throws the handler's error. */
   async execute(attempt: Attempt, assignment: Json): Promise<unknown> {
     if (this.isStarting) {
       await this.started;
@@ -158,12 +177,13 @@ export class Isolate {
     throw thrown;
   }
 
-  /** Lets an idle isolate exit. */
+  /** Asks an idle isolate to exit, and kills the isolate if it has not exited after the grace period. */
   async close(): Promise<void> {
     this.usable = false;
-    this.#remote.hasChildren(); // a detached one cannot be traced after the exit
+    // Record the subprocesses now, because a detached subprocess cannot be traced after the isolate exits.
+    this.#remote.hasChildren();
     this.#send({ exit: true });
-    const disarm = after(GRACE, () => this.#kill());
+    const disarm = after(GRACE_SECONDS, () => this.#kill());
     await this.exited;
     disarm();
   }
@@ -171,9 +191,10 @@ export class Isolate {
   async #run(attempt: Attempt, assignment: Json): Promise<Finished> {
     let disarm = (): void => undefined;
     const ignore = onAbort(attempt.stopSignal, () => {
-      this.#remote.hasChildren(); // the handler may end their parents
+      // Record the subprocesses now, because the stopping handler may terminate their parents.
+      this.#remote.hasChildren();
       this.#send({ stop: attempt.stopReason! });
-      disarm = after(GRACE, () => this.#kill());
+      disarm = after(GRACE_SECONDS, () => this.#kill());
     });
     try {
       return await new Promise((resolve, reject) => {
@@ -188,7 +209,8 @@ export class Isolate {
         this.#send({ run: assignment, cluster: attempt.cluster, level: attempt.host.level ?? 0, watchesIo: attempt.host.watchesIo(attempt) });
       });
     } catch (e) {
-      const interrupted = attempt.oldestStep(); // the isolate is gone
+      // The isolate has exited, so the error is attributed to the step that was running.
+      const interrupted = attempt.oldestStep();
       if (interrupted) {
         attempt.noteStepError(interrupted, undefined, e);
       }
@@ -199,15 +221,16 @@ export class Isolate {
       disarm();
       attempt.stopDeferring(); // the isolate may have died in a saga's step
       if (attempt.stopSignal.aborted && this.usable && this.#remote.hasChildren()) {
-        this.#kill(); // they would continue the work of a task that was stopped
+        // The subprocesses would otherwise continue the work of a stopped task.
+        this.#kill();
       }
-      this.#retire();
+      this.#closeAfterStrayError();
     }
   }
 
-  /** Closes a tainted isolate, unless a handler runs in it. */
-  #retire(): void {
-    if (this.#tainted && this.usable && !this.#receive) {
+  /** Closes the isolate if it has had an uncaught error, unless a handler is running in it. */
+  #closeAfterStrayError(): void {
+    if (this.#hadStrayError && this.usable && !this.#receive) {
       void this.close();
     }
   }
@@ -251,8 +274,8 @@ export class Isolate {
 }
 
 function startThread(receive: (message: FromIsolate) => void, gone: (why: Error) => void): Remote {
-  const options = { eval: true, execArgv: flags(INHERITED), argv: process.argv.slice(2) };
-  // Reflect hides the call from bundlers, which would take the code for the name of a file.
+  const options = { eval: true, execArgv: flags(INHERITED_FLAGS), argv: process.argv.slice(2) };
+  // Reflect hides the call from bundlers, which would mistake the source code for a file name.
   const thread: threads.Worker = Reflect.construct(threads.Worker, [BOOT_THREAD, options]);
   let crash: Error | undefined;
   thread.on("message", receive);
@@ -261,12 +284,17 @@ function startThread(receive: (message: FromIsolate) => void, gone: (why: Error)
   return { send: (message) => thread.postMessage(message), kill: () => void thread.terminate(), hasChildren: () => false };
 }
 
-/** The process leads a session of its own, so that the processes that a handler has started are killed with it. */
+/**
+ * Starts an isolate as a child process. The process leads its own session, so that the subprocesses of its handlers can
+ * be killed with it.
+ */
 function startProcess(receive: (message: FromIsolate) => void, gone: (why: Error) => void): Remote {
-  const detached = process.platform !== "win32"; // there, a child that is not detached dies with its parent
+  // On Windows, a child that is not detached dies with its parent.
+  const detached = process.platform !== "win32";
   const args = process.versions.deno
-    ? ["eval", `const require = (await import("node:module")).createRequire(process.execPath); ${BOOT_PROCESS}`] // its -e cannot import
-    : [...flags(INHERITED), ...flags(/^--max-(old|semi)-space-size(=|$)/), "-e", BOOT_PROCESS];
+    // Deno's flag -e cannot import modules.
+    ? ["eval", `const require = (await import("node:module")).createRequire(process.execPath); ${BOOT_PROCESS}`]
+    : [...flags(INHERITED_FLAGS), ...flags(/^--max-(old|semi)-space-size(=|$)/), "-e", BOOT_PROCESS];
   const child = spawn(process.execPath, args, { detached, stdio: ["ignore", "inherit", "inherit", "ipc"] });
   let over = false;
   const tree = detached && child.pid ? new Tree(child.pid) : undefined;
@@ -288,7 +316,7 @@ function startProcess(receive: (message: FromIsolate) => void, gone: (why: Error
   return { send: (message) => child.connected && child.send(message, () => undefined), kill, hasChildren };
 }
 
-/** Returns the flags of this process that match, with their values. */
+/** Returns the Node flags of this process that match `wanted`, together with their values. */
 function flags(wanted: RegExp): string[] {
   let taken = false;
   return process.execArgv.filter((word) => (taken = word.startsWith("-") ? wanted.test(word) : taken));

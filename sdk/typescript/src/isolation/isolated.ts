@@ -1,4 +1,4 @@
-/** The inside of a thread or process that runs isolated handlers, one at a time. isolate.ts is the worker's side. */
+/** Runs isolated handlers, one at a time, inside an isolate's thread or process. isolate.ts is the worker's side. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -21,7 +21,10 @@ export type ToIsolate =
   | { credit: number; fence: string }
   | { exit: true };
 
-/** A message to the worker. `fence` names the first attempt of its run: a timer of a handler that has finished may still write. */
+/**
+ * A message to the worker. `fence` identifies the handler's run by the fence of its first attempt. It is needed because
+ * a timer of a finished handler may still send messages.
+ */
 export type FromIsolate = { fence: string } & (
   | { progress: Json; message: string }
   | Relayed
@@ -38,20 +41,20 @@ export type FromIsolate = { fence: string } & (
   | Finished
 );
 
-/** How a handler has finished. */
+/** The outcome of a handler, which the isolate sends to the worker. */
 export interface Finished {
   finished: true;
-  /** As JSON in base64. */
+  /** The handler's result, as JSON in base64. */
   result?: string | undefined;
   error?: FlatError;
-  /** The step that has caused the error, and the seconds since it began. */
+  /** The step that has caused the error, and the seconds since that step started. */
   culprit?: { name: string; elapsed: number } | undefined;
   park?: Json | undefined;
   compensated?: boolean;
   signals?: Json[] | undefined;
-  /** Why it has dropped complete output. */
+  /** The reason why output was dropped, although the task requires complete output. */
   outputFailure?: string;
-  /** The isolate cannot run handlers. */
+  /** True if the isolate could not load the task's definition, and therefore must not be reused. */
   broken?: boolean;
 }
 
@@ -61,7 +64,7 @@ export interface Port {
   receive(listener: (message: ToIsolate) => void): void;
 }
 
-/** Imports a module with `load`, and runs the tasks that it defines. */
+/** Imports a module with `load`, and then runs the module's handlers as the worker requests. */
 export function serve(port: Port, module: string, load: (url: string) => Promise<unknown>): void {
   const tasks = new Map<string, AnyTask>();
   const loaded = new Promise<void>((resolve, reject) => {
@@ -70,11 +73,11 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
   });
   const recording = new Map<number, (outcome: string) => void>();
   let lastNumber = 0;
-  let present: Attempt | undefined;
-  let presentFence = "";
-  let presentRelay: Relay | undefined;
+  let currentAttempt: Attempt | undefined;
+  let currentFence = "";
+  let currentRelay: Relay | undefined;
 
-  const hostOf = (fence: string, { cluster, level, watchesIo }: Extract<ToIsolate, { run: Json }>, relay: Relay): Host => ({
+  const createHost = (fence: string, { cluster, level, watchesIo }: Extract<ToIsolate, { run: Json }>, relay: Relay): Host => ({
     cluster,
     level,
     watchesIo: () => watchesIo,
@@ -106,28 +109,28 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
   };
 
   const origin = new AsyncLocalStorage<Origin>();
-  catchStrays(origin, port);
+  catchStrayErrors(origin, port);
   loaded.then(
     () => port.send({ fence: "none", started: true }),
     (cause) => port.send({ fence: "none", started: true, error: flatten(new Error(`cannot import ${module}`, { cause })) }),
   );
   port.receive((message) => {
     if ("run" in message) {
-      const fence: string = (presentFence = message.run.fence);
-      const relay = (presentRelay = new Relay(message.run.complete_output === true, (output) => port.send({ fence, ...output })));
-      present = new Attempt(message.run, hostOf(fence, message, relay));
-      present.output = relay.buffer;
-      const own = { fence, task: present.task, kind: present.kind, finished: false };
-      void origin.run(own, run, find(present.kind), present).then(async (finished) => {
+      const fence: string = (currentFence = message.run.fence);
+      const relay = (currentRelay = new Relay(message.run.complete_output === true, (output) => port.send({ fence, ...output })));
+      currentAttempt = new Attempt(message.run, createHost(fence, message, relay));
+      currentAttempt.output = relay.buffer;
+      const own = { fence, task: currentAttempt.task, kind: currentAttempt.kind, finished: false };
+      void origin.run(own, run, find(currentAttempt.kind), currentAttempt).then(async (finished) => {
         own.finished = true;
         await relay.close();
         port.send({ fence, ...finished, outputFailure: relay.buffer.failure });
       });
     } else if ("stop" in message) {
-      present?.stop(message.stop);
+      currentAttempt?.stop(message.stop);
     } else if ("credit" in message) {
-      if (message.fence === presentFence) {
-        presentRelay?.grant(message.credit);
+      if (message.fence === currentFence) {
+        currentRelay?.grant(message.credit);
       }
     } else if ("recorded" in message) {
       recording.get(message.recorded)?.(message.outcome);
@@ -138,7 +141,7 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
   });
 }
 
-/** The attempt that has started a timer, a promise or the like. */
+/** The attempt that has created an async resource, such as a timer or a promise. */
 interface Origin {
   fence: string;
   task: number;
@@ -146,8 +149,11 @@ interface Origin {
   finished: boolean;
 }
 
-/** Keeps the uncaught errors of finished attempts from ending the attempt that runs now. All others end the isolate. */
-function catchStrays(origin: AsyncLocalStorage<Origin>, port: Port): void {
+/**
+ * Reports the uncaught errors of finished attempts to the worker, so that they do not fail the current attempt. Any
+ * other uncaught error terminates the isolate.
+ */
+function catchStrayErrors(origin: AsyncLocalStorage<Origin>, port: Port): void {
   const caught = (error: unknown): void => {
     const from = origin.getStore();
     if (from?.finished) {

@@ -1,4 +1,4 @@
-/** The threads and processes of a worker's isolated handlers. */
+/** Pools the threads and processes (isolates) that run a worker's isolated handlers. */
 
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -9,22 +9,32 @@ import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import { Isolate } from "./isolate.js";
 
-const KEEP_IDLE = 60; // seconds
-const CLOSE_TIME = 5; // seconds
-const START_TIMEOUT = 600; // seconds for the imports of an isolate, unless its task's timeout is longer
-const START_SHARE = 0.01; // of its timeout, an attempt may lose this much to the start of its isolate
+/** How long an idle isolate is retained for reuse. */
+const IDLE_SECONDS = 60;
+/** How long `close` waits for the isolates to exit. */
+const CLOSE_TIMEOUT_SECONDS = 5;
+/** The seconds that an isolate gets for its imports, unless its task's timeout is longer. */
+const START_TIMEOUT = 600;
+/** The fraction of its timeout that an attempt may lose while its isolate starts. */
+const MAX_START_FRACTION = 0.01;
 
-/** Starts an isolate when no idle one has the task's module, so the worker's slots limit how many are busy. */
+/**
+ * A pool of isolates. It starts an isolate whenever no idle isolate has the task's module. Only the worker's slots
+ * limit the number of busy isolates.
+ */
 export class Isolates {
   readonly #all = new Set<Isolate>();
-  readonly #idle = new Map<string, { isolate: Isolate; disarm(): void }[]>(); // by kind of isolate and module
+  /** The idle isolates, by their type (thread or process) and module. */
+  readonly #idle = new Map<string, { isolate: Isolate; disarm(): void }[]>();
   readonly #reserved = new Map<Attempt, Isolate>();
 
   constructor(readonly log: (text: string) => void) {}
 
   /**
-   * Sets an isolate aside for an attempt until `unreserve`, and waits for its start. false: the attempt must be handed
-   * back, because the masters' timeout runs meanwhile. The task then comes again with its whole timeout.
+   * Reserves an isolate for an attempt until `unreserve`, and waits for the isolate to start.
+   *
+   * Returns false if the start has used too much of the attempt's timeout, which runs on the masters during the wait.
+   * The caller must then release the attempt, so that the task is assigned again with its full timeout.
    */
   async reserve(task: AnyTask, attempt: Attempt): Promise<boolean> {
     const isolate = this.#take(task, attempt);
@@ -33,21 +43,22 @@ export class Isolates {
       return true;
     }
     const began = now();
-    const timeout = attempt.assignment.timeout_is_final ? Infinity : attempt.deadline - began; // a deadline would not move
+    // Releasing the attempt would not extend a final deadline, so the wait has no limit in that case.
+    const timeout = attempt.assignment.timeout_is_final ? Infinity : attempt.deadline - began;
     const over = new AbortController();
     const ignore = onAbort(attempt.stopSignal, () => over.abort());
     await Promise.race([isolate.started, pause(timeout / 2, over.signal)]);
     ignore();
     over.abort();
-    return !isolate.isStarting && (isolate.startError !== undefined || now() - began <= START_SHARE * timeout);
+    return !isolate.isStarting && (isolate.startError !== undefined || now() - began <= MAX_START_FRACTION * timeout);
   }
 
-  /** Frees the isolate of an attempt whose handler has not run. */
+  /** Returns the reserved isolate to the pool, if the attempt's handler has not used it. */
   unreserve(task: AnyTask, attempt: Attempt): void {
     const isolate = this.#reserved.get(attempt);
     this.#reserved.delete(attempt);
     if (isolate) {
-      this.#keep(task, isolate);
+      this.#returnToPool(task, isolate);
     }
   }
 
@@ -59,34 +70,36 @@ export class Isolates {
     try {
       return await isolate.execute(attempt, assignment);
     } finally {
-      this.#keep(task, isolate);
+      this.#returnToPool(task, isolate);
     }
   }
 
-  /** Returns an idle isolate, if possible one that has started, or else a new one. */
+  /**
+   * Returns an idle isolate, preferably an isolate that has finished starting. Starts a new isolate if none is idle.
+   */
   #take(task: AnyTask, attempt: Attempt): Isolate {
-    const key = keyOf(task);
+    const key = poolKey(task);
     const idle = (this.#idle.get(key) ?? []).filter(({ isolate, disarm }) => isolate.usable || disarm());
     this.#idle.set(key, idle);
     const started = idle.findLastIndex(({ isolate }) => !isolate.isStarting);
-    const [reused] = idle.splice(started, 1); // -1 is the last one
+    const [reused] = idle.splice(started, 1); // if none has started, the index -1 takes the last isolate
     reused?.disarm();
     return reused?.isolate ?? this.#start(task, Math.max(START_TIMEOUT, attempt.deadline - now()));
   }
 
-  #keep(task: AnyTask, isolate: Isolate): void {
+  #returnToPool(task: AnyTask, isolate: Isolate): void {
     if (isolate.usable) {
-      const idleTime = Math.max(KEEP_IDLE, isolate.neededUntil - now());
-      this.#idle.get(keyOf(task))?.push({ isolate, disarm: after(idleTime, () => void isolate.close()) });
+      const idleTime = Math.max(IDLE_SECONDS, isolate.neededUntil - now());
+      this.#idle.get(poolKey(task))?.push({ isolate, disarm: after(idleTime, () => void isolate.close()) });
     }
   }
 
-  /** Ends all of them. It does not wait long for a thread that hangs in native code. */
+  /** Closes all isolates. The wait is bounded, because a thread that hangs in native code cannot be terminated. */
   async close(): Promise<void> {
     [...this.#idle.values()].flat().forEach(({ disarm }) => disarm());
     this.#idle.clear();
     const over = new AbortController();
-    await Promise.race([Promise.all([...this.#all].map((isolate) => isolate.close())), pause(CLOSE_TIME, over.signal)]);
+    await Promise.race([Promise.all([...this.#all].map((isolate) => isolate.close())), pause(CLOSE_TIMEOUT_SECONDS, over.signal)]);
     over.abort();
   }
 
@@ -103,6 +116,6 @@ function moduleUrl({ handling }: AnyTask): string {
   return /^file:/.test(given) ? given : pathToFileURL(resolve(given)).href;
 }
 
-function keyOf(task: AnyTask): string {
+function poolKey(task: AnyTask): string {
   return `${task.handling.isolate} ${moduleUrl(task)}`;
 }

@@ -1,20 +1,23 @@
-/** Passing the output of an isolated handler to its worker. */
+/** Forwards the output of an isolated handler to its worker. */
 
 import { OutputBuffer, WINDOW } from "../handler/output-buffer.js";
 import { base64, OVERHEAD } from "../handler/output-queue.js";
 
-/** Output on its way to the worker. */
+/** A chunk of output that an isolate sends to the worker. */
 export interface Relayed {
-  /** In base64. */
+  /** The bytes of the chunk, in base64. */
   output: string;
   stderr: boolean;
-  /** Bytes before it that were dropped. */
+  /** The number of bytes that were dropped before this chunk. */
   skipped: number;
-  /** Set if the relay waits for the worker to return this credit, once it has room. */
+  /** The flow-control credit that the worker must return once it has buffer space, or 0 if the relay needs none. */
   credit: number;
 }
 
-/** Sends output at once, because the handler may never let the event loop turn. Complete output needs credit. */
+/**
+ * Sends a handler's output to the worker synchronously, because the handler may never yield to the event loop. If the
+ * task requires complete output, credit-based flow control limits the bytes in flight.
+ */
 export class Relay {
   readonly buffer = new OutputBuffer(true);
   #credit = WINDOW;
@@ -40,7 +43,7 @@ export class Relay {
     this.#pump();
   }
 
-  /** Waits until all output has been passed on. */
+  /** Waits until all output has been sent to the worker. */
   async close(): Promise<void> {
     this.buffer.close();
     await new Promise<void>((resolve) => {

@@ -1,19 +1,19 @@
-/** A process with everything that it has started. Not for Windows. */
+/** Finds and kills a process together with its descendants. This module does not support Windows. */
 
 import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 
-interface Entry {
+interface ProcessEntry {
   pid: number;
-  /** Its parent, process group and session. */
+  /** The ids of the process's parent, process group and session. */
   relatives: number[];
-  /** Tells a process from a later one with its pid. */
+  /** The start time, which distinguishes the process from a later process with the same pid. */
   started: string;
 }
 
 /**
- * The processes in the root's session or process group, and their descendants. It remembers those that it has seen,
- * because a process that has left the session cannot be traced once its parent has exited.
+ * The processes in the root's session or process group, and their descendants. The tree records every process that it
+ * has seen, because a process that has left the session cannot be traced once its parent has exited.
  */
 export class Tree {
   readonly #seen = new Map<number, string>();
@@ -24,7 +24,7 @@ export class Tree {
     readonly leadsGroup = true,
   ) {}
 
-  /** Returns the pids of those that are alive, without the root. */
+  /** Returns the pids of the tree's live processes, without the root. */
   members(): number[] {
     const all = processes();
     const found = new Set([this.root]);
@@ -40,34 +40,37 @@ export class Tree {
     return [...found].slice(1);
   }
 
-  /** Kills all, the root last. They are frozen first, so that none can fork and leave an orphan behind. */
+  /**
+   * Kills all processes of the tree, the root last. They are stopped with SIGSTOP first, so that none can fork and
+   * leave an orphan behind.
+   */
   kill(): void {
     const target = this.leadsGroup ? -this.root : this.root;
     if (this.root !== process.pid) {
-      send(target, "SIGSTOP");
+      sendSignal(target, "SIGSTOP");
     }
     const frozen = new Set<number>();
     for (let round = 0, before = -1; round < 16 && before < frozen.size; round++) {
       before = frozen.size;
       for (const pid of this.members()) {
         frozen.add(pid);
-        send(pid, "SIGSTOP");
+        sendSignal(pid, "SIGSTOP");
       }
     }
-    [...frozen, target].forEach((pid) => send(pid, "SIGKILL"));
+    [...frozen, target].forEach((pid) => sendSignal(pid, "SIGKILL"));
   }
 }
 
-function send(pid: number, signal: NodeJS.Signals): void {
+function sendSignal(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch {
-    // It has exited, or belongs to another user.
+    // The process has exited, or belongs to another user.
   }
 }
 
-/** Returns the processes of the machine that have not exited, as far as they can be listed. */
-function processes(): Entry[] {
+/** Returns the machine's live processes, or an empty array if they cannot be listed. */
+function processes(): ProcessEntry[] {
   try {
     return existsSync("/proc/self/stat") ? readdirSync("/proc").flatMap(fromProc) : fromPs();
   } catch {
@@ -75,17 +78,17 @@ function processes(): Entry[] {
   }
 }
 
-function fromProc(name: string): Entry[] {
+function fromProc(name: string): ProcessEntry[] {
   try {
     const stat = /^\d+$/.test(name) ? readFileSync(`/proc/${name}/stat`, "latin1") : "";
     const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
     return stat && fields[0] !== "Z" ? [{ pid: Number(name), relatives: fields.slice(1, 4).map(Number), started: fields[19]! }] : [];
   } catch {
-    return []; // it has exited meanwhile
+    return []; // the process has exited since the directory was listed
   }
 }
 
-function fromPs(): Entry[] {
+function fromPs(): ProcessEntry[] {
   const columns = ["pid=", "ppid=", "pgid=", "stat=", "lstart="].flatMap((column) => ["-o", column]);
   const ps = spawnSync("ps", ["-A", ...columns], { encoding: "utf8" });
   return ps.stdout.split("\n").flatMap((line) => {

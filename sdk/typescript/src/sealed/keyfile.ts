@@ -1,4 +1,4 @@
-/** The key file: a Tink keyset in JSON with AES256_SIV keys. */
+/** Reads the file of encryption keys, which is a Tink keyset in JSON with AES256_SIV keys. */
 
 import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
 
@@ -7,16 +7,17 @@ import type { Json } from "../core/values.js";
 import { Siv } from "./siv.js";
 
 const TYPE = "type.googleapis.com/google.crypto.tink.AesSivKey";
-const KEY_FIELD = Buffer.from([0x12, 64]); // how a protobuf AesSivKey with 64 bytes begins
+/** The protobuf prefix of an AesSivKey message whose key has 64 bytes. */
+const KEY_FIELD = Buffer.from([0x12, 64]);
 
-/** What the file had when it was read. */
+/** The keys that a key file contained when it was read. */
 export interface Keyring {
   /** The id of the key that encrypts. */
   primary: number;
   byId: Map<number, Siv>;
 }
 
-/** Reads the enabled keys of a file, unless every user of the machine may read it. */
+/** Reads the enabled keys of a key file. Throws a TypeError if the file is invalid, or accessible to all users. */
 export function readKeyring(file: string): Keyring {
   const keyset = readKeyset(file);
   const byId = new Map<number, Siv>();
@@ -54,7 +55,7 @@ function readKeyset(file: string): Json {
       return keyset;
     }
   } catch {
-    // The parser's message would quote the keys.
+    // The parser's error is discarded, because its message would quote the keys.
   }
   throw new TypeError(`${file} is not a Tink keyset in JSON`);
 }

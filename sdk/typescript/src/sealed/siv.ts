@@ -1,37 +1,41 @@
-/** AES-SIV (RFC 5297) with one string of associated data, as Tink has it. Node's OpenSSL does not offer the mode. */
+/**
+ * Implements AES-SIV (RFC 5297) with one string of associated data, as Tink does. Node's OpenSSL does not offer this
+ * mode.
+ */
 
 import { createCipheriv, timingSafeEqual } from "node:crypto";
 
-const BLOCK = 16;
-const ZERO = Buffer.alloc(BLOCK);
+const BLOCK_BYTES = 16;
+const ZERO = Buffer.alloc(BLOCK_BYTES);
 
-/** Deterministic authenticated encryption. */
+/** An AES-SIV cipher, which provides deterministic authenticated encryption. */
 export class Siv {
   readonly #macKey: Buffer;
   readonly #cipherKey: Buffer;
-  readonly #subkeys: [whole: Buffer, padded: Buffer]; // of CMAC, for the last block
+  /** The CMAC subkeys for a last block that is complete or padded. */
+  readonly #subkeys: [whole: Buffer, padded: Buffer];
 
-  /** The key has 32, 48 or 64 bytes. */
+  /** Creates a cipher from a key of 32, 48 or 64 bytes. */
   constructor(key: Buffer) {
     this.#macKey = key.subarray(0, key.length / 2);
     this.#cipherKey = key.subarray(key.length / 2);
-    const whole = double(this.#chain(ZERO));
+    const whole = double(this.#cbcMac(ZERO));
     this.#subkeys = [whole, double(whole)];
   }
 
   encrypt(plain: Buffer, associated: Buffer): Buffer {
-    const vector = this.#vector(plain, associated);
+    const vector = this.#computeVector(plain, associated);
     return Buffer.concat([vector, this.#counterMode(vector, plain)]);
   }
 
-  /** Returns undefined if the data or the associated data is not what was encrypted. */
+  /** Returns the plaintext, or undefined if the ciphertext or the associated data fails authentication. */
   decrypt(sealed: Buffer, associated: Buffer): Buffer | undefined {
-    if (sealed.length < BLOCK) {
+    if (sealed.length < BLOCK_BYTES) {
       return undefined;
     }
-    const vector = sealed.subarray(0, BLOCK);
-    const plain = this.#counterMode(vector, sealed.subarray(BLOCK));
-    return timingSafeEqual(vector, this.#vector(plain, associated)) ? plain : undefined;
+    const vector = sealed.subarray(0, BLOCK_BYTES);
+    const plain = this.#counterMode(vector, sealed.subarray(BLOCK_BYTES));
+    return timingSafeEqual(vector, this.#computeVector(plain, associated)) ? plain : undefined;
   }
 
   #counterMode(vector: Buffer, data: Buffer): Buffer {
@@ -41,48 +45,48 @@ export class Siv {
     return createCipheriv(`aes-${8 * this.#cipherKey.length}-ctr`, this.#cipherKey, counter).update(data);
   }
 
-  /** S2V. */
-  #vector(plain: Buffer, associated: Buffer): Buffer {
+  /** Computes the synthetic initialization vector, with the function S2V of RFC 5297. */
+  #computeVector(plain: Buffer, associated: Buffer): Buffer {
     const sum = xorEnd(double(this.#cmac(ZERO)), this.#cmac(associated));
-    return this.#cmac(plain.length >= BLOCK ? xorEnd(Buffer.from(plain), sum) : xorEnd(pad(plain), double(sum)));
+    return this.#cmac(plain.length >= BLOCK_BYTES ? xorEnd(Buffer.from(plain), sum) : xorEnd(pad(plain), double(sum)));
   }
 
-  /** RFC 4493. */
+  /** Computes the AES-CMAC of the data, as RFC 4493 defines it. */
   #cmac(data: Buffer): Buffer {
-    const whole = data.length > 0 && data.length % BLOCK === 0;
-    return this.#chain(whole ? xorEnd(Buffer.from(data), this.#subkeys[0]) : xorEnd(pad(data), this.#subkeys[1]));
+    const whole = data.length > 0 && data.length % BLOCK_BYTES === 0;
+    return this.#cbcMac(whole ? xorEnd(Buffer.from(data), this.#subkeys[0]) : xorEnd(pad(data), this.#subkeys[1]));
   }
 
-  /** Returns the last block of the CBC encryption of whole blocks. */
-  #chain(blocks: Buffer): Buffer {
+  /** Encrypts complete blocks in CBC mode, and returns the last block of the ciphertext. */
+  #cbcMac(blocks: Buffer): Buffer {
     const cipher = createCipheriv(`aes-${8 * this.#macKey.length}-cbc`, this.#macKey, ZERO);
     cipher.setAutoPadding(false);
-    return Buffer.concat([cipher.update(blocks), cipher.final()]).subarray(-BLOCK);
+    return Buffer.concat([cipher.update(blocks), cipher.final()]).subarray(-BLOCK_BYTES);
   }
 }
 
-/** Multiplies by x in GF(2^128), without a branch on the secret. */
+/** Multiplies a block by x in GF(2^128), without branching on secret data. */
 function double(block: Buffer): Buffer {
-  const doubled = Buffer.alloc(BLOCK);
-  for (let i = 0; i < BLOCK - 1; i++) {
+  const doubled = Buffer.alloc(BLOCK_BYTES);
+  for (let i = 0; i < BLOCK_BYTES - 1; i++) {
     doubled[i] = (block[i]! << 1) | (block[i + 1]! >> 7);
   }
-  doubled[BLOCK - 1] = (block[BLOCK - 1]! << 1) ^ (0x87 & -(block[0]! >> 7));
+  doubled[BLOCK_BYTES - 1] = (block[BLOCK_BYTES - 1]! << 1) ^ (0x87 & -(block[0]! >> 7));
   return doubled;
 }
 
-/** Returns a copy that is filled up to whole blocks with a 1 bit and zeros. */
+/** Returns a copy of the data that is padded to complete blocks, with a 1 bit followed by zeros. */
 function pad(data: Buffer): Buffer {
-  const padded = Buffer.alloc(data.length + BLOCK - (data.length % BLOCK));
+  const padded = Buffer.alloc(data.length + BLOCK_BYTES - (data.length % BLOCK_BYTES));
   data.copy(padded);
   padded[data.length] = 0x80;
   return padded;
 }
 
-/** Changes the last block of `data`, and returns `data`. */
+/** XORs `block` into the last block of `data` in place, and returns `data`. */
 function xorEnd(data: Buffer, block: Buffer): Buffer {
-  for (let i = 0; i < BLOCK; i++) {
-    data[data.length - BLOCK + i]! ^= block[i]!;
+  for (let i = 0; i < BLOCK_BYTES; i++) {
+    data[data.length - BLOCK_BYTES + i]! ^= block[i]!;
   }
   return data;
 }

@@ -1,4 +1,4 @@
-/** Following a task: its state changes, progress and live output. */
+/** Streams a task's state changes, progress and live output. */
 
 import type { Readable } from "node:stream";
 
@@ -15,29 +15,34 @@ import { REQUEST, type RequestOptions } from "../transport/timeouts.js";
 import { type TaskInfo, toInfo } from "./info.js";
 import { type Output, Place } from "./output.js";
 
-const MAX_SILENT_STREAMS = 20; // in a row that end without a message
+/** Following fails after this many consecutive streams have closed without a message. */
+const MAX_SILENT_STREAMS = 20;
 
-/** How to follow a task. `timeout` bounds each search for a master, and `signal` the whole iteration. */
+/** The options for following a task. `timeout` bounds each search for a master, and `signal` aborts the iteration. */
 export interface FollowOptions extends RequestOptions {
-  /** false: only state changes and progress. */
+  /** Whether to include the task's output. If false, only state changes and progress are yielded. Default: true. */
   output?: boolean | undefined;
-  /** false: yield what is there now, and do not wait for the task to finish. */
+  /**
+   * Whether to wait until the task finishes. If false, only the current state and output are yielded. Default: true.
+   */
   wait?: boolean | undefined;
 }
 
 const FOLLOW: Shape<FollowOptions> = { ...REQUEST, output: boolean, wait: boolean };
 
-/** What has changed about a task. */
+/** One update about a task that is being followed. */
 export interface Update<Result = unknown> {
-  /** At the start, for each attempt, and when the task finishes. */
+  /** The task's record. It is set in the first update, for each attempt, and when the task finishes. */
   task: TaskInfo<Result> | undefined;
+  /** The output that the task has written since the previous update. */
   output: Output[];
+  /** The progress that the handler has reported, if this update has any. */
   progress: ProgressRecord | undefined;
-  /** The task has finished, and this is the last update. */
+  /** True if the task has finished, which makes this update the last. */
   done: boolean;
 }
 
-/** @internal Yields updates until the task finishes. After a lost connection it resumes on any master. */
+/** @internal Yields updates until the task finishes. After a lost connection, the stream resumes on any master. */
 export async function* follow<Result>(
   masters: Masters,
   id: number,
@@ -55,7 +60,7 @@ export async function* follow<Result>(
     const waiting = masters.attend(at);
     const undo = [signal, waiting?.left].map((one) => onAbort(one, () => stream?.destroy()));
     try {
-      for await (const { result, error } of messages(stream)) {
+      for await (const { result, error } of readMessages(stream)) {
         waiting?.heard();
         if (error) {
           const refusal = new Refused(error.status ?? 503, error);
@@ -90,8 +95,8 @@ export async function* follow<Result>(
   throw new NoMaster(`no master keeps the stream of task ${id} open`);
 }
 
-/** Yields the JSON lines of a stream until it ends or breaks. */
-async function* messages(stream: Readable | undefined): AsyncGenerator<Json, void, void> {
+/** Yields the parsed JSON lines of a stream until the stream closes or fails. */
+async function* readMessages(stream: Readable | undefined): AsyncGenerator<Json, void, void> {
   let rest = "";
   try {
     for await (const text of stream?.setEncoding("utf8") ?? []) {

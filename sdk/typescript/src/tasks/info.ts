@@ -1,4 +1,4 @@
-/** A task's record with its input and result. */
+/** Converts a task's record, and decodes the task's input and result. */
 
 import { toRecord } from "../core/convert.js";
 import { Refused, TaskCancelled, TaskDead } from "../core/errors.js";
@@ -7,19 +7,23 @@ import { guard, inline } from "../core/size-limits.js";
 import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 
-/** All that the masters know of a task. Lists leave out the input and the value. */
+/** A task's record, with its input and result decoded. By default, tasks in a list have no `input` and no `value`. */
 export interface TaskInfo<Result = unknown> extends TaskRecord {
+  /** The task's current state, such as "READY" or "SUCCEEDED". */
   state: NonNullable<TaskRecord["state"]>;
+  /** The task's payload and options. */
   spec: TaskSpecRecord;
+  /** The name of the task's queue. */
   queue: string;
+  /** The task's kind, which selects its handler. */
   kind: string;
-  /** The payload, decoded. undefined if it is not JSON: `spec.payload` has its bytes. */
+  /** The decoded payload. It is undefined if the payload is not JSON, in which case `spec.payload` has the bytes. */
   input: unknown;
-  /** What the handler returned. undefined if that is not JSON: `result` has its bytes. */
+  /** The handler's decoded result. It is undefined if the result is not JSON, in which case `result` has the bytes. */
   value: Result | undefined;
 }
 
-/** @internal Converts a task of the API's JSON. */
+/** @internal Converts a task from the API's JSON to a TaskInfo. With `keys`, it decrypts the input and the result. */
 export function toInfo<Result>(json: Json, keys?: Keys): TaskInfo<Result> {
   const { spec = {} } = json;
   const read = (role: "payload" | "result", data: string | undefined, type: string | undefined): unknown => {
@@ -27,7 +31,7 @@ export function toInfo<Result>(json: Json, keys?: Keys): TaskInfo<Result> {
     try {
       return decodeContent(plain);
     } catch {
-      return undefined; // any bytes may be a payload
+      return undefined; // a payload or a result need not be JSON
     }
   };
   const info = Object.assign(toRecord<TaskInfo<Result>>("Task", { ...json, spec }), {
@@ -41,7 +45,10 @@ export function toInfo<Result>(json: Json, keys?: Keys): TaskInfo<Result> {
   return info;
 }
 
-/** @internal Returns the result out of the record of a task that has ended, or throws why there is none. */
+/**
+ * @internal Returns the decoded result from the record of a finished task. Throws TaskDead or TaskCancelled if the task
+ * has not succeeded, and Refused if the result cannot be read.
+ */
 export function resultOf(record: Json, keys?: Keys): unknown {
   if (record.state === "DEAD") {
     throw new TaskDead(record);

@@ -1,27 +1,31 @@
-/** Look-ups by unique key. */
+/** Supports looking up a task by its unique key. */
 
 import * as is from "../core/checks.js";
 import { asText } from "../core/coerce.js";
 import { Refused } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 
-/** A unique key belongs to its queue and kind. If several use a key, a look-up without them is refused with KEY_AMBIGUOUS. */
+/**
+ * Narrows a look-up by unique key, because a key is unique only within a queue and kind. If several tasks match, the
+ * look-up is rejected with KEY_AMBIGUOUS.
+ */
 export interface KeyScope {
-  /** Only a task that was submitted to this queue. */
+  /** Matches only a task that was submitted to this queue. */
   queue?: string | undefined;
-  /** Only a task of this kind. Default: the kind of the option `task`, if there is one. */
+  /** Matches only a task of this kind. Default: the kind of the option `task`, if that option is set. */
   kind?: string | undefined;
 }
 
-/** The task that holds a unique key. */
+/** Identifies a task by the unique key that it holds. */
 export interface ByKey extends KeyScope {
+  /** The unique key with which the task was submitted. */
   uniqueKey: string;
 }
 
 /** @internal */
 export const SCOPE: is.Shape<KeyScope> = { queue: is.text, kind: is.text };
 
-/** @internal Returns a unique key as text. Throws a TypeError if it is missing. */
+/** @internal Converts a unique key to a string. Throws a TypeError if the key is missing or empty. */
 export function keyOf(given: unknown): string {
   const uniqueKey = asText(given);
   if (typeof uniqueKey !== "string" || uniqueKey === "") {
@@ -30,7 +34,7 @@ export function keyOf(given: unknown): string {
   return uniqueKey;
 }
 
-/** @internal Checks a caller's look-up, and gives it a default kind. */
+/** @internal Validates a caller's look-up, and fills in `defaultKind` if the look-up names no kind. */
 export function toByKey(given: ByKey, defaultKind?: string): ByKey {
   const uniqueKey = keyOf(given?.uniqueKey);
   const { queue, kind = defaultKind } = given;
@@ -38,7 +42,10 @@ export function toByKey(given: ByKey, defaultKind?: string): ByKey {
   return { uniqueKey, queue, kind };
 }
 
-/** @internal Makes a request with the fields of a scope, and again without them for masters whose keys are global. */
+/**
+ * @internal Sends a request with the scope's queue and kind. Older masters, whose unique keys are global, reject these
+ * fields, so the request is then repeated without them.
+ */
 export async function inScope<T>({ queue, kind }: KeyScope, request: (fields: Json) => Promise<T>): Promise<T> {
   const fields = is.defined({ queue: queue || undefined, kind: kind || undefined });
   try {

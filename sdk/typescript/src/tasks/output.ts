@@ -1,4 +1,4 @@
-/** Reading the stored output of tasks. */
+/** Reads the stored output of tasks. */
 
 import { boolean, integer } from "../core/checks.js";
 import { OutputIncomplete } from "../core/errors.js";
@@ -7,31 +7,38 @@ import { checked, query } from "../transport/api.js";
 import type { Masters } from "../transport/masters.js";
 import type { RequestOptions } from "../transport/timeouts.js";
 
-/** A piece of an attempt's output. */
+/** A chunk of the output that an attempt has written. */
 export interface Output {
+  /** The number of the attempt that has written the chunk. */
   attempt: number;
+  /** The stream to which the chunk was written. */
   stream: "stdout" | "stderr";
+  /** The bytes of the chunk. */
   data: Uint8Array;
-  /** `data` as UTF-8. A character that is split between two pieces is in the second. */
+  /** The chunk decoded as UTF-8. A character that is split between two chunks appears in the second chunk. */
   text: string;
-  /** How many bytes before this piece are no longer kept. */
+  /** The number of bytes directly before this chunk that are no longer stored. */
   dropped: number;
 }
 
-/** Which output to read. `timeout` bounds the request for each page, and `signal` the whole iteration. */
+/** Selects the output to read. `timeout` bounds the request for each page, and `signal` aborts the iteration. */
 export interface OutputOptions extends RequestOptions {
-  /** The number of one attempt. Default: all attempts, oldest first. */
+  /** The number of the attempt whose output is read. Default: all attempts, oldest first. */
   attempt?: number | undefined;
-  /** true: throw OutputIncomplete at the end, unless these attempts have finished and no byte was missing. */
+  /**
+   * If true, the iteration throws `OutputIncomplete` at its end, unless the selected attempts have finished and no byte
+   * was missing. Default: false.
+   */
   complete?: boolean | undefined;
 }
 
-/** A line that a search has found. */
+/** A line of output that `tasks.searchOutput` has found. */
 export interface OutputLine {
+  /** The id of the task that has written the line. */
   task: number;
   attempt: number;
   stream: "stdout" | "stderr";
-  /** Without its line break. A long line is cut around the match. */
+  /** The line without its line break. A long line is truncated around the match. */
   text: string;
 }
 
@@ -40,7 +47,7 @@ export function toLine({ task, attempt = 0, stream, text = "" }: Json): OutputLi
   return { task: Number(task), attempt, stream: stream === "STDERR" ? "stderr" : "stdout", text };
 }
 
-/** @internal How far the output has been read. */
+/** @internal A cursor in a task's output. `pass` decodes the next chunk, and advances the cursor past it. */
 export class Place {
   fence = "0";
   offset = 0;
@@ -52,7 +59,8 @@ export class Place {
     const dropped = Math.max(offset - (chunk.fence === this.fence ? this.offset : 0), 0);
     const stream = chunk.stream === "STDERR" ? "stderr" : "stdout";
     if (dropped > 0 || chunk.fence !== this.fence) {
-      Object.values(this.#decoders).forEach((decoder) => decoder.decode()); // the rest of a split character will not come
+      // Reset the decoders, because the remaining bytes of a split character will not arrive.
+      Object.values(this.#decoders).forEach((decoder) => decoder.decode());
     }
     this.fence = chunk.fence;
     this.offset = offset + data.length;
@@ -64,7 +72,8 @@ export class Place {
 export async function* readOutput(masters: Masters, id: number, options: OutputOptions): AsyncGenerator<Output, void, void> {
   const request = checked("output()", options, { attempt: integer, complete: boolean });
   const place = new Place();
-  const received = new Map<string, number>(); // bytes, by fence
+  // The number of bytes received for each attempt, by fence.
+  const received = new Map<string, number>();
   let page: Json = {};
   do {
     const parameters = query({ attempt: options.attempt, page_token: page.next_page_token });

@@ -1,4 +1,4 @@
-/** Reading the values that a task publishes, and asking it for an answer. */
+/** Reads the values that a task publishes, and sends requests that the task's handler answers. */
 
 import { type Shape, text } from "../core/checks.js";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
@@ -18,31 +18,48 @@ import { REQUEST } from "../transport/timeouts.js";
 import { type ByKey, inScope, type KeyScope } from "./key-scope.js";
 import { findKeys } from "./recipient-keys.js";
 
-const FIRST_WAIT = 1; // seconds. A numbered call stays short, and a timeout can then name the task.
-const GRACE = 1; // seconds after a wait for the masters' response to arrive
+/**
+ * How long the call that delivers a request waits for the answer, before polling takes over. A call with a call number
+ * should be short, and its early response provides the task's id for a later timeout error.
+ */
+const FIRST_WAIT_SECONDS = 1;
+/** The extra time after a wait in which the masters' response can still arrive. */
+const GRACE_SECONDS = 1;
 
-/** How to read a published value. */
+/** The options for reading a value that a task publishes. */
 export interface ValueOptions {
-  /** `value` waits so long for the first value, and by default not at all. For `watchValue` it limits the whole iteration. */
+  /**
+   * A time limit, as seconds or as text such as "5s". `value` waits this long for the value to be published, and by
+   * default does not wait. For `watchValue`, it limits the whole iteration, which has no limit by default.
+   */
   timeout?: Duration | undefined;
-  /** Ends the waiting. */
+  /** Aborts the wait. */
   signal?: AbortSignal | undefined;
 }
 
-/** How to send a request. */
+/** The options for sending a request to a task. */
 export interface AskOptions {
-  /** An idempotency key: a repeated request is not delivered again, and gets the same answer. Default: a new one. */
+  /**
+   * An idempotency key. A request with the same key is not delivered again, and gets the same answer. Default: a random
+   * key.
+   */
   requestId?: string | undefined;
-  /** After this time AskTimeout is thrown. Default: no limit. */
+  /**
+   * How long to wait for the answer before `AskTimeout` is thrown, as seconds or as text such as "5s". Default: no
+   * limit.
+   */
   timeout?: Duration | undefined;
-  /** Ends the waiting, not the request. */
+  /** Aborts the wait for the answer. The request itself is not withdrawn. */
   signal?: AbortSignal | undefined;
 }
 
 /** @internal */
 export const ASK: Shape<AskOptions> = { ...REQUEST, requestId: text };
 
-/** @internal Returns the name and the value of a signal or a request as the API's JSON has them. With keys, the value is encrypted. */
+/**
+ * @internal Encodes the name and the value of a signal or a request for the API's JSON. With `keys`, the value is
+ * encrypted.
+ */
 export function signalFields(noun: "signal" | "request", name: string, value: unknown, keys: Keys | undefined): Json {
   const payload = encodeInput(value, `the ${noun} ${name}`) ?? "";
   const plain = { data: payload, type: payload && CONTENT_TYPE };
@@ -50,14 +67,17 @@ export function signalFields(noun: "signal" | "request", name: string, value: un
   return checkInline({ name, payload: data, contentType: type }, `a ${noun}`);
 }
 
-/** @internal A task, by its id or its unique key, for one call. It keeps to the task that it has found. */
+/**
+ * @internal The task that one call addresses, by id or by unique key. Once a unique key has been resolved to a task,
+ * all further requests of the call go to that task.
+ */
 export class Recipient {
   #id = 0;
   readonly #uniqueKey: string | undefined;
   readonly #scope: KeyScope = {};
   readonly #signal: AbortSignal | undefined;
-  /** On the clock of `now`. */
-  readonly #end: number;
+  /** The deadline of the call, on the clock of `now`. */
+  readonly #deadline: number;
   readonly #hasTimeout: boolean;
 
   constructor(
@@ -74,11 +94,11 @@ export class Recipient {
     }
     this.#signal = signal;
     this.#hasTimeout = timeout !== undefined;
-    this.#end = now() + toSeconds(timeout ?? Infinity);
+    this.#deadline = now() + toSeconds(timeout ?? Infinity);
   }
 
-  get #left(): number {
-    return Math.max(this.#end - now(), 0);
+  get #secondsLeft(): number {
+    return Math.max(this.#deadline - now(), 0);
   }
 
   async value(name: string): Promise<unknown> {
@@ -99,19 +119,19 @@ export class Recipient {
       if (hasEnded(response)) {
         return;
       }
-      if (!response.value || this.#left === 0) {
+      if (!response.value || this.#secondsLeft === 0) {
         throw new NotYet(`task ${this.#id} has not finished within the timeout`);
       }
     }
   }
 
-  /** Looks for the task's keys before a request, if the caller has not named its definition. */
+  /** Looks up the task's encryption keys, unless the caller has passed a definition with keys. Call it before `ask`. */
   async findKeys(name: string): Promise<void> {
     const task = this.#id || { ...this.#scope, uniqueKey: this.#uniqueKey! };
-    this.keys ??= await findKeys(this.masters, task, name, { timeout: this.#hasTimeout ? this.#left + GRACE : undefined, signal: this.#signal });
+    this.keys ??= await findKeys(this.masters, task, name, { timeout: this.#hasTimeout ? this.#secondsLeft + GRACE_SECONDS : undefined, signal: this.#signal });
   }
 
-  /** Sends a request, and returns its answer. `start` is the task to submit if none has the unique key. */
+  /** Sends a request, and returns its answer. `start` is the task to submit if no task has the unique key. */
   async ask(name: string, value: unknown, requestId: string | undefined, start?: Json): Promise<unknown> {
     const request_id = requestId || uniqueHex(16);
     const request = { ...signalFields("request", name, value, this.keys), requestId: request_id };
@@ -119,7 +139,7 @@ export class Recipient {
     let response: Json | undefined;
     try {
       response = await waitingForTask(this.#askTask(request, start));
-      while (!response.value && this.#left > 0) {
+      while (!response.value && this.#secondsLeft > 0) {
         response = await waitingForTask(this.#poll({ name, request_id }));
       }
       await this.#download(response);
@@ -132,11 +152,11 @@ export class Recipient {
     return this.#decode(response);
   }
 
-  /** Returns the response of AskTask in the form of GetValue. */
+  /** Calls AskTask, and returns its response in the same form as a response of GetValue. */
   async #askTask(request: Json, start: Json | undefined): Promise<Json> {
     const { masters } = this;
-    const wait = Math.min(this.#left, FIRST_WAIT);
-    const limit = masters.limit({ timeout: this.#hasTimeout ? this.#left + GRACE : undefined, signal: this.#signal });
+    const wait = Math.min(this.#secondsLeft, FIRST_WAIT_SECONDS);
+    const limit = masters.limit({ timeout: this.#hasTimeout ? this.#secondsLeft + GRACE_SECONDS : undefined, signal: this.#signal });
     const body = { ...request, timeout: duration(wait), uniqueKey: this.#uniqueKey, start };
     const send = async (): Promise<Json> => {
       if (this.#id) {
@@ -146,19 +166,23 @@ export class Recipient {
       const ask = (): Promise<Json> => inScope(this.#scope, (fields) => masters.change("POST", "/v1/tasks:ask", { ...body, ...fields }, { limit, wait }));
       return payloads.supply(await payloads.refer(start ? [start] : []), ask);
     };
-    const response = await this.#found(send());
+    const response = await this.#awaitResponse(send());
     return { ...response, value: response.answer };
   }
 
-  /** Returns the first response that has a newer value, or else the last one. */
+  /**
+   * Returns the first response whose value is newer than `version`. Returns a response without a value if `waits` is
+   * false, the task has finished, or the time is up.
+   */
   async #nextValue(name: string, version: number, waits: boolean): Promise<Json> {
     const which = { name, after: version || undefined };
     for (let gone; ; ) {
       const get = (scope: Json): Promise<Json> => this.masters.get(this.#path(which, scope), { signal: this.#signal });
-      const response = await (waits ? waitingForTask(this.#poll(which)) : this.#found(inScope(this.#scope, get)));
+      const response = await (waits ? waitingForTask(this.#poll(which)) : this.#awaitResponse(inScope(this.#scope, get)));
       await this.#download(response);
-      const missing = response.value && absent(response.value, "result"); // a newer version has replaced it meanwhile
-      if (response.value ? !missing || missing === gone : !waits || hasEnded(response) || this.#left === 0) {
+      // The value's blob is missing if a newer version has replaced it since the response.
+      const missing = response.value && absent(response.value, "result");
+      if (response.value ? !missing || missing === gone : !waits || hasEnded(response) || this.#secondsLeft === 0) {
         return response;
       }
       gone = missing;
@@ -169,17 +193,17 @@ export class Recipient {
     return this.#id ? `/v1/tasks/${this.#id}:value?${query(parameters)}` : `/v1/tasks:value?${query({ ...parameters, ...scope, unique_key: this.#uniqueKey })}`;
   }
 
-  /** Calls GetValue with a wait. A caller that has a timeout outlasts any outage within it. */
+  /** Long-polls GetValue. If the caller has set a timeout, outages are retried until that timeout expires. */
   async #poll(parameters: Json): Promise<Json> {
     this.#signal?.throwIfAborted();
     const over = new AbortController();
-    const disarm = after(this.#left + GRACE, () => over.abort(new NoMaster(`no master has answered in time (${this.masters.trouble || "no response"})`)));
+    const disarm = after(this.#secondsLeft + GRACE_SECONDS, () => over.abort(new NoMaster(`no master has answered in time (${this.masters.trouble || "no response"})`)));
     const ignore = onAbort(this.#signal, () => over.abort(this.#signal!.reason));
     try {
       for (;;) {
         try {
-          const wait = (scope: Json): Promise<Json> => this.masters.wait((timeout) => this.#path({ ...parameters, timeout }, scope), this.#left, over.signal);
-          return await this.#found(inScope(this.#scope, wait));
+          const wait = (scope: Json): Promise<Json> => this.masters.wait((timeout) => this.#path({ ...parameters, timeout }, scope), this.#secondsLeft, over.signal);
+          return await this.#awaitResponse(inScope(this.#scope, wait));
         } catch (e) {
           if (!(e instanceof NoMaster && this.#hasTimeout) || over.signal.aborted) {
             throw e;
@@ -193,8 +217,11 @@ export class Recipient {
     }
   }
 
-  /** Notes the task of a response, or explains its error. */
-  async #found(responding: Promise<Json>): Promise<Json> {
+  /**
+   * Awaits a response, and records the id of its task. Converts rejections to RequestRejected or NoAnswer where they
+   * apply.
+   */
+  async #awaitResponse(responding: Promise<Json>): Promise<Json> {
     try {
       const response = await responding;
       this.#id = Number(response.id);
@@ -208,7 +235,10 @@ export class Recipient {
     }
   }
 
-  /** It is outside the timeout, or a short one would never get the value. */
+  /**
+   * Downloads a value that is a blob. The call's timeout does not apply, because a short timeout would never allow the
+   * download to finish.
+   */
   async #download({ value }: Json): Promise<void> {
     if (value) {
       await fill(this.masters, this.#id, value, "result", { signal: this.#signal });
@@ -222,7 +252,7 @@ export class Recipient {
     }
     const given = { data: value.result, type: value.content_type };
     if (!this.keys && given.type === SEALED) {
-      // A request with a new ID would have its effect a second time.
+      // The advice names the requestId, because a request with a new ID would take effect a second time.
       const again = value.request_id ? `, and repeat it with the requestId "${value.request_id}"` : "";
       throw new TypeError(`${what} of task ${this.#id} is encrypted: pass the task's definition, which has its keys${again}`);
     }

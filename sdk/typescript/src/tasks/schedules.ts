@@ -1,4 +1,4 @@
-/** The definition of a cron schedule, as the masters get it. */
+/** Converts the definition of a cron schedule to the API's JSON, and sends it to the masters. */
 
 import * as is from "../core/checks.js";
 import { asText, asTimeZone } from "../core/coerce.js";
@@ -9,27 +9,41 @@ import type { Masters } from "../transport/masters.js";
 import { REQUEST, type RequestOptions } from "../transport/timeouts.js";
 import { type Call, duration, type Duration } from "./call.js";
 
-/** When a schedule fires. docs/guides/schedules.md has the policies. */
+/** The policies that control when a schedule fires. docs/guides/schedules.md describes them. */
 export interface SchedulePolicies {
+  /** The IANA time zone of the cron expression. Default: the zone that the expression names, or else "UTC". */
   timeZone?: string;
+  /**
+   * The misfire policy, which selects the missed runs to make up after an outage: "last" (the most recent run), "skip"
+   * (no run) or "all" (up to `maxMisfires` runs). Default: "last".
+   */
   misfire?: string;
+  /** The maximum number of missed runs that the misfire policy "all" makes up, from 1 to 1,000. Default: 10. */
   maxMisfires?: number;
-  /** Default: "latest", so a run waits for the previous one, and at most one run waits. */
+  /**
+   * The overlap policy, which applies while the previous run is unfinished: "latest", "skip", "queue", "cancel_old" or
+   * "allow". Default: "latest", with which a run waits for the previous run, and at most one run waits. With the
+   * misfire policy "all", the default is "queue".
+   */
   overlap?: string;
-  /** Delays each run by a random duration below this one. */
+  /** Delays each run by a random duration below this limit, given as seconds or as text. Default: no delay. */
   jitter?: Duration;
-  /** No fire time is earlier. The intervals of `@every` count from it. */
+  /** The schedule does not fire before this time. The intervals of `@every` count from this time. */
   start?: Date;
-  /** All fire times are earlier. */
+  /** The schedule fires only before this time. */
   end?: Date;
-  /** Also submits the task when the schedule is created. Updating the schedule submits nothing. */
+  /** If true, the task is also submitted when the schedule is created, but not when it is updated. Default: false. */
   runAtCreate?: boolean;
 }
 
 /** The options of `client.schedule`. */
 export interface ScheduleOptions extends RequestOptions, SchedulePolicies {
+  /** If true, the schedule is created in the paused state. Default: false. */
   paused?: boolean;
-  /** false: a schedule that is there with other content is an error. */
+  /**
+   * Whether to replace an existing schedule that has the same name and different content. If false, such a schedule
+   * causes an error. Default: true.
+   */
   replace?: boolean;
 }
 
