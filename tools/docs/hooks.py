@@ -1,7 +1,7 @@
 """MkDocs hooks that build the website from Markdown files written to be read in the repository.
 
 They add the pages that live outside docs/, take the navigation from docs/README.md, turn links to
-source files into their paths, and show the variants of an example as tabs.
+source files into their paths, show the variants of an example as tabs, and redirect removed pages.
 """
 
 import json
@@ -12,14 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 OUTSIDE = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/*/README.md"]
 
-# Search skips the changelog, and the pages that only link to other pages.
-UNSEARCHED = ["CHANGELOG.md", "docs/README.md", "docs/reference/edge-cases.md"]
+# Search skips the changelog, and the index, which only links to other pages.
+UNSEARCHED = ["CHANGELOG.md", "docs/README.md"]
 
 # Search ranks a page by the part of the manual that it is in; 1 is the default.
 BOOSTS = {"start": 1.2, "guides": 1.2, "recipes": 1.1, "reference": 0.6, "internals": 0.3, "adr": 0.3, "bench": 0.3}
@@ -30,6 +31,48 @@ GENERATED_BOOST = 0.4
 
 INTRODUCTION_BONUS = 2.2  # about what the theme multiplies the score of an introduction by
 PAGE_TITLE_BOOST = 0.7  # a section's own text has 1, and its heading 2
+
+# Published links to a removed page keep working. Each of its anchors has a new place in the site,
+# and "" is the place for any other link.
+REDIRECTS = {
+    "reference/edge-cases.html": {
+        "": "index.html#reference",
+        "archived-tasks": "reference/archive.html",
+        "broadcasts": "guides/broadcast.html#retrying-a-broadcast",
+        "sandboxed-commands": "guides/commands.html#adjusting-programs-to-the-sandbox",
+        "debounce": "guides/idempotency.html#tasks-that-cannot-be-replaced",
+        "tls-parameters-of-the-outbox": "guides/outbox.html#tls-parameters",
+        "output": "reference/output.html",
+        "full-queues": "reference/workflows.html#children-in-full-queues",
+        "inputs-and-scripts-of-a-run": "reference/run.html",
+        "variables-of-a-run": "reference/run.html#environment-variables",
+        "files-of-a-run": "reference/run.html#file-transfer",
+        "resuming-a-run": "reference/run.html#resuming",
+        "room-for-large-values": "reference/large-values.html#sharing-the-room-between-queues",
+        "transfers-of-large-values": "reference/large-values.html#uploads-and-downloads",
+        "crontabs": "guides/schedules.html#crontab-syntax-and-defaults",
+        "webhook-outages": "reference/webhooks.html",
+        "workflows": "reference/workflows.html",
+        "sagas-and-workflow-retries": "reference/workflows.html#sagas",
+        "backup-stores": "reference/backup.html",
+        "visibility-between-tenants": "operate/security.html#visibility-between-tenants",
+        "processes-of-python-handlers": "sdks/python-worker.html#cancellation-and-timeouts",
+        "python-serialization": "sdks/python.html#conversions-and-rejected-values",
+    },
+}
+
+REDIRECT_PAGE = """<!doctype html>
+<meta charset="utf-8">
+<meta name="robots" content="noindex">
+<title>Moved</title>
+<script>
+const targets = new Map(Object.entries({targets}));
+location.replace(targets.get(location.hash.slice(1)) ?? targets.get(""));
+</script>
+<ul>
+{links}
+</ul>
+"""
 
 LANGUAGES = {
     "sh": "CLI",
@@ -97,6 +140,32 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
 
 
 def on_post_build(config: MkDocsConfig) -> None:
+    """Completes the built site."""
+    tune_search(config)
+    for page, places in REDIRECTS.items():
+        write_redirect(Path(config.site_dir), page, places)
+
+
+def write_redirect(site: Path, page: str, places: dict[str, str]) -> None:
+    """Writes a page that forwards each anchor to its place, or links to it without JavaScript.
+
+    Fails the build if a place does not exist.
+    """
+    targets = {}
+    for old, place in places.items():
+        file, mark, anchor = place.partition("#")
+        path = site / file
+        if not path.is_file() or (anchor and f'id="{anchor}"' not in path.read_text("utf-8")):
+            raise PluginError(f"{page}#{old} redirects to {place}, which does not exist")
+        targets[old] = posixpath.relpath(file, posixpath.dirname(page)) + mark + anchor
+    links = "\n".join(
+        f'<li><a id="{old}" href="{target}">{old}</a>' for old, target in targets.items() if old
+    )
+    html = REDIRECT_PAGE.format(targets=json.dumps(targets), links=links)
+    (site / page).write_text(html, encoding="utf-8")
+
+
+def tune_search(config: MkDocsConfig) -> None:
     """Makes search find the section that has the answer.
 
     The theme would rank a page's introduction above it. Each section also gets the title of its

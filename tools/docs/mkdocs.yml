@@ -70,4 +70,3 @@ validation:
 not_in_nav: |
   /adr/0*.md
   /project/
-  /reference/edge-cases.md
