@@ -13,6 +13,16 @@
 //
 //	leader.Engine ─► replica ─► Raft ─► log on disk, followers ─► applier ─► leader.Engine
 //
+// # Formation and catching up
+//
+// Masters that start with the same peers form a cluster exactly once, when all of them respond and
+// none already belongs to a cluster.
+//
+// A master that is behind gives no final "no" from its stale state. Before it rejects a token or a
+// role, or reports that something does not exist, it asks the leader for its log index and waits
+// until it has applied it (catchup.go). If that takes too long, it answers "unavailable" or refers
+// the caller to the leader.
+//
 // # Startup and shutdown order
 //
 //	directory (lock, identity) → log → port (identify only) → formation

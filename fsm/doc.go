@@ -83,6 +83,59 @@
 // If a command differs substantially between feature levels, it branches once. A file that is named
 // for the old level, such as task_steps_level3.go, contains the old behaviour.
 //
+// # Queues, keys and schedules
+//
+// In an ordered queue each concurrency key has a line of task ids, and only the first task of a
+// line enters the indexes of dispatch (queue_order.go). A handler's hold of a queue or key is a
+// rate limit whose next token comes late (queue_hold.go).
+//
+// Unique keys and idempotency keys belong to the queue and kind of their submit (task_unique.go). A
+// task takes most defaults at its submit, but reads its queue's retry policy whenever an attempt
+// starts (task_defaults.go).
+//
+// The leader computes the fire times of schedules, and the state machine decides each of them once.
+// Sessions announce the schedules in their workers' code, so the state machine knows when an old
+// definition has lost its last worker (schedule_app.go). By default, a fire time takes over the run
+// that still waits (schedule_latest.go).
+//
+// A preview is a dry run, spread over short reads (task_forecast.go). It returns a filter with the
+// ids of its tasks, which binds the bulk operation that follows (rpc/task_selection.go).
+//
+// # Workflows
+//
+// When a task with a kept handler wakes, it is reserved for that handler's worker for a moment, and
+// its assignment has only the new steps (task_kept.go). A handler that may have unfinished work
+// outside steps is suspended with a timer, which its worker cancels once that work has had its
+// time. A settled task therefore wakes only for an event (task_kept_reports.go).
+//
+// Published values and answers are steps with a budget of their own. They outlast a restart and a
+// success, and a handler never gets them back (task_values.go). To ask is to send a signal, and to
+// wait for the answer with its request id. A request by unique key is also an idempotency key, so
+// its repeat cannot start a second task (task_ask.go). A request's outcome stays with its signal. A
+// task that succeeds passes the unreceived signals of signal-with-start to a successor, in the same
+// entry (task_signal_successor.go).
+//
+// An open saga is a wait for a reserved signal. A cancellation records that signal instead of
+// finishing the task, and a last run compensates (task_compensation.go). A compensation follows
+// only from a recorded success, so a saga lets its running children finish
+// (task_spared_children.go), and repeats work that was cut off (task_cut_off.go).
+//
+// A manual retry drops only failures that no effect has followed, and resumes the same child tasks
+// (task_steps_redo.go). A history owns the results of its child tasks (task_calls_results.go).
+// Other results are not copied from task to task. Instead, retention keeps a record while another
+// task can read it (task_inputs.go). An input that was evicted before a retry is read from the
+// archive (rpc/task_inputs.go).
+//
+// When a parent finishes, moves, or starts after a retry, each child is reconciled: the state
+// machine compares it with the parent, and cancels or resumes it (task_cascade.go). Pending
+// reconciliations are part of the state, and continue over as many entries as they need.
+//
+// # Blobs
+//
+// A blob exists while a task or an attempt owns it, or until a deadline (blob.go). It is charged to
+// their queues, each of which has a share of the room (blob_share.go). Limits, retention and
+// spilling all start from Task.Weight, so they treat inline and large values alike.
+//
 // # Callers
 //
 // A command may carry the token of its caller. Whether the token permits the command was decided
@@ -90,6 +143,10 @@
 // command if the token has changed since. The state machine itself decides which token owns a
 // worker, a batch or a task, and closes the sessions whose token has lost the work role. A command
 // without a token may do everything.
+//
+// A person's roles are always computed from the issuer's rules, in the entry that changes either.
+// Each rule and bound subject records whether its * is a wildcard, so an upgrade never changes what
+// it grants.
 //
 // # Files
 //

@@ -29,6 +29,18 @@
 //	                     ▲                                       │
 //	                     └── assignments planned for free slots ◄┘
 //
+// The proposer puts everything that arrives while earlier entries are in flight into one entry. If
+// recent callers came straight back with another call, the next entry lingers for up to 3 ms, so
+// that they share one fsync (linger.go).
+//
+// # Lost assignments
+//
+// An assignment that is lost, in a dead stream or on the way to a silent worker, is sent again with
+// its whole timeout. If it has timed out by then, it counts as a crash instead of a failure
+// (fsm/task_attempt_delivery.go). Workers acknowledge only assignments with short timeouts, because
+// their sessions expire before the others time out. A worker whose process is blocked says so in its
+// heartbeats, and loses the assignments that it has not read (blocked.go).
+//
 // # Clocks
 //
 // Cluster time is the time of the state machine, in Unix nanoseconds. The leader stamps it on each

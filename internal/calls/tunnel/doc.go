@@ -5,6 +5,8 @@
 //
 // The client speaks its usual protocol inside, including TLS. A proxy and the relaying master therefore see no
 // credential, and calls, streams and errors are the same as on a direct connection.
+// The target master tells the relay when the client has authenticated, which takes the tunnel out of
+// the relay's budget for unauthenticated clients.
 //
 //	tunnel.go     opening a tunnel, and copying its bytes
 //	grpc.go       through a master's gRPC port

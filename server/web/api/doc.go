@@ -20,6 +20,11 @@
 //	websocket.go         serves bidirectional streams as WebSockets, with websocket_peer.go
 //	problem              writes errors, with the reason codes of the gRPC API
 //
+// A follower that has forwarded a request cancels it 100 ms after it learns of the next leader, and
+// retries it there. So does a leader that is deposed during a request. To make that safe, a master
+// numbers the calls of clients that do not. A leadership transfer gets 5 s instead, because it is
+// answered only after the change.
+//
 // openapi.go and openapi_responses.go build the OpenAPI 2.0 document that describes the API, and
 // openapi3.go converts it to OpenAPI 3.0.
 package api

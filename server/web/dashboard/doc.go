@@ -30,7 +30,7 @@
 // (action_intent.go). Its revision of the target (action_revision.go) or its preview (action_preview.go)
 // binds it to what its page has shown. The result and its undo travel in the URL of the next page
 // (action_outcome.go). To add a button, add a row to action_table.go, and a case to the test that walks that
-// table.
+// table. A form's call ids are derived from the form, so any master recognizes a repeat.
 //
 // # Access control
 //
