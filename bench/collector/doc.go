@@ -1,6 +1,6 @@
 // Command collector measures what a collector saves: the CPU time of a task that inserts one row into
 // PostgreSQL, with a statement of its own and in calls of 100. Run it from the repository's root with
-// `make bench-collector`. docs/guides/collectors.md has the method and the figures.
+// `make bench-collector`. docs/PERFORMANCE.md has the method and the figures.
 //
 //	main.go     flags, the order of the runs, and the table
 //	run.go      one run: new masters, a new worker, and a backlog
