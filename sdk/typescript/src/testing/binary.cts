@@ -1,6 +1,9 @@
-/** Finding the taskraft binary. This file is CommonJS in both builds, because only that can resolve in both. */
+/** Locates the taskraft binary. This file is CommonJS in both builds, because only `require.resolve` works in both. */
 
-/** Returns TASKRAFT_BINARY, or the binary of the installed platform package, or a name to look up in the PATH. */
+/**
+ * Returns the path of the binary: TASKRAFT_BINARY if it is set, or else the binary of the installed platform package.
+ * Without either, it returns a name to look up in the PATH.
+ */
 function findBinary(): string {
   if (process.env.TASKRAFT_BINARY) {
     return process.env.TASKRAFT_BINARY;

@@ -1,4 +1,7 @@
-/** Reading a task's record as people save it, and checking that it has all that a replay needs. */
+/**
+ * Reads an exported task record in any of the forms in which users save it, and checks that it is complete enough to
+ * replay.
+ */
 
 import { readFileSync } from "node:fs";
 
@@ -9,24 +12,27 @@ import { decodeText } from "../core/textfile.js";
 import type { Json } from "../core/values.js";
 import { countReceived, isMarker, isSagaWait, isSignal } from "../workflow/history.js";
 
-const HOW = "export it with `taskraft task get ID -o json`";
-const DATA = ["payload", "payload_blob", "result", "result_blob"];
+const EXPORT_HINT = "export it with `taskraft task get ID -o json`";
+const DATA_FIELDS = ["payload", "payload_blob", "result", "result_blob"];
 
-/** @internal Returns a copy of a record in the form of the HTTP API, which omits empty fields. */
+/**
+ * @internal Returns a copy of an exported record in the form of the HTTP API, which omits empty fields. Throws
+ * CannotReplay if `history` is not the record of exactly one task.
+ */
 export function readExport(history: object | string): Json {
   const given = typeof history === "string" || history instanceof Uint8Array || history instanceof URL ? parse(history) : history;
   let found = isObject(given) ? (given.task ?? given.tasks ?? given) : given;
   if (Array.isArray(found)) {
     if (found.length !== 1) {
-      throw new CannotReplay(`the history has ${found.length} tasks, want one: ${HOW}`);
+      throw new CannotReplay(`the history has ${found.length} tasks, want one: ${EXPORT_HINT}`);
     }
     found = found[0];
   }
   if (!isObject(found) || !isObject(found.spec) || !found.id) {
-    throw new CannotReplay(`the history is not the record of a task: ${HOW}`);
+    throw new CannotReplay(`the history is not the record of a task: ${EXPORT_HINT}`);
   }
-  const { steps = [], waits = [], ...record } = normalized(found);
-  return { ...record, spec: normalized(found.spec), steps: steps.map(normalized), waits: waits.map(normalized) };
+  const { steps = [], waits = [], ...record } = normalizeMessage(found);
+  return { ...record, spec: normalizeMessage(found.spec), steps: steps.map(normalizeMessage), waits: waits.map(normalizeMessage) };
 }
 
 function parse(history: string | Uint8Array | URL): any {
@@ -38,14 +44,17 @@ function parse(history: string | Uint8Array | URL): any {
     text = isText ? history : decodeText(readFileSync(history), String(history));
   }
   try {
-    return JSON.parse(text.trim()); // which removes a byte order mark
+    return JSON.parse(text.trim()); // trim() also removes a byte order mark
   } catch (e) {
-    throw new CannotReplay(`the history is not JSON (${(e as Error).message}): ${HOW}`);
+    throw new CannotReplay(`the history is not JSON (${(e as Error).message}): ${EXPORT_HINT}`);
   }
 }
 
-/** Converts the fields of one message, which may be a typed record or have its defaults filled in. */
-function normalized(message: Json): Json {
+/**
+ * Converts one message to the form of the HTTP API. The message may be a typed record, or have default values filled
+ * in.
+ */
+function normalizeMessage(message: Json): Json {
   const json: Json = {};
   for (const [name, given] of Object.entries(message)) {
     const field = name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
@@ -73,7 +82,7 @@ export function checkWhole(record: Json): void {
   }
   const holders: Json[] = [spec, ...steps];
   if (!holders.some(hasData) && (summary || result_restricted || holders.some(({ content_type }) => content_type))) {
-    const row = `it is a row of a list: ${HOW}`;
+    const row = `it is a row of a list: ${EXPORT_HINT}`;
     const role = `it was exported with a token that lacks the role read on queue ${queue}`;
     const why = summary ? row : result_restricted ? role : `${role}, or ${row}`;
     throw new CannotReplay(`the record of task ${id} lacks its payload and step results: ${why}`);
@@ -90,10 +99,13 @@ function mayHaveResult(step: Json): boolean {
 }
 
 function hasData(holder: Json): boolean {
-  return DATA.some((field) => field in holder);
+  return DATA_FIELDS.some((field) => field in holder);
 }
 
-/** @internal Throws CannotReplay if a value that the handler gets is only referred to. A replay downloads child results itself. */
+/**
+ * @internal Throws CannotReplay if the record has only a blob reference for a value that the handler needs. If
+ * `canDownload` is true, the results of child tasks are exempt, because the replay downloads them itself.
+ */
 export function checkLargeValues({ id, spec, steps }: Json, canDownload: boolean): void {
   const restarted = steps.some(({ kind }: Json) => kind === "STEP_RESTART");
   const missing = absent(spec, "payload") && !restarted ? ["the payload"] : [];
@@ -110,7 +122,10 @@ export function checkLargeValues({ id, spec, steps }: Json, canDownload: boolean
   }
 }
 
-/** @internal Returns the signals that the handler is known to have received. Only an answer or a later wait reveals that of an early one. */
+/**
+ * @internal Returns the signals that the handler is known to have received. A signal that arrived before the handler
+ * waited for it counts only if an answer or a later wait proves its receipt.
+ */
 export function receivedSignals({ steps, waits }: Json): Json[] {
   const signals: Json[] = steps.filter((step: Json) => isSignal(step) && !isSagaWait(step));
   const counts = countReceived(steps, waits);

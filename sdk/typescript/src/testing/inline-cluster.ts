@@ -1,4 +1,6 @@
-/** The life of tasks in inline mode: a small model of the masters, whose clock jumps instead of waiting. */
+/**
+ * Runs tasks in inline mode. It is a small in-memory model of the masters, whose clock jumps ahead instead of waiting.
+ */
 
 import { Refused, TaskraftError } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
@@ -20,22 +22,28 @@ import type { SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
 import { TIMES } from "../workflow/times.js";
 import { Clock, InlineTask } from "./inline-task.js";
 
-const LINGER = 1; // seconds for a busy handler to reach its next step, before its submit or signal returns
-const MAX_SNOOZES = 100; // with releases
-const MAX_RUNS = 10_000; // of one task: without time, a workflow that loops would never return
+/** The time that a busy handler gets to reach its next step, before the submit or signal that ran it returns. */
+const LINGER_SECONDS = 1;
+/** A task becomes DEAD after this many snoozes and releases. */
+const MAX_SNOOZES = 100;
+/**
+ * A task becomes DEAD after this many runs. Sleeps take no time, so a looping workflow would otherwise never return.
+ */
+const MAX_RUNS = 10_000;
 
-/** @internal A task's definition, and what runs it. */
+/** @internal A task's definition, and the runner that executes its handler. */
 interface InlineHandler {
   readonly definition: AnyTask;
   readonly runner: Runner;
 }
 
-/** @internal */
+/** @internal Stores the tasks of inline mode, and runs their handlers. */
 export class InlineCluster {
   readonly #tasks: InlineTask[] = [];
   readonly #clock = new Clock();
   readonly #kept = new Map<number, KeptHandler>();
-  readonly #cancelSignals = new Map<number, string | undefined>(); // by child task
+  /** The name of the signal that is sent in place of a cancellation, by the id of the child task. */
+  readonly #cancelSignals = new Map<number, string | undefined>();
   readonly #workers = new Set<InlineWorker>();
   #fence = 0;
 
@@ -52,7 +60,10 @@ export class InlineCluster {
     return this.#task(id).record;
   }
 
-  /** Returns what runs a task: a definition that was passed to `inline`, or else one of a worker of its queue. */
+  /**
+   * Returns the handler for a task. A definition that was passed to `inline` takes precedence over the workers of the
+   * task's queue.
+   */
   handlerOf({ spec }: Json): InlineHandler | undefined {
     const definition = this.handlers.get(spec.kind);
     if (definition) {
@@ -62,12 +73,13 @@ export class InlineCluster {
     return worker && { definition: worker.tasks.get(spec.kind)!, runner: worker.runner };
   }
 
-  /** Adds a worker until `stopped` fires, and runs the tasks that have waited for it. */
+  /** Registers a worker until `stopped` fires, and runs the tasks that had no handler so far. */
   async serve(worker: InlineWorker, stopped: AbortSignal): Promise<void> {
     const unhandled = this.#tasks.filter(({ record }) => !this.handlerOf(record));
     this.#workers.add(worker);
     onAbort(stopped, () => this.#workers.delete(worker));
-    await Promise.resolve(); // the program adds its listeners after the worker's constructor has returned
+    // Yield, because the application adds its listeners only after the worker's constructor has returned.
+    await Promise.resolve();
     for (const task of unhandled) {
       await this.#run(task);
     }
@@ -82,13 +94,17 @@ export class InlineCluster {
       return task.record.id;
     }
     if (runningTask()) {
-      await Promise.resolve(); // a long chain of successors would otherwise overflow the stack
+      // Yield, because a long chain of successors would otherwise overflow the stack.
+      await Promise.resolve();
     }
     await this.#run(task);
     return task.record.id;
   }
 
-  /** `passesOn`: the signal starts a successor if the task succeeds without it. */
+  /**
+   * Delivers a signal unless it is a duplicate, and runs the task. If `passesOn` is true and the task succeeds without
+   * receiving the signal, the signal starts a successor task.
+   */
   async signal(id: number, signal: Json, passesOn = false): Promise<void> {
     const task = this.#task(id);
     if (!task.hasReceived(signal.name, signal.requestId)) {
@@ -108,7 +124,7 @@ export class InlineCluster {
     return this.#task(id).exported;
   }
 
-  /** Answers AskTask. Without an id, the request has a unique key. */
+  /** Implements AskTask. If `id` is undefined, the request names its task by a unique key. */
   async ask(id: number | undefined, request: Json): Promise<Json> {
     const { name, requestId } = request;
     id ??= this.#tasks.findLast((task) => task.hasKey(keyOf(request)) && task.hasReceived(name, requestId))?.record.id;
@@ -121,10 +137,10 @@ export class InlineCluster {
     return { ...response, answer: value };
   }
 
-  /** Answers GetValue, without waiting. Without an id, the query has a unique key. */
+  /** Implements GetValue, without waiting. If `id` is undefined, the query names its task by a unique key. */
   value(id: number | undefined, { name, after = 0, request_id, unique_key, queue, kind }: Json): Json {
     const key = { uniqueKey: unique_key, queue, kind };
-    id ??= (this.#holder(key) ?? this.#tasks.findLast((task) => task.hasKey(key))?.record)?.id;
+    id ??= (this.#findKeyHolder(key) ?? this.#tasks.findLast((task) => task.hasKey(key))?.record)?.id;
     if (id === undefined) {
       throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no task has the unique key ${unique_key}` });
     }
@@ -141,9 +157,9 @@ export class InlineCluster {
     return { id, state, queue: spec.queue, kind: spec.kind, value: step && (request_id || step.index !== Number(after)) ? step : undefined };
   }
 
-  /** Lets the next timer of a task or its child tasks expire. false: there is none. */
+  /** Expires the earliest timer of a task and its child tasks. Returns false if they have no timer. */
   async passTime(id: number): Promise<boolean> {
-    const [next] = this.#family(this.#task(id)).filter((one) => !one.busy && one.timer).sort((a, b) => a.timer!.due - b.timer!.due);
+    const [next] = this.#withDescendants(this.#task(id)).filter((one) => !one.busy && one.timer).sort((a, b) => a.timer!.due - b.timer!.due);
     if (next) {
       await this.#run(next, true);
     }
@@ -152,15 +168,18 @@ export class InlineCluster {
 
   /** Returns the record of the unfinished task that has a unique key. */
   find(key: ByKey): Json {
-    const found = this.#holder(key);
+    const found = this.#findKeyHolder(key);
     if (!found) {
       throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no unfinished task has the unique key ${key.uniqueKey}` });
     }
     return found;
   }
 
-  /** Throws Refused if tasks of several queues or kinds hold the key. */
-  #holder(key: ByKey): Json | undefined {
+  /**
+   * Returns the record of the task that holds a unique key. Throws Refused if tasks of several queues or kinds hold the
+   * key.
+   */
+  #findKeyHolder(key: ByKey): Json | undefined {
     const holders = this.#tasks.filter((task) => task.hasKey(key) && holdsKey(task.record));
     const scopes = new Set(holders.map(({ keyScope }) => `queue ${keyScope.queue}, kind ${keyScope.kind}`));
     if (scopes.size > 1) {
@@ -172,7 +191,7 @@ export class InlineCluster {
 
   /** Throws Refused if a DEAD task holds a unique key. */
   #checkNotDead(key: ByKey): void {
-    const holder = key.uniqueKey ? this.#holder(key) : undefined;
+    const holder = key.uniqueKey ? this.#findKeyHolder(key) : undefined;
     if (holder?.state === "DEAD") {
       const detail = `task ${holder.id} is DEAD, and keeps the unique key until it is resolved`;
       throw new Refused(409, { reason: "UNIQUE_KEY_TAKEN", detail, metadata: { holder: String(holder.id) } });
@@ -196,12 +215,15 @@ export class InlineCluster {
     return task.exported;
   }
 
-  /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
+  /**
+   * Signals the unfinished task that has a unique key. If no such task exists, it first submits the task
+   * `signal.start`.
+   */
   async signalByKey(signal: Json, isRequest = false): Promise<Json> {
     const { start } = signal;
     const key = keyOf(signal);
     this.#checkNotDead(key);
-    const found = start ? this.#holder(key) : this.find(key);
+    const found = start ? this.#findKeyHolder(key) : this.find(key);
     const task = found ? this.#task(found.id) : this.#add(start, {});
     const { id, spec } = task.record;
     const passesOn = start !== undefined && !isRequest;
@@ -218,7 +240,10 @@ export class InlineCluster {
     return { id, started: !found };
   }
 
-  /** A task that is inside a saga compensates first, even if it is DEAD. false: it had finished already. */
+  /**
+   * Cancels a task. A task inside a saga runs its compensations first, even if it is DEAD. Returns false if the task
+   * had already finished.
+   */
   async cancel(id: number, reason: string): Promise<boolean> {
     const task = this.#task(id);
     const { record } = task;
@@ -238,13 +263,16 @@ export class InlineCluster {
     return true;
   }
 
-  /** Makes a task DEAD. Neither it nor its child tasks compensate. false: it had finished already. */
+  /**
+   * Makes a task DEAD, without running the compensations of the task or its child tasks. Returns false if the task had
+   * already finished.
+   */
   async kill(id: number, reason: string): Promise<boolean> {
     const task = this.#task(id);
     if (hasEnded(task.record)) {
       return false;
     }
-    for (const descendant of this.#family(task).slice(1)) {
+    for (const descendant of this.#withDescendants(task).slice(1)) {
       descendant.inSaga = false;
     }
     task.attempt?.stop("cancelled");
@@ -252,7 +280,10 @@ export class InlineCluster {
     return true;
   }
 
-  /** Waits for a task. That lets time pass, so the timeouts of signals expire. */
+  /**
+   * Waits until a task has finished, and returns its record. Waiting advances the clock, so the timeouts of signal
+   * waits expire.
+   */
   async finished(id: number): Promise<Json> {
     const task = this.#task(id);
     if (task.isPostponed) {
@@ -262,7 +293,7 @@ export class InlineCluster {
     for (let more = true; more; ) {
       more = await this.passTime(id);
     }
-    const unhandled = this.#family(task).find(({ record }) => !hasEnded(record) && !this.handlerOf(record));
+    const unhandled = this.#withDescendants(task).find(({ record }) => !hasEnded(record) && !this.handlerOf(record));
     if (unhandled) {
       const { kind } = unhandled.record.spec;
       throw new TaskraftError(`task ${id} cannot finish, because inline mode has no handler for the kind "${kind}"`);
@@ -271,8 +302,8 @@ export class InlineCluster {
   }
 
   /** Returns a task and the child tasks that it waits for, at any depth. */
-  #family(task: InlineTask): InlineTask[] {
-    return [task, ...task.children.flatMap((id) => this.#family(this.#task(id)))];
+  #withDescendants(task: InlineTask): InlineTask[] {
+    return [task, ...task.children.flatMap((id) => this.#withDescendants(this.#task(id)))];
   }
 
   #task(id: number): InlineTask {
@@ -294,7 +325,10 @@ export class InlineCluster {
     return task;
   }
 
-  /** Runs a task and its child tasks as far as they get without a signal. `impatient` lets its first timer expire. */
+  /**
+   * Runs a task and its child tasks until they finish or need a signal. If `impatient` is true, the task's earliest
+   * timer expires even if the task also waits for something else.
+   */
   async #run(task: InlineTask, impatient = false): Promise<void> {
     const { record } = task;
     const handler = this.handlerOf(record);
@@ -306,13 +340,14 @@ export class InlineCluster {
       if (task.unstarted.length > 0) {
         await this.#run(this.#task(task.unstarted.shift()!));
       } else if (record.compensating && task.children.length > 0) {
-        break; // they compensate first, and the last of them runs this task again
+        // The child tasks compensate first. The last child to finish runs this task again.
+        break;
       } else if (task.woken) {
         await this.#attempt(task, handler);
       } else {
         const expires = task.onlySleeps || (impatient && task.timer !== undefined);
         impatient = false;
-        const seconds = expires ? Math.min((task.timer!.due - this.#clock.milliseconds) / 1000, TIMES.stall) : LINGER;
+        const seconds = expires ? Math.min((task.timer!.due - this.#clock.milliseconds) / 1000, TIMES.stall) : LINGER_SECONDS;
         if (this.#kept.has(record.id) && (await this.#linger(task, seconds))) {
           continue;
         }
@@ -325,10 +360,11 @@ export class InlineCluster {
     task.busy = false;
   }
 
-  /** Gives a kept handler real time for its I/O, and reports whether the task has moved on. */
+  /** Gives a kept handler up to `seconds` of real time for its I/O. Returns true if the task has woken or finished. */
   async #linger(task: InlineTask, seconds: number): Promise<boolean> {
     const busy = (): unknown => this.#kept.get(task.record.id)?.attempt.running?.io?.busy;
-    // A handler asks to be resumed one turn of the event loop after its I/O has ended.
+    // Wait for a few idle turns, because a handler asks to be resumed one turn of the event loop after its I/O
+    // completes.
     const end = now() + seconds;
     for (let idleTurns = 0; !task.woken && idleTurns < 3 && now() < end; idleTurns = busy() ? 0 : idleTurns + 1) {
       await pause(0.002);
@@ -345,7 +381,7 @@ export class InlineCluster {
         task.attempt = kept.attempt;
         kept.resume(assignment);
       } else {
-        task.attempt = new Attempt(assignment, this.#hostOf(task));
+        task.attempt = new Attempt(assignment, this.#createHost(task));
         void runner.run(definition, task.attempt, "inline").then((last) => last && task.reported(last));
       }
     });
@@ -358,7 +394,7 @@ export class InlineCluster {
     }
   }
 
-  #hostOf(task: InlineTask): Host {
+  #createHost(task: InlineTask): Host {
     return {
       cluster: "",
       watchesIo: () => true,
@@ -373,7 +409,10 @@ export class InlineCluster {
     };
   }
 
-  /** Drops a handler, so that tests meet replays, unless that may cut off its work. */
+  /**
+   * Drops a waiting handler, so that tests exercise replays. The handler is kept instead if dropping it could interrupt
+   * its I/O.
+   */
   #suspend(task: InlineTask, attempt: Attempt, { changes, mayStay }: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
     const working = task.secondRun || (hasHooks() && !attempt.running?.io?.idle);
     if (!working || !mayStay || attempt.stopReason || attempt.finished) {
@@ -401,7 +440,7 @@ export class InlineCluster {
     queueMicrotask(() => void this.#run(task));
   }
 
-  /** Answers a request of a workflow. */
+  /** Answers a workflow's request, in place of worker/workflow-requests.ts. */
   #answer(task: InlineTask, { ask, start = [] }: Json): Json {
     if (ask === "waits") {
       this.#start(task, task.record.state === "STOPPING" || hasEnded(task.record) ? [] : start);
@@ -421,7 +460,8 @@ export class InlineCluster {
       this.#cancelSignals.set(id, cancel_signal);
       return id;
     };
-    const callTime = task.clock.read(); // a replay recognizes calls that were started together by their equal times
+    // A replay recognizes child tasks that were started together by their equal times.
+    const callTime = task.clock.read();
     parks.forEach((park) => task.start(park, callTime, () => addChild(park)));
   }
 
@@ -460,7 +500,10 @@ export class InlineCluster {
     }
   }
 
-  /** Adds a task with the input and the options of one that succeeds, if that leaves signals of signal-with-start. */
+  /**
+   * Creates a successor if a succeeding task leaves signals of signal-with-start unreceived. The successor has the
+   * task's input and options, and gets those signals.
+   */
   #addSuccessor(task: InlineTask): InlineTask | undefined {
     const signals = task.signalsForSuccessor();
     if (signals.length === 0) {
@@ -501,11 +544,13 @@ export class InlineCluster {
 }
 
 function holdsKey(record: Json): boolean {
-  const untilResolved = /resolved$/i.test(record.spec.unique_until ?? ""); // also UNIQUE_UNTIL_RESOLVED
+  const untilResolved = /resolved$/i.test(record.spec.unique_until ?? ""); // also matches UNIQUE_UNTIL_RESOLVED
   return !hasEnded(record) || (record.state === "DEAD" && untilResolved);
 }
 
-/** Returns the unique key of a request, in the scope of the task that the request may start. */
+/**
+ * Returns the unique key of a request. If the request can start a task, the key's scope is that task's queue and kind.
+ */
 function keyOf({ uniqueKey, start, queue, kind }: Json): ByKey {
   return start ? { uniqueKey, queue: start.queue || "default", kind: start.kind } : { uniqueKey, queue, kind };
 }

@@ -1,4 +1,4 @@
-/** What a client needs of Masters, answered by an InlineCluster. */
+/** Implements the part of Masters that a client needs in inline mode, on top of an InlineCluster. */
 
 import { NotYet, Refused, TaskraftError } from "../core/errors.js";
 import { OLDEST_LEVEL } from "../core/feature.js";
@@ -10,9 +10,10 @@ import { Limit, type RequestOptions } from "../transport/timeouts.js";
 import type { InlineHost, InlineWorker } from "../worker/inline-host.js";
 import type { InlineCluster } from "./inline-cluster.js";
 
-const POLL = 0.005; // seconds
+/** The interval between two polls for a published value. */
+const POLL_INTERVAL_SECONDS = 0.005;
 
-/** @internal */
+/** @internal Replaces a client's Masters in inline mode. It routes each API request to the InlineCluster. */
 export class InlineMasters implements InlineHost {
   readonly cluster = "";
   readonly patience = Infinity;
@@ -34,7 +35,8 @@ export class InlineMasters implements InlineHost {
 
   async get(path: string): Promise<Json> {
     if (path === "/v1/cluster/status") {
-      return { feature_level: OLDEST_LEVEL, blobs: { max_payload: Infinity } }; // so that no payload is uploaded
+      // The limit is infinite, so that the client never uploads a payload as a blob.
+      return { feature_level: OLDEST_LEVEL, blobs: { max_payload: Infinity } };
     }
     const [, of, parameters] = /^\/v1\/tasks(?:\/(\d+))?:value\?(.*)$/.exec(path) ?? [];
     if (parameters) {
@@ -48,14 +50,14 @@ export class InlineMasters implements InlineHost {
     return this.inline.exported(Number(id));
   }
 
-  /** Polls for a value. That lets time pass, so the timeouts of signals expire. */
+  /** Polls for a published value. Waiting advances the clock, so the timeouts of signal waits expire. */
   async wait(path: (wait: string) => string, _most: number, signal: AbortSignal): Promise<Json> {
     const response = await this.get(path("0s"));
     if (response.value || hasEnded(response)) {
       return response;
     }
     if (!(await this.inline.passTime(response.id))) {
-      await pause(POLL, signal);
+      await pause(POLL_INTERVAL_SECONDS, signal);
     }
     signal.throwIfAborted();
     return this.get(path("0s"));
@@ -66,7 +68,8 @@ export class InlineMasters implements InlineHost {
     const [, id, verb] = /^\/v1\/tasks(?:\/(\d+))?(:batch|:cancel|:kill|:signal|:ask)?$/.exec(path) ?? unsupported(path);
     if (id && method === "PATCH") {
       const { keepStart, ...changes } = JSON.parse(JSON.stringify(body));
-      checkSpecs({ "changes.": keepStart ? body : changes }, this.maxPayload); // only a retry has keepStart
+      // Only a retry may have keepStart, so a true value is left in for the check to reject.
+      checkSpecs({ "changes.": keepStart ? body : changes }, this.maxPayload);
       return this.inline.update(Number(id), changes);
     }
     if (!id && verb === ":batch") {

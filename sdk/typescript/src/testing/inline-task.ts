@@ -1,4 +1,4 @@
-/** One task in inline mode, with its steps and its open waits. */
+/** Models one task in inline mode, with its steps and its open waits. */
 
 import { parseSeconds, seconds } from "../core/durations.js";
 import { FIELDS } from "../core/records.js";
@@ -10,9 +10,12 @@ import { isSagaWait, isSignal, SAGA_WAIT, SIGNAL } from "../workflow/history.js"
 import { ANSWERED, REJECTED } from "../workflow/replay-errors.js";
 import { Lineage } from "./lineage.js";
 
-const MAX_ATTEMPTS = 3; // the masters' default
+/** The masters' default for a task's `maxAttempts`. */
+const MAX_ATTEMPTS = 3;
 
-/** @internal A clock that advances a millisecond with each reading, and jumps to the timers that expire. */
+/**
+ * @internal A simulated clock. It advances by a millisecond with each reading, and jumps ahead when a timer is expired.
+ */
 export class Clock {
   milliseconds = Date.now();
 
@@ -21,46 +24,56 @@ export class Clock {
   }
 }
 
-/** @internal */
+/** @internal The state that the masters would store for one task. */
 export class InlineTask {
-  /** As the API's JSON has it. */
+  /** The task's record, in the form of the API's JSON. */
   readonly record: Json;
-  /** The queue and the kind that its unique key belongs to. A task that moves keeps them. */
+  /**
+   * The queue and the kind that the task's unique key belongs to. They do not change if the task moves to another
+   * queue.
+   */
   readonly keyScope: KeyScope;
   finished: Promise<Json>;
   finish!: (record: Json) => void;
   attempt: Attempt | undefined;
-  /** Takes the report of that attempt. */
+  /** Receives the report of the running attempt. */
   reported = (_report: Report): void => undefined;
-  /** It is being run, or its child tasks are. */
+  /** True while the cluster is running this task or its child tasks. */
   busy = false;
-  /** Its handler has to run. */
+  /** True if the task's handler has to run again. */
   woken = true;
-  /** A dropped handler has asked for more, so later ones are kept. */
+  /**
+   * True once a dropped handler of this task has made a late request. Later handlers are then kept instead of dropped.
+   */
   secondRun = false;
   snoozes = 0;
   lineage: Lineage;
-  /** It ends a chain of successors, so its submit does not run it. */
+  /** True if the task exceeds the limit on a chain of successors. Its submit then does not run it. */
   isPostponed = false;
-  /** It waits for its cancellation, because a saga is open. */
+  /** True while the task has an open saga, and therefore has to compensate when it is cancelled. */
   inSaga = false;
-  /** Set when it is cancelled inside a saga: the reason with which it finishes after its compensations. */
+  /** The reason of a cancellation inside a saga. The task finishes with this reason after its compensations. */
   cancelReason: string | undefined;
-  /** The child tasks that have not been run yet. */
+  /** The ids of the child tasks that have not run yet. */
   readonly unstarted: number[] = [];
-  #arrived: Json[] = []; // steps that no attempt has seen: they stand behind those of a running attempt
+  /** The steps that no attempt has seen yet. In the history, they follow the steps of the running attempt. */
+  #arrived: Json[] = [];
   #input: Json;
   #round = 0;
   #startingSignals = new Set<Json>();
   #hasReceivedBeforeRestart = false;
-  #restart: Json[] = []; // its step, for `exported`
-  /** By name: the API's Published. */
+  /** The step of the latest restart, if any, which `exported` puts first. */
+  #restart: Json[] = [];
+  /** The API's Published message for each name under which the task has published a value. */
   readonly #published = new Map<string, Json>();
-  /** The same since the last step. If the attempt fails, the next one publishes these again. */
+  /**
+   * The Published messages since the last step, by name. If the attempt fails, the next attempt publishes these values
+   * again.
+   */
   readonly unsettled = new Map<string, Json>();
-  /** The latest value of each name, and the answers. */
-  readonly #lasting: Json[] = [];
-  /** The names and ids of the requests that it has got, also before a restart. */
+  /** The steps that survive a restart: the latest published value of each name, and the answers to requests. */
+  readonly #valuesAndAnswers: Json[] = [];
+  /** The name and id of each request that the task has received, including before a restart. */
   readonly #requests = new Set<string>();
 
   constructor(
@@ -68,7 +81,7 @@ export class InlineTask {
     fields: Json,
     readonly clock: Clock,
   ) {
-    const spec: Json = { queue: "default", ...Object.fromEntries(Object.entries(given).map(asAnswered)) };
+    const spec: Json = { queue: "default", ...Object.fromEntries(Object.entries(given).map(toResponseField)) };
     this.record = { ...fields, state: "READY", spec, submit_time: clock.read(), attempts: 0, failures: 0, steps: [], waits: [] };
     this.keyScope = { queue: spec.queue || "default", kind: spec.kind };
     this.lineage = new Lineage(new Set([spec.kind]));
@@ -76,7 +89,7 @@ export class InlineTask {
     this.#input = { payload: spec.payload, content_type: spec.content_type };
   }
 
-  /** Reports whether the task has had a unique key, in the scope that the look-up names. */
+  /** Reports whether the task was submitted with a unique key, in the queue and kind that the look-up names. */
   hasKey({ uniqueKey, queue, kind }: ByKey): boolean {
     const inScope = (!queue || queue === this.keyScope.queue) && (!kind || kind === this.keyScope.kind);
     return inScope && this.record.spec.unique_key === uniqueKey;
@@ -94,17 +107,20 @@ export class InlineTask {
     return this.record.spec.max_attempts ?? MAX_ATTEMPTS;
   }
 
-  /** The ids of the child tasks that it waits for. */
+  /** The ids of the child tasks that this task waits for. */
   get children(): number[] {
     return this.#waits.flatMap(({ task }) => task ?? []);
   }
 
-  /** The wait whose time is over first. */
+  /** The open wait that times out first, if any wait has a time limit. */
   get timer(): Json | undefined {
     return this.#waits.filter(({ due }) => due).sort((a, b) => a.due - b.due)[0];
   }
 
-  /** Whether it waits for nothing but time, so that skipping the time decides no race. */
+  /**
+   * Whether the task waits only for time to pass. Skipping that time then cannot decide a race with a signal or a child
+   * task.
+   */
   get onlySleeps(): boolean {
     return this.#waits.length > 0 && this.#waits.every(({ kind, due }) => due && kind !== SIGNAL);
   }
@@ -116,10 +132,10 @@ export class InlineTask {
       delete spec.delay;
       delete spec.run_at;
     }
-    Object.assign(spec, Object.fromEntries(Object.entries(changes).map(asAnswered)));
+    Object.assign(spec, Object.fromEntries(Object.entries(changes).map(toResponseField)));
   }
 
-  /** Begins an attempt, and returns its assignment. */
+  /** Starts an attempt, and returns its assignment. */
   assign(fence: number): Json {
     const record = Object.assign(this.record, { state: "RUNNING", steps: this.#history, parked_for: undefined });
     const { id, spec, submit_time, steps, waits } = record;
@@ -151,7 +167,7 @@ export class InlineTask {
     const known = this.find(name, answers);
     if (answers) {
       if (!known) {
-        this.#lasting.push({ ...step, kind: "STEP_ANSWER", request_id: answers });
+        this.#valuesAndAnswers.push({ ...step, kind: "STEP_ANSWER", request_id: answers });
       }
       const outcome = { outcome: error ? REJECTED : ANSWERED, outcome_binding: binding };
       const signals = this.#history.filter((one) => one.name === name && one.request_id === answers && !one.answered);
@@ -159,7 +175,7 @@ export class InlineTask {
       return;
     }
     const value = { ...step, kind: "STEP_VALUE", index: (known?.index ?? 0) + 1 };
-    this.#lasting[known ? this.#lasting.indexOf(known) : this.#lasting.length] = value;
+    this.#valuesAndAnswers[known ? this.#valuesAndAnswers.indexOf(known) : this.#valuesAndAnswers.length] = value;
     if (!nested) {
       this.unsettled.set(name, { name, count: publish, position: step.position });
     }
@@ -170,9 +186,12 @@ export class InlineTask {
     this.unsettled.clear();
   }
 
-  /** Returns the latest value of a name, or the answer to a request. */
+  /**
+   * Returns the answer to the request `requestId`. Without a request id, it returns the latest value published under
+   * `name`.
+   */
   find(name: string, requestId?: string): Json | undefined {
-    return this.#lasting.find((step) => step.name === name && step.request_id === requestId);
+    return this.#valuesAndAnswers.find((step) => step.name === name && step.request_id === requestId);
   }
 
   hasReceived(name: string, requestId: string): boolean {
@@ -182,13 +201,16 @@ export class InlineTask {
   /** Returns the record with its whole history, as a master would. */
   get exported(): Json {
     const steps = this.#history;
-    for (const { position, ...step } of [...this.#lasting].sort((a, b) => b.position - a.position)) {
+    for (const { position, ...step } of [...this.#valuesAndAnswers].sort((a, b) => b.position - a.position)) {
       steps.splice(position, 0, step);
     }
     return { ...this.record, steps: [...this.#restart, ...steps] };
   }
 
-  /** Starts a wait, unless it has been started before. `addChild` creates the task that it calls, at `callTime`. */
+  /**
+   * Opens a wait, unless the wait was opened before. For a call, `addChild` creates the child task, and `callTime` is
+   * the start time.
+   */
   start(park: Json, callTime: string, addChild: () => number): void {
     const { kind, name, index, patience, call, input_digest } = park;
     if (isSagaWait(park)) {
@@ -205,7 +227,7 @@ export class InlineTask {
     }
   }
 
-  /** Drops waits, and returns the ids of their child tasks. */
+  /** Abandons the given waits, and returns the ids of their child tasks. */
   giveUp(parks: Json[]): number[] {
     this.inSaga &&= !parks.some(isSagaWait);
     const dropped = this.#waits.filter((wait) => parks.some((park) => same(wait, park)));
@@ -215,7 +237,10 @@ export class InlineTask {
     return calls.map(({ task }) => task);
   }
 
-  /** Records the cancellation of a task that is inside a saga, and closes its waits except those for child tasks. */
+  /**
+   * Records the cancellation of a task that is inside a saga. Closes all of the task's waits, except the waits for
+   * child tasks.
+   */
   beginCompensation(reason: string): void {
     const { record } = this;
     if (record.state === "DEAD") {
@@ -224,7 +249,8 @@ export class InlineTask {
     const time = this.clock.read();
     const signal = { ...SAGA_WAIT, result: Buffer.from(reason).toString("base64"), time, since: time };
     if (this.cancelReason === undefined) {
-      record.steps.push(signal); // before the steps of a stopping attempt, and the events that no attempt has seen
+      // The cancellation precedes the steps of a stopping attempt, and the events that no attempt has seen.
+      record.steps.push(signal);
     }
     this.cancelReason ??= reason;
     this.woken = true;
@@ -232,14 +258,18 @@ export class InlineTask {
     Object.assign(record, { state, compensating: true, failures: 0, waits: this.#waits.filter(({ task }) => task), parked_for: undefined, finish_time: undefined });
   }
 
-  /** Returns the signals of signal-with-start that it has succeeded without. Each successor uses one up, so every chain ends. */
+  /**
+   * Returns the signals of signal-with-start that the task has not received before it succeeded. If the task has
+   * received no signal at all, the signals that started it are left out. Each task thereby uses up a signal, so every
+   * chain of successors ends.
+   */
   signalsForSuccessor(): Json[] {
     const signals = this.#history.filter((step) => isSignal(step) && !step.error);
     const hasReceived = this.#hasReceivedBeforeRestart || signals.some((signal) => !signal.unreceived);
     return signals.filter((signal) => signal.unreceived && signal.passes_on && (hasReceived || !this.#startingSignals.has(signal)));
   }
 
-  /** Notes that the signals which it has now have come with its submit. */
+  /** Records the task's current signals as the signals that arrived with its submit. */
   noteStartingSignals(): void {
     this.#startingSignals = new Set(this.#history);
   }
@@ -249,7 +279,10 @@ export class InlineTask {
     Object.assign(this.record, { state: "SCHEDULED", parked_for: this.#waits[0] });
   }
 
-  /** Drops the steps, but not the signals that the handler has yet to receive. */
+  /**
+   * Restarts the task with a new input. Its steps are discarded, except the signals that the handler has not received
+   * yet.
+   */
   restart({ payload, content_type, received = {} }: Json): void {
     const kept = this.#history.filter((step) => isSignal(step) && !step.error && (step.index ?? 0) >= (received[step.name] ?? 0));
     this.record.steps = [];
@@ -261,7 +294,7 @@ export class InlineTask {
     this.#restart = [{ kind: "STEP_RESTART", result: payload, content_type, time: this.clock.read() }];
     this.#published.clear();
     this.unsettled.clear();
-    this.#lasting.forEach((step) => (step.position = 0));
+    this.#valuesAndAnswers.forEach((step) => (step.position = 0));
     this.woken = true;
     for (const signal of kept) {
       const { name, result, content_type, request_id, answered, outcome, outcome_binding, passes_on } = signal;
@@ -284,7 +317,10 @@ export class InlineTask {
     this.#arrive({ kind: SIGNAL, name, index }, content);
   }
 
-  /** Marks the signals that a completion has not received. It returns false if one of them keeps the task from succeeding. */
+  /**
+   * Handles a completion by marking the signals that the handler has not received. Returns false instead if such a
+   * signal prevents the task from succeeding, so that the handler has to run again.
+   */
   complete(signals: Json[] = []): boolean {
     const read = new Map(signals.map((one) => [one.name, one]));
     const left = this.#history.filter((step) => isSignal(step) && !step.error && (step.index ?? 0) >= (read.get(step.name)?.count ?? 0));
@@ -297,7 +333,7 @@ export class InlineTask {
     return !this.woken;
   }
 
-  /** Lets the time of `timer` pass. */
+  /** Advances the clock to the task's earliest timer, and ends that wait. */
   expire(): void {
     const timer = this.timer!;
     this.clock.milliseconds = Math.max(this.clock.milliseconds, Math.ceil(timer.due));
@@ -311,7 +347,7 @@ export class InlineTask {
     }
   }
 
-  /** Adds a step, which ends the wait for it if there is one. */
+  /** Appends a step to the history. If the task is waiting for that step, the wait ends and the task wakes. */
   #arrive({ kind, name, index, task }: Json, content: Json): void {
     const recorded = kind === SIGNAL && index ? "STEP_REPEATED_SIGNAL" : kind;
     const step = { kind: recorded, name, index, task, time: this.clock.read(), ...content };
@@ -327,8 +363,8 @@ function same(a: Json, b: Json): boolean {
   return a.name === b.name && (a.index ?? 0) === (b.index ?? 0) && (a.kind === b.kind || (isSignal(a) && isSignal(b)));
 }
 
-/** Returns a field of a submitted task as a master would send it back. */
-function asAnswered([name, value]: [string, unknown]): [string, unknown] {
+/** Converts a field of a submitted task to the form that a master's response would have. */
+function toResponseField([name, value]: [string, unknown]): [string, unknown] {
   const field = name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
   return [field, FIELDS.TaskSpec![field] === "duration?" ? `${parseSeconds(value)}s` : value];
 }

@@ -1,4 +1,4 @@
-/** Running tasks in the test's own process, without a master. */
+/** Runs tasks in the test's own process, without a master. This is called inline mode. */
 
 import { Client } from "../client/client.js";
 import type { Places } from "../client/reachable-clusters.js";
@@ -13,21 +13,21 @@ import { Runner } from "../worker/runner.js";
 import { InlineCluster } from "./inline-cluster.js";
 import { InlineMasters } from "./inline-masters.js";
 
-/** How tasks run inline. */
+/** The options of `inline`. */
 export interface InlineOptions {
-  /** As a worker's. */
+  /** The middleware that wraps every handler, like a worker's option `middleware`. Default: none. */
   middleware?: readonly Middleware[];
-  /** The largest payload of a callback in bytes, as the masters' --max-payload. Default: 64 KiB. */
+  /** The size limit of a callback's payload in bytes, like the masters' --max-payload. Default: 64 KiB. */
   maxPayload?: number;
 }
 
-/** What `inline` returns. */
+/** The handle for inline mode, which `inline` returns. */
 export interface Inline {
   /** The client that tasks use until `close`. */
   readonly client: Client;
-  /** Every task that has been submitted, oldest first, in its present state. */
+  /** Every task that has been submitted, oldest first, in its current state. */
   readonly submitted: TaskInfo[];
-  /** Restores the client that tasks used before. */
+  /** Ends inline mode, and restores the client that tasks used before. */
   close(): void;
 }
 

@@ -1,4 +1,4 @@
-/** Loopback ports for the masters of tests. */
+/** Reserves loopback ports for the masters that tests start. */
 
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
@@ -28,10 +28,12 @@ export async function reservePort(): Promise<Reservation> {
       keep(connect({ port, host }));
     });
   } finally {
-    server.close(); // its callback would wait for the connection
+    // The close is not awaited, because it completes only when the connection closes.
+    server.close();
   }
   const release = (): void => ends.forEach((end) => end.destroy());
-  await mustBeFree(port).catch(release); // on some systems, the connection would block the master too
+  // On some systems the open connection would block the master too, so the reservation is released there.
+  await mustBeFree(port).catch(release);
   return { port, release };
 }
 

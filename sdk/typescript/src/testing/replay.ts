@@ -1,4 +1,4 @@
-/** Replay testing: running a handler against an exported history, without effects. */
+/** Implements replay tests, which run a handler against an exported history without executing its steps. */
 
 import { type Client, client as defaultClient } from "../client/client.js";
 import { callable, listOf, requireOptions, rule } from "../core/checks.js";
@@ -20,45 +20,75 @@ import { isMarker, isSagaWait, keyOf } from "../workflow/history.js";
 import { hasHooks } from "../workflow/promises.js";
 import { checkLargeValues, checkWhole, readExport, receivedSignals } from "./exports.js";
 
-const MAX_RUNS = 100; // each cancelled child task can cost one
-const HOLD = 0.05; // seconds for a handler that may be doing I/O beside a wait to show that it is
+/** The maximum number of runs in one replay. Each cancelled child task can require another run. */
+const MAX_RUNS = 100;
+/** The time that a waiting handler gets to make another request, if it may be doing I/O concurrently with its wait. */
+const HOLD_SECONDS = 0.05;
 
-/** How to replay a history. */
+/** The options of `replay`. */
 export interface ReplayOptions {
-  /** Reads a task by its id, and the large values that an export lacks. Default for an id: the client that tasks use. */
+  /**
+   * The client that reads the task if `history` is an id, and that downloads the large values that an export lacks.
+   * Default: the client that tasks use if `history` is an id, and otherwise no client.
+   */
   client?: Client;
-  /** As a worker's. */
+  /** The middleware that wraps the handler, like a worker's option `middleware`. Default: none. */
   middleware?: readonly Middleware[];
 }
 
-/** What a handler did with a history. */
+/** The result of `replay`, which describes how the handler ran against the history. */
 export interface ReplayReport<Result> {
-  /** "pending": it has reached a step or a wait whose result the history does not have. */
+  /**
+   * How the handler's run ended. "pending" means that the handler reached a step or a wait whose result is not in the
+   * history.
+   */
   outcome: "returned" | "failed" | "restarted" | "pending";
-  /** Set with "returned" if the task was cancelled or has passed its deadline, and the history has all its compensations. */
+  /**
+   * Set if the task was cancelled or has passed its deadline, and the history has all its compensations. The outcome is
+   * then "returned".
+   */
   compensated?: true;
-  /** Whether the handler did not fail. */
+  /** True unless the outcome is "failed". */
   ok: boolean;
-  /** What it returned. */
+  /** The value that the handler returned, if the outcome is "returned". */
   result: Result | undefined;
-  /** Why it failed, with the stack trace. */
+  /** The handler's error with its stack trace, if the outcome is "failed". */
   error: string | undefined;
-  /** The steps whose functions it would call. */
+  /** The names of the steps whose functions the handler would call, because the history has no result for them. */
   wouldRun: string[];
-  /** The sleeps, signal waits and child tasks that it would newly start. */
+  /** The names of the sleeps, signal waits and child tasks that the handler would newly start. */
   wouldWait: string[];
-  /** The names under which it would publish new values. */
+  /** The names under which the handler would publish new values. */
   wouldPublish: string[];
-  /** The recorded steps, sleeps and child tasks that it did not reach, and the received signals and requests that it did not ask for. */
+  /**
+   * The names in the history that the handler did not use: the steps, sleeps and child tasks that it did not reach, and
+   * the received signals and requests that it did not ask for.
+   */
   unused: string[];
 }
 
 /**
- * Runs a handler against a task's history, to test new code before you deploy it. It calls no step's function, submits no
- * child task and publishes nothing. The code between the steps does run.
+ * Runs a handler against a task's history, to test new code before you deploy it. The replay calls no step's function,
+ * submits no child task and publishes nothing. The code between the steps does run.
  *
- * `history` is the output of `taskraft task get ID -o json`, as a path or as JSON, or a task's record, or its id.
- * Throws CannotReplay if the history is incomplete.
+ * @param definition The task definition whose handler is tested.
+ * @param history The task's id, its record, or the output of `taskraft task get ID -o json` as a file path or as JSON
+ *   text.
+ * @param options The client that reads the task, and the middleware.
+ * @returns A report on the handler's run. A handler that fails is reported there, and its error is not thrown.
+ * @throws `CannotReplay` if the history is incomplete, has another kind, or is encrypted and the definition has no
+ *   keys.
+ * @example
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { task } from "taskraft";
+ * import { replay } from "taskraft/testing";
+ *
+ * const greet = task("greet", (name: string) => `Hello, ${name}`);
+ * const { id } = await greet.submit("Ada");
+ * const report = await replay(greet, id);
+ * assert.equal(report.result, "Hello, Ada");
+ * ```
  */
 export async function replay<Result>(
   definition: Task<any, Result>,
@@ -94,8 +124,8 @@ class DryRun {
   readonly #steps: Json[] = [];
   readonly #published = new Map<string, Json>();
   #waits: Json[];
-  /** For the test, not for the handler. */
-  #problem: unknown;
+  /** An error of the replay itself, which is thrown to the test instead of being reported as the handler's failure. */
+  #replayError: unknown;
 
   constructor(
     readonly record: Json,
@@ -104,7 +134,7 @@ class DryRun {
     this.#waits = record.waits;
     for (const step of record.steps) {
       if (step.kind === "STEP_VALUE") {
-        // A record lacks the number of the call, which is at most the version.
+        // A record does not say how often the handler has published the name. The value's version is an upper bound.
         this.#published.set(step.name, { name: step.name, count: step.index, position: this.#steps.length });
       } else if (step.kind !== "STEP_ANSWER") {
         this.#steps.push(step);
@@ -119,11 +149,11 @@ class DryRun {
         attempt = new Attempt(this.#assignment(), this.#host(() => attempt.running || resolve(undefined)));
         void runner.run(task, attempt, "replay").then(resolve);
       });
-      if (this.#problem) {
-        throw this.#problem;
+      if (this.#replayError) {
+        throw this.#replayError;
       }
-      if (!this.#catchUp(report?.body.suspend ?? {}) || runs === MAX_RUNS) {
-        return this.#conclude(attempt, report);
+      if (!this.#applySuspension(report?.body.suspend ?? {}) || runs === MAX_RUNS) {
+        return this.#buildReport(attempt, report);
       }
     }
   }
@@ -137,7 +167,10 @@ class DryRun {
     return { task: String(id), fence: "1", queue, kind, labels, max_attempts, submit_time, schedule, fire_time, ...input, ...history };
   }
 
-  /** `skipped` is called for each new step. One in middleware ends the run, because only a handler can wait. */
+  /**
+   * Creates the attempt's host, which calls `skipped` for each new step. A new step in middleware ends the run, because
+   * only a handler can wait.
+   */
   #host(skipped: () => void): Host {
     return {
       cluster: "",
@@ -154,8 +187,8 @@ class DryRun {
       },
       suspend: (attempt, { mayStay }) => {
         const working = hasHooks() && !attempt.running?.io?.idle;
-        // A timeout around a skipped step must not get the time to expire.
-        return mayStay && working && this.#wouldRun.size === 0 ? { hold: HOLD } : { dropped: {} };
+        // The handler is dropped immediately after a skipped step, so that a timeout around that step cannot expire.
+        return mayStay && working && this.#wouldRun.size === 0 ? { hold: HOLD_SECONDS } : { dropped: {} };
       },
       late: () => undefined,
       log,
@@ -163,7 +196,7 @@ class DryRun {
     };
   }
 
-  /** Answers a request of worker/workflow-requests.ts. */
+  /** Answers a workflow's request, in place of worker/workflow-requests.ts. */
   async #answer(request: Json): Promise<Json> {
     if (request.ask === "level") {
       return { level: COMPENSATIONS };
@@ -178,18 +211,24 @@ class DryRun {
       }
       return await readInput(this.client.masters, request, {});
     } catch (e) {
-      this.#problem = e;
+      this.#replayError = e;
       return { refused: (e as Error).message, permanent: true };
     }
   }
 
-  /** A step that a dry run skips looks like a wait. */
+  /**
+   * Adds newly started waits to the report. Skipped steps and the SDK's own markers also look like waits, and are left
+   * out.
+   */
   #noteWaits(started: Json[]): void {
     started.filter((park) => park.kind !== "STEP_RUN" && !isMarker(park.name) && !isSagaWait(park)).forEach(({ name }) => this.#wouldWait.add(name));
   }
 
-  /** Applies a suspension. true: the SDK has only suspended the task for a moment, and the handler would continue. */
-  #catchUp({ start = [], cancel = [] }: Json): boolean {
+  /**
+   * Applies a suspension to the history. Returns true if the SDK has suspended the task only to record a marker, so
+   * that the handler has to run again.
+   */
+  #applySuspension({ start = [], cancel = [] }: Json): boolean {
     this.#noteWaits(start);
     const markers: Json[] = start.filter(({ kind, name }: Json) => kind === "STEP_SLEEP" && isMarker(name));
     const cancelled = new Set(cancel.map(keyOf));
@@ -206,7 +245,7 @@ class DryRun {
     return [...new Set([...flow.session.history.unreached(), ...skipped.map(({ name }) => name)])];
   }
 
-  #conclude(attempt: Attempt, report: Report | undefined): ReplayReport<unknown> {
+  #buildReport(attempt: Attempt, report: Report | undefined): ReplayReport<unknown> {
     const { to, body = {} } = report ?? {};
     const failed = to === "releases" || (body.error !== undefined && !body.snooze);
     const given = { data: body.result, type: body.content_type };

@@ -1,4 +1,7 @@
-/** Sending the messages of a batch: as one request, or over a WebSocket if a proxy limits the size of requests. */
+/**
+ * Sends the messages of a batch. It uses one request, and falls back to a WebSocket if a proxy limits the size of
+ * requests.
+ */
 
 import { NoMaster, Refused } from "../core/errors.js";
 import { onAbort, pause } from "../core/pause.js";
@@ -8,10 +11,15 @@ import { UNAVAILABLE } from "./proxy-responses.js";
 import type { Limit } from "./timeouts.js";
 import type { WebSocket } from "./websocket.js";
 
-const TRIES = 5; // of a WebSocket that breaks
-const STORE_TIME = 20; // seconds. The master answers no ping while it stores the batch.
+/** How many WebSockets are tried before the submit fails. */
+const MAX_TRIES = 5;
+/** The time to wait for a pong. It is long, because the master answers no ping while it stores the batch. */
+const STORE_TIMEOUT_SECONDS = 20;
 
-/** Returns the response. The batch must have an idempotency key. */
+/**
+ * Sends a batch, and returns the masters' response. The batch must have an idempotency key, because it may be sent
+ * twice.
+ */
 export async function sendBatch(masters: Masters, messages: string[], limit: Limit): Promise<Json> {
   let tooLarge: Refused;
   try {
@@ -22,13 +30,13 @@ export async function sendBatch(masters: Masters, messages: string[], limit: Lim
     }
     tooLarge = e;
   }
-  for (let tries = 0; tries < TRIES; tries++) {
+  for (let tries = 0; tries < MAX_TRIES; tries++) {
     await pause(0.1 * tries, limit.signal);
     const socket = await masters.socket("/v1/batches", { limit });
     if (!socket) {
       throw tooLarge;
     }
-    const answer = await stream(socket, messages, limit);
+    const answer = await sendOverSocket(socket, messages, limit);
     if (answer) {
       return answer;
     }
@@ -36,12 +44,12 @@ export async function sendBatch(masters: Masters, messages: string[], limit: Lim
   throw new NoMaster("the WebSocket for a large batch keeps breaking", true);
 }
 
-/** Returns the response, or undefined if another try may get one. */
-async function stream(socket: WebSocket, messages: string[], { signal }: Limit): Promise<Json | undefined> {
+/** Sends a batch over one WebSocket. Returns the response, or undefined after a failure that a retry may overcome. */
+async function sendOverSocket(socket: WebSocket, messages: string[], { signal }: Limit): Promise<Json | undefined> {
   let answer: Json | undefined;
   const detach = onAbort(signal, () => socket.close());
   socket.busy = true;
-  socket.pongTime = STORE_TIME;
+  socket.pongTime = STORE_TIMEOUT_SECONDS;
   const ended = socket.read((message) => {
     answer = message;
     socket.close();

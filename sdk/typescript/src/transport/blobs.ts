@@ -1,8 +1,8 @@
 /**
- * Large values, which travel as blobs: the rule that chooses them, and their transfer.
+ * Decides which values are large enough to be sent as blobs, and uploads and downloads those blobs.
  *
- * A message names a blob by its reference, in the field `payload_blob` or `result_blob`. A download adds the plain field,
- * so the rest of the package reads every value alike.
+ * A message names a blob by its reference, in the field `payload_blob` or `result_blob`. A download fills in the field
+ * `payload` or `result`, so the rest of the package reads every value in the same way.
  */
 
 import { webcrypto } from "node:crypto";
@@ -14,10 +14,13 @@ import { query } from "./api.js";
 import type { Masters } from "./masters.js";
 import type { CallOptions } from "./timeouts.js";
 
-const PREPARE_ABOVE = 768 << 10; // bytes; a proxy may reject a much larger request
-const TRIES = 4; // of an upload in parts
-// The masters no longer have the earlier parts, or their next leader takes none.
-const BEGIN_AGAIN = new Set(["NO_BLOB", "MALFORMED_REQUEST"]);
+/** A larger upload is announced to the masters first, because a proxy may reject a much larger request. */
+const PREPARE_THRESHOLD_BYTES = 768 << 10;
+/** How often a multipart upload is tried. */
+const MAX_UPLOAD_TRIES = 4;
+// The errors after which a multipart upload restarts: the masters have lost the earlier parts, or a new leader does not
+// accept parts.
+const RESTART_REASONS = new Set(["NO_BLOB", "MALFORMED_REQUEST"]);
 
 /** A value that has to be uploaded. */
 export interface Blob {
@@ -28,7 +31,7 @@ export interface Blob {
 
 const statuses = new WeakMap<Masters, Json | undefined>();
 
-/** Returns the API's BlobStatus, or undefined if the master has yet to replay its log. */
+/** Returns the cluster's BlobStatus, which is cached. Returns undefined if the master has not replayed its log yet. */
 async function blobStatus(masters: Masters, options: CallOptions): Promise<Json | undefined> {
   if (!statuses.get(masters)) {
     statuses.set(masters, (await masters.get("/v1/cluster/status", options)).blobs);
@@ -36,7 +39,10 @@ async function blobStatus(masters: Masters, options: CallOptions): Promise<Json 
   return statuses.get(masters);
 }
 
-/** Returns the blob for a large value in base64, or undefined if it stays inline. Throws Refused if it cannot be sent. */
+/**
+ * Converts a large base64 value to a blob. Returns undefined if the value can be sent inline. Throws Refused if the
+ * value is too large even for a blob.
+ */
 export async function toBlob(
   masters: Masters,
   role: "payload" | "result" | "step",
@@ -53,20 +59,23 @@ export async function toBlob(
     return undefined;
   }
   const data = Buffer.from(value, "base64");
-  return { reference: await referenceOf(data), data, sealed: contentType === SEALED };
+  return { reference: await computeReference(data), data, sealed: contentType === SEALED };
 }
 
-/** Computes the digest off the event loop. */
-async function referenceOf(data: Buffer): Promise<string> {
+/**
+ * Returns the reference of a blob, which consists of its SHA-256 digest and its size. The digest is computed off the
+ * event loop.
+ */
+async function computeReference(data: Buffer): Promise<string> {
   return `${Buffer.from(await webcrypto.subtle.digest("SHA-256", data as Buffer<ArrayBuffer>)).toString("hex")}-${data.length}`;
 }
 
-/** Stores a blob. `owner` has a queue, or the task and fence of an attempt. */
+/** Uploads a blob. `owner` names either a queue, or the task and fence of an attempt. */
 export async function upload(masters: Masters, { reference, data, sealed }: Blob, owner: Json, options: CallOptions): Promise<void> {
   const about = { ...owner, sha256: reference.split("-")[0], sealed: sealed || undefined };
   for (let tries = 1; ; tries++) {
-    // A rejection then costs no transfer.
-    const prepared = data.length > PREPARE_ABOVE ? (await masters.call("POST", "/v1/blobs:prepare", { ...about, size: data.length }, options)).json() : {};
+    // A large blob is announced first, so that a rejection does not waste the transfer.
+    const prepared = data.length > PREPARE_THRESHOLD_BYTES ? (await masters.call("POST", "/v1/blobs:prepare", { ...about, size: data.length }, options)).json() : {};
     if (prepared.blob) {
       return;
     }
@@ -77,7 +86,7 @@ export async function upload(masters: Masters, { reference, data, sealed }: Blob
     try {
       return await uploadParts(masters, about, data, prepared.part_size, options);
     } catch (e) {
-      if (!(e instanceof Refused && BEGIN_AGAIN.has(e.reason)) || tries === TRIES) {
+      if (!(e instanceof Refused && RESTART_REASONS.has(e.reason)) || tries === MAX_UPLOAD_TRIES) {
         throw e;
       }
     }
@@ -92,16 +101,19 @@ async function uploadParts(masters: Masters, about: Json, data: Buffer, partSize
   }
 }
 
-/** Returns a blob of a task, or of one of its inputs or children, in base64. */
+/** Downloads a blob of a task, or of one of the task's inputs or children, and returns it in base64. */
 export async function download(masters: Masters, task: number | string, blob: string, options: CallOptions, input?: string): Promise<string> {
   const data = await masters.transfer(`/v1/tasks/${task}/blobs/${blob}?${query({ input })}`, undefined, options);
-  if ((await referenceOf(data)) !== blob) {
+  if ((await computeReference(data)) !== blob) {
     throw new TaskraftError(`download blob ${blob} of task ${task}: got ${data.length} bytes with another digest`);
   }
   return data.toString("base64");
 }
 
-/** Downloads a value if it is a blob. One that is gone stays absent, so that the record can still be read. */
+/**
+ * Downloads the value `holder[field]` if it is a blob, and returns `holder`. If the blob no longer exists, the field
+ * stays unset, so that the rest of the record can still be read.
+ */
 export async function fill(masters: Masters, task: number | string, holder: Json, field: string, options: CallOptions, input?: string): Promise<Json> {
   const blob = absent(holder, field);
   try {
@@ -114,7 +126,10 @@ export async function fill(masters: Masters, task: number | string, holder: Json
   }
 }
 
-/** Adds its payload, its result and the results of its own steps to a task's record. */
+/**
+ * Downloads the blobs of a task's record into the record: the payload, the result and the results of the task's own
+ * steps.
+ */
 export async function fillTask(masters: Masters, record: Json, options: CallOptions): Promise<Json> {
   await fill(masters, record.id, record.spec ?? {}, "payload", options);
   await fill(masters, record.id, record, "result", options);
@@ -125,8 +140,9 @@ export async function fillTask(masters: Masters, record: Json, options: CallOpti
 }
 
 /**
- * Returns what to download for the steps of a task or an assignment, without the results of its children: each step with a
- * blob of its own, and a holder for each bundle of small results. Pass them to `unbundle` afterwards.
+ * Returns the objects whose "result" has to be downloaded for the steps of a task or an assignment. These are the steps
+ * that have their own blob, and one holder for each bundle of small results. The results of child tasks are not
+ * included. Pass each object to `unbundle` after its download.
  */
 export function stepBlobs({ steps = [] }: Json): Json[] {
   const alone: Json[] = [];
@@ -143,7 +159,10 @@ export function stepBlobs({ steps = [] }: Json): Json[] {
   return [...alone, ...bundles.values()];
 }
 
-/** Gives the steps of a downloaded bundle their results. */
+/**
+ * Distributes the bytes of a downloaded bundle to the results of its steps. It does nothing if `holder` is not a
+ * bundle.
+ */
 export function unbundle(holder: Json): void {
   if (!holder.bundled || !holder.result) {
     return;

@@ -1,4 +1,4 @@
-/** A client's connections, its client id and its view of the masters. */
+/** Holds a client's connections, its client id and its view of the masters. */
 
 import { NoMaster, type Refused } from "../core/errors.js";
 import { log } from "../core/log.js";
@@ -12,12 +12,18 @@ import type { Address } from "./settings.js";
 import { VersionCheck } from "./version-check.js";
 import { type Answer, Lost, Wire } from "./wire.js";
 
-const WARN_AFTER = 3; // seconds without a master; an election takes less
+/** An outage is logged after this time without a master. A leader election takes less time. */
+const WARN_AFTER_SECONDS = 3;
 
-/** What a client has in one process: a copy of the process must share no connection and no client id. */
+/**
+ * The per-process state of a client. A copy of the process must not share the connections or the client id with the
+ * original.
+ */
 export class Local {
   readonly pid = process.pid;
-  /** Learned members are appended, so that an index stays valid. */
+  /**
+   * The connections to each master address. Addresses learned from the cluster are appended, so an index stays valid.
+   */
   readonly wires: Wire[];
   roster = NO_ROSTER;
   readonly #configured: number;
@@ -25,13 +31,14 @@ export class Local {
   readonly liveness: Liveness;
   readonly versionCheck = new VersionCheck();
   numbers = new Numbers();
-  /** Each address with the reason why it has failed, until a master answers again. */
+  /** Lists each failed address with the reason for its failure. It is reset to "" when a master responds. */
   trouble = "";
-  /** The last answer, if that was TOKEN_EXPIRED and the token file may get a new JWT. */
+  /** The last response, if it was TOKEN_EXPIRED and the token file may still receive a new JWT. */
   expired: Refused | undefined;
-  #firstFailure = Infinity; // since the last answer
+  /** The time of the first failure since the last successful response. */
+  #firstFailure = Infinity;
   #outageLogged = false;
-  /** When the latest request that a master has answered was sent. */
+  /** The send time of the latest request to which a master has responded. */
   passedAt = -Infinity;
 
   constructor(
@@ -43,12 +50,18 @@ export class Local {
     this.liveness = new Liveness(addresses.length, (at, seconds, route) => this.#probe(at, seconds, route));
   }
 
-  /** Whether a master has ever answered this client, also before the process was copied. Its addresses are then right. */
+  /**
+   * Whether a master has ever responded to this client, including before the process was copied. If so, the client's
+   * addresses are known to be correct.
+   */
   get hasReachedMaster(): boolean {
     return this.passedAt > -Infinity || this.roster.cluster !== "";
   }
 
-  /** Notes a successful answer. The next call goes to the leader that it names, or else to the same master. */
+  /**
+   * Records a successful response. The next call goes to the leader that the response names, or else to the same
+   * master.
+   */
   answered({ at, headers }: Answer): void {
     this.trouble = "";
     this.#firstFailure = Infinity;
@@ -59,30 +72,30 @@ export class Local {
     this.liveness.prefer(at, this.wires.findIndex((wire) => wire.authority === leader));
   }
 
-  /** Notes why a call has failed so far. With `warn` it logs that, once for each outage. */
+  /** Records why a call has failed so far. If `warn` is true, the reason is logged once for each outage. */
   failed(trouble: string, warn: boolean): void {
     this.trouble = trouble;
     this.#firstFailure = Math.min(this.#firstFailure, now());
-    if (warn && !this.#outageLogged && now() - this.#firstFailure >= WARN_AFTER) {
+    if (warn && !this.#outageLogged && now() - this.#firstFailure >= WARN_AFTER_SECONDS) {
       this.#outageLogged = true;
       log(`no master answers (${trouble}); trying again`);
     }
   }
 
-  /** Learns the members from a master's response to a call, and keeps them up to date from then on. */
+  /** Learns the cluster's members from a master's response, and starts refreshing them in the background. */
   heard(at: number, answer: Answer, sent: number): void {
     this.passedAt = Math.max(this.passedAt, sent);
-    this.#learn(at, answer);
+    this.#learnMembers(at, answer);
     if (this.roster.cluster) {
       this.#refresher.heard();
     }
   }
 
-  #learn(at: number, { headers }: Answer): void {
+  #learnMembers(at: number, { headers }: Answer): void {
     this.adopt(updatedRoster(this.roster, headers, this.wires[at]!.address.tls, at < this.#configured));
   }
 
-  /** Replaces the learned members. The configured addresses stay. */
+  /** Replaces the members that were learned from the cluster. The configured addresses are retained. */
   adopt(roster: Roster): void {
     if (roster === this.roster) {
       return;
@@ -107,24 +120,28 @@ export class Local {
     return this.wires.length - 1;
   }
 
-  /** Asks for the members, and leaves a master that is gone. */
+  /** Probes the preferred master, which updates the members and fails over if that master is gone. */
   async refresh(dormant: boolean): Promise<void> {
     if (this.pid !== process.pid) {
       return; // a copy of the process must not use these connections
     }
     await this.liveness.check(this.liveness.preferred);
     if (dormant) {
-      this.wires.forEach((wire) => wire.close()); // a master takes only so many connections
+      // A dormant client closes its connections, because a master accepts only a limited number.
+      this.wires.forEach((wire) => wire.close());
     }
   }
 
-  /** Closes the idle connections, and stops asking for the members until the next call. */
+  /** Closes the idle connections, and stops refreshing the members until the next call. */
   close(): void {
     this.#refresher.stop();
     this.wires.forEach((wire) => wire.close());
   }
 
-  /** Returns the error of a call whose time is over. Only NoMaster can tell that it may have taken effect. */
+  /**
+   * Returns the error for a call that has timed out. If the call may have taken effect (`maybe`), the error is always
+   * NoMaster, because only NoMaster can express that.
+   */
   late(why: string, maybe: boolean): NoMaster | Refused {
     return this.expired && !maybe ? this.expired : new NoMaster(`no master has answered in time (${why})`, maybe);
   }
@@ -139,12 +156,12 @@ export class Local {
         const what = { method: "GET", path: "/livez", headers, body: undefined, seconds, signal: undefined };
         const answer = await wire.exchange(what);
         if (answer.status >= 500) {
-          return "silent"; // a proxy answers in its place
+          return "silent"; // a proxy has responded in place of the master
         }
         if (answer.status === 401 && wire.wantCluster) {
-          return "silent"; // a learned address has not shown its cluster
+          return "silent"; // the learned address has not proved its cluster
         }
-        this.#learn(at, answer);
+        this.#learnMembers(at, answer);
         this.liveness.noteLeader(at, leaderIn(answer.headers));
         return answer.headers["taskraft-leaderless"] ? "leaderless" : "well";
       } catch (e) {

@@ -1,4 +1,4 @@
-/** Finding a master that answers. */
+/** Retries a call at one master after another, until a master responds. */
 
 import { NotTrusted, Refused } from "../core/errors.js";
 import { now, pause, type Signal } from "../core/pause.js";
@@ -6,42 +6,57 @@ import type { Local } from "./connection-pool.js";
 import { BUSY, isBackendFailure, proxyError, TOO_LARGE, UNAVAILABLE } from "./proxy-responses.js";
 import type { Answer, Lost } from "./wire.js";
 
-const MAX_PAUSE = 1; // seconds between two rounds of all masters
+/** The maximum backoff between two rounds through all masters. */
+const MAX_BACKOFF_SECONDS = 1;
 const NOT_CARRIED_OUT = new Set(["NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"]);
-const BLOCKED_AFTER = 3; // seconds for which a proxy or another server must refuse a request before that is final
+/** How long a proxy or another server must keep rejecting a request before the rejection is final. */
+const BLOCKED_AFTER_SECONDS = 3;
 
 function retryAfter(answer: Answer): number {
   return Number(answer.headers["retry-after"]) || 0;
 }
 
-/** One call's search for a master that answers. */
+/** The failover state of one call, which searches for a master that responds. */
 export class Search {
   at: number;
-  maybe = false; // a master may have carried the call out
-  /** The failures so far are those of the version check, so the call itself has not been sent. */
+  /** True if a master may have executed the call. */
+  maybe = false;
+  /** True while all failures have come from the version check, so that the call itself has not been sent. */
   unsent = true;
-  #forwarded = false; // as `maybe`, but a proxy that refuses a request is taken at its word
-  #othersPass = false; // since the first failure, a master has answered another request
-  readonly #why = new Map<number, Error>(); // by the place of the address
-  readonly #round = new Set<number>(); // the masters that were tried since the last pause
-  #pause = 0.05;
+  /**
+   * True if the call may have reached a master. Unlike `maybe`, it trusts a proxy that claims to have rejected the
+   * request.
+   */
+  #forwarded = false;
+  /** True if a master has responded to another request since this call's first failure. */
+  #otherRequestsSucceed = false;
+  /** The latest error of each address, by the address's index. */
+  readonly #errors = new Map<number, Error>();
+  /** The indexes of the masters that were tried since the last backoff. */
+  readonly #round = new Set<number>();
+  #backoff = 0.05;
   #firstFailure = Infinity;
 
   constructor(
     readonly masters: Local,
     readonly patience: number,
     readonly signal: Signal | undefined,
-    /** When the search is over. The first failure may bring it forward: patience counts from then. */
+    /**
+     * The deadline of the search. The first failure may bring it forward, because `patience` counts from that failure.
+     */
     public end: number,
-    /** Gets `maybe` after each failure. */
+    /** The caller's object, to which the search copies `maybe` after each failure. */
     readonly outcome: { maybe: boolean },
-    /** Whether it logs an outage. */
+    /** Whether the search logs an outage. */
     readonly warns: boolean,
   ) {
     this.at = masters.liveness.preferred;
   }
 
-  /** Goes on after a connection that could not be made, or broke. */
+  /**
+   * Handles a connection that has failed or could not be opened, and moves on to the next try. Throws if the search is
+   * over.
+   */
   async lost(error: Lost): Promise<void> {
     this.#forwarded ||= error.sent && !this.unsent;
     this.maybe ||= this.#forwarded && !this.unsent;
@@ -50,18 +65,22 @@ export class Search {
       return;
     }
     this.masters.liveness.lost(this.at);
-    this.#why.set(this.at, error.cause instanceof NotTrusted ? error.cause : error);
-    const whys = this.masters.liveness.after(this.at).map((i) => this.#why.get(i));
+    this.#errors.set(this.at, error.cause instanceof NotTrusted ? error.cause : error);
+    const whys = this.masters.liveness.after(this.at).map((i) => this.#errors.get(i));
     if (this.masters.liveness.explored && whys.every((e) => e instanceof NotTrusted)) {
       throw whys.at(-1)!;
     }
     if (whys.every((e) => e && !(e instanceof Refused))) {
-      this.masters.expired = undefined; // all masters are gone
+      // All masters are unreachable, so an expired token is no longer the error to report.
+      this.masters.expired = undefined;
     }
     await this.#next(0);
   }
 
-  /** Goes on after a master's error that another try may change, or throws what it says. */
+  /**
+   * Handles a master's error response. Moves on to the next try if the error is temporary, and otherwise throws the
+   * error.
+   */
   async refused(answer: Answer): Promise<void> {
     const refusal = new Refused(answer.status, answer.json());
     const overloaded = refusal.reason === "OVERLOADED";
@@ -71,7 +90,7 @@ export class Search {
     }
     this.#forwarded ||= !NOT_CARRIED_OUT.has(refusal.reason);
     this.maybe ||= this.#forwarded && !this.unsent;
-    this.#why.set(this.at, refusal);
+    this.#errors.set(this.at, refusal);
     if (!this.masters.expired) {
       this.masters.liveness.turnRoute(this.at);
     }
@@ -79,9 +98,11 @@ export class Search {
   }
 
   /**
-   * Goes on after an answer that is not a master's, which is an outage whatever its status. It throws if the request
-   * itself is at fault: it is too large, asks for a WebSocket (`upgrades`), or is blocked (see #blocked). `probe`
-   * sends another request to the masters.
+   * Handles a response that is not from a master, and moves on to the next try. Such a response counts as an outage,
+   * whatever its status.
+   *
+   * It throws if the request itself is the cause: the request is too large, asks for a WebSocket (`upgrades`), or is
+   * blocked (see `#blocked`). `probe` sends a different request, to find out whether the masters are reachable.
    */
   async intercepted(answer: Answer, upgrades: boolean, probe: () => Promise<unknown>): Promise<void> {
     const { masters } = this;
@@ -93,37 +114,40 @@ export class Search {
     masters.expired = undefined;
     this.#forwarded ||= isBackendFailure(status) || (masters.hasReachedMaster && status < 300);
     this.maybe ||= (this.#forwarded || masters.hasReachedMaster) && !this.unsent;
-    this.#why.set(this.at, error);
+    this.#errors.set(this.at, error);
     masters.liveness.turnRoute(this.at); // the route may lead to a master that is down
     await this.#next(BUSY.has(status) ? retryAfter(answer) : 0);
-    if (!this.#forwarded && !this.#othersPass) {
+    if (!this.#forwarded && !this.#otherRequestsSucceed) {
       await probe();
-      this.#othersPass = masters.passedAt > this.#firstFailure;
+      this.#otherRequestsSucceed = masters.passedAt > this.#firstFailure;
     }
   }
 
   /**
-   * Returns an error if other servers refuse this request at all addresses, and there is no outage. Either no master
-   * has ever answered, so the addresses are wrong, or masters answer other requests, so a proxy has a rule against
-   * this one.
+   * Returns an error if servers other than masters reject this request at all addresses, and an outage is not the
+   * cause. There are two such cases. If no master has ever responded, the addresses are wrong. If masters respond to
+   * other requests, a proxy has a rule against this request.
    */
   #blocked(): Error | undefined {
-    if (this.#forwarded || (this.masters.hasReachedMaster && !this.#othersPass)) {
+    if (this.#forwarded || (this.masters.hasReachedMaster && !this.#otherRequestsSucceed)) {
       return undefined;
     }
-    const errors = this.masters.liveness.after(this.at).map((i) => this.#why.get(i));
+    const errors = this.masters.liveness.after(this.at).map((i) => this.#errors.get(i));
     return errors.every((e) => e instanceof Refused && !e.reason) ? errors[0] : undefined;
   }
 
-  /** Turns to the next master, after a pause if all were tried. */
+  /**
+   * Selects the next master, and backs off if all masters have been tried. It waits at least `after` seconds. Throws if
+   * the deadline passes or the request is blocked.
+   */
   async #next(after: number): Promise<void> {
     const { masters } = this;
     this.end = Math.min(this.end, now() + this.patience);
-    const trouble = [...this.#why].map(([i, e]) => `${masters.wires[i]!.address.text}: ${e.message}`).join("; ");
+    const trouble = [...this.#errors].map(([i, e]) => `${masters.wires[i]!.address.text}: ${e.message}`).join("; ");
     this.outcome.maybe = this.maybe;
     this.#firstFailure = Math.min(this.#firstFailure, now());
     const blocked = this.#blocked();
-    if (blocked && now() - this.#firstFailure >= BLOCKED_AFTER) {
+    if (blocked && now() - this.#firstFailure >= BLOCKED_AFTER_SECONDS) {
       throw blocked;
     }
     const failed = this.at;
@@ -134,28 +158,29 @@ export class Search {
     if (allTried) {
       this.#round.clear();
     }
-    this.#turnFrom(failed);
+    this.#selectMasterAfter(failed);
     if (allTried) {
-      after = Math.max(after, this.#pause * (0.75 + Math.random() / 2));
-      this.#pause = Math.min(2 * this.#pause, MAX_PAUSE);
+      after = Math.max(after, this.#backoff * (0.75 + Math.random() / 2));
+      this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF_SECONDS);
     }
     const left = this.end - now();
     if (after > 0 && left > 0) {
       await pause(Math.min(after, left), this.signal);
       this.signal?.throwIfAborted();
-      this.#turnFrom(failed); // a learned member may have answered its probe meanwhile
+      // Select again, because a learned member may have answered its probe during the backoff.
+      this.#selectMasterAfter(failed);
     }
     if (after >= left - 0.001) {
       throw blocked ?? masters.late(trouble, this.maybe);
     }
   }
 
-  #turnFrom(failed: number): void {
+  #selectMasterAfter(failed: number): void {
     const { liveness } = this.masters;
     const usable = liveness.after(failed);
     this.at = usable.find((i) => !this.#round.has(i)) ?? usable[0]!;
     if (liveness.preferred === failed) {
-      liveness.preferred = this.at; // other calls need not find out for themselves
+      liveness.preferred = this.at; // so that other calls skip the failed master too
     }
   }
 }

@@ -1,71 +1,91 @@
 /**
- * Noticing a master that has gone silent.
+ * Detects a master that has stopped responding (a silent master), and moves its calls to another master.
  *
- * A machine that loses its power or its network closes no connection. When calls wait at a master that
- * sends nothing, its /livez is probed. If that gets no answer while another master answers, all calls that
- * wait there are ended, and are retried at the other master. Probing is cheaper than sending slow calls
- * twice, which would double the load on an overloaded cluster.
+ * A machine that loses its power or its network does not close its connections. So when calls wait at a master that
+ * sends nothing, the client probes the master's /livez. If the probe gets no response while another master responds,
+ * all waiting calls are aborted and retried at the other master. Probing is cheaper than sending slow calls twice,
+ * which would double the load on an overloaded cluster.
  *
- * A master that does not answer its probe is left sooner once another master names a new leader.
+ * If another master names a new leader, the client fails over without waiting for the probe to time out.
  *
- * An address that is no member's may be a proxy's, with several masters behind it. Each request to it has a route, by
- * which the proxy can choose the master. If a probe gets no answer while one with another route does, the calls that
- * wait there are retried with that route. All routes are probed, because a proxy may have changed its choice since a
- * call began, or may ignore routes and take its masters in turn.
+ * An address that belongs to no member may be a proxy with several masters behind it. Each request carries a route,
+ * which is a header value that the proxy can use to choose the master. If a probe gets no response while a probe with
+ * another route does, the waiting calls are retried with the working route. All routes are probed, because a proxy may
+ * have changed its choice since a call started, or may ignore routes and use round robin.
  *
- * A member that was learned from the cluster gets calls only after it has answered a probe. So no call waits
- * for an address that is unreachable from here, as behind a proxy.
+ * A learned member is a master whose address came from the cluster instead of the settings. It gets calls only after it
+ * has responded to a probe. Therefore no call waits for an address that this client cannot reach, such as behind a
+ * proxy.
  */
 
 import { clearTimeout, setTimeout } from "node:timers";
 
 import { now, pause, Trigger } from "../core/pause.js";
 
-const QUIET = 0.3; // seconds without an answer from a master before it is probed
-const QUIET_WAITING = 1; // the same for calls that ask the master to wait, such as polls
-const PROBE_TIME = 0.5; // for the answer to a probe, unless the master is known to be slow
-const MAX_PROBE_TIME = 10;
-const REMEMBER = 30; // seconds for which a master counts as silent, or as slow
-const EXPLORE_TIME = 2; // for the answer to the first probe of a learned member
-const EXPLORE_AGAIN = 0.5; // seconds before a learned member that has not answered is probed again
-const LOOK = 0.05; // seconds between two checks for a new leader or a new route
-const SUSPECT_TIME = 5; // seconds after a change of route, in which the proxy may still use its silent master
-const ROUTES = ["0", "7", "h"]; // nginx and HAProxy hash these to different masters, among three or five
+/** A master is probed after this time without a response. */
+const QUIET_SECONDS = 0.3;
+/** Replaces QUIET_SECONDS for calls that ask the master to wait, such as long polls. */
+const LONG_POLL_QUIET_SECONDS = 1;
+/** The timeout of a probe, unless the master is known to be slow. */
+const PROBE_TIMEOUT_SECONDS = 0.5;
+const MAX_PROBE_TIMEOUT_SECONDS = 10;
+/** How long a master continues to count as silent, unreachable or slow. */
+const PENALTY_SECONDS = 30;
+/** The timeout of the first probe of a learned member. */
+const EXPLORE_TIMEOUT_SECONDS = 2;
+/** The delay before a learned member that has not responded is probed again. */
+const EXPLORE_RETRY_SECONDS = 0.5;
+/** The interval between two checks for a new leader or a new route. */
+const CHECK_INTERVAL_SECONDS = 0.05;
+/** How long a proxy may still use its silent master after a change of route. */
+const SUSPECT_SECONDS = 5;
+/** The values of the route header. nginx and HAProxy hash them to different masters, in clusters of three or five. */
+const ROUTES = ["0", "7", "h"];
 
-/** What a probe finds out. */
+/** The result of a probe: the master is healthy, knows no leader, or does not respond. */
 export type Health = "well" | "leaderless" | "silent";
 
-/** Probes a master by its index, within so many seconds. */
+/** Probes the master with the index `at`, with a timeout in seconds and a route. */
 export type Probe = (at: number, seconds: number, route: string) => Promise<Health>;
 
-/** Takes the calls that wait at an address to another master or route. */
-type Escape = () => void;
+/** A failover action, which moves the calls that wait at an address to another master or route. */
+type Failover = () => void;
 
-/** A call that waits at a master. */
+/** A call that is waiting for a master's response. */
 export interface Waiting {
   /** Fires when the call should be retried at another master. */
   readonly left: Trigger;
-  /** Notes that the master has sent a part of its answer. */
+  /** Records that the master has sent a part of its response. */
   heard(): void;
-  /** Notes that the call no longer waits. */
+  /** Records that the call has stopped waiting. */
   end(answered: boolean): void;
 }
 
+/** The liveness state of one master address. All times are on the clock of `now`. */
 class Master {
-  readonly waiting = new Map<Trigger, boolean>(); // whether each call asks the master to wait
-  heard = -Infinity; // its last answer, or the end of the last probe
+  /** The abort trigger of each waiting call, mapped to whether the call is a long poll. */
+  readonly waiting = new Map<Trigger, boolean>();
+  /** The time of the master's last response, or of the end of the last probe. */
+  heard = -Infinity;
   probing = false;
   avoidUntil = -Infinity;
-  lostUntil = -Infinity; // a connection to it has failed
-  slowTime = PROBE_TIME; // for a probe, until slowUntil
+  /** The time until which the master counts as unreachable after a failed connection. */
+  lostUntil = -Infinity;
+  /** The longer probe timeout that applies until `slowUntil`. */
+  slowTime = PROBE_TIMEOUT_SECONDS;
   slowUntil = -Infinity;
-  member = false; // the cluster lists this address
-  reachable: boolean | undefined; // as a probe has found; undefined: it has to be probed
+  /** Whether the cluster lists this address as a member. */
+  member = false;
+  /** Whether the last probe has reached the master. It is undefined if the master has to be probed. */
+  reachable: boolean | undefined;
   exploreAfter = -Infinity;
-  probed = -Infinity; // the end of the last probe
-  leader = ""; // as its last answer has named it
+  /** The time at which the last probe ended. */
+  probed = -Infinity;
+  /** The leader that the master's last response has named. */
+  leader = "";
   route = ROUTES[Math.floor(Math.random() * ROUTES.length)]!;
-  rerouted = -Infinity; // when a silent master was last found behind this address
+  /** The time at which a silent master was last detected behind this address. */
+  rerouted = -Infinity;
 
   constructor(readonly configured: boolean) {}
 
@@ -77,20 +97,20 @@ class Master {
     return this.configured || (this.member && this.reachable === true);
   }
 
-  /** All routes, beginning with the present one. */
+  /** All routes, starting with the current route. */
   get routes(): string[] {
     const first = ROUTES.indexOf(this.route);
     return [...ROUTES.slice(first), ...ROUTES.slice(0, first)];
   }
 
   get probeTime(): number {
-    return now() < this.slowUntil ? this.slowTime : PROBE_TIME;
+    return now() < this.slowUntil ? this.slowTime : PROBE_TIMEOUT_SECONDS;
   }
 }
 
-/** Tracks which masters answer, for all calls of one client. */
+/** Tracks which masters respond, for all calls of one client. A master is identified by its index, `at`. */
 export class Liveness {
-  /** Where the next call goes. */
+  /** The index of the master to which the next call goes. */
   preferred = 0;
   readonly #masters: Master[];
   readonly #probe: Probe;
@@ -100,7 +120,7 @@ export class Liveness {
     this.#probe = probe;
   }
 
-  /** Notes which masters the cluster lists. An index beyond the last one adds a learned master. */
+  /** Records which masters the cluster lists as members. An index beyond the known masters adds a learned member. */
   setMembers(members: number[]): void {
     while (this.#masters.length <= Math.max(...members)) {
       this.#masters.push(new Master(false));
@@ -113,14 +133,18 @@ export class Liveness {
     }
     const preferred = this.#masters[this.preferred]!;
     if (!preferred.configured) {
-      this.explore(); // the configured addresses may be gone for good
+      // The client may depend on learned members, because the configured addresses may be gone permanently.
+      this.explore();
     }
     if (!preferred.known) {
       this.preferred = this.after(this.preferred)[0]!;
     }
   }
 
-  /** Returns the usable masters in the order to try after one: those that were silent come last. */
+  /**
+   * Returns the usable masters in the order in which to try them after master `at`. Recently silent masters come late,
+   * and `at` comes last.
+   */
   after(at: number): number[] {
     return this.#ranked(at).filter((i) => this.#masters[i]!.usable);
   }
@@ -129,7 +153,8 @@ export class Liveness {
     const moment = now();
     const rank = (i: number): number => {
       const { avoidUntil, member, usable, configured } = this.#masters[i]!;
-      // A proxy comes before unreachable members, and a replaced master behind the present ones.
+      // The drawbacks are listed from the worst to the mildest. A proxy ranks before unreachable members, and a
+      // replaced master ranks after the current members.
       const drawbacks = [i === at, avoidUntil > moment, i !== this.preferred, !(member && usable), !configured];
       return drawbacks.reduce((sum, drawback) => 2 * sum + Number(drawback), 0);
     };
@@ -137,7 +162,7 @@ export class Liveness {
     return ring.filter((i) => this.#masters[i]!.known).sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Notes the header Taskraft-Leader of an answer, or "" if it has none. */
+  /** Records the header Taskraft-Leader of a master's response. `leader` is "" if the header is missing. */
   noteLeader(at: number, leader: string): void {
     this.#masters[at]!.leader = leader;
   }
@@ -147,21 +172,25 @@ export class Liveness {
     return this.#masters[at]!.route;
   }
 
-  /** Has a proxy choose another master, because the present one cannot serve calls. */
+  /**
+   * Switches to the next route, so that a proxy chooses another master. Call it when the current master cannot serve
+   * calls.
+   */
   turnRoute(at: number): void {
     const master = this.#masters[at]!;
     master.route = master.routes[1]!;
   }
 
-  /** Notes that a connection to a master has failed. */
+  /** Records that a connection to a master has failed. */
   lost(at: number): void {
-    this.#masters[at]!.lostUntil = now() + REMEMBER;
+    this.#masters[at]!.lostUntil = now() + PENALTY_SECONDS;
     this.#masters[at]!.reachable = undefined;
   }
 
   /**
-   * Notes an answer, and prefers the leader, which spares a follower the forwarding, unless this client has had trouble
-   * reaching it. An address that is no member's, such as a proxy's, is not left for a learned one.
+   * Chooses the preferred master after a response from master `at`. It prefers the leader, so that no follower has to
+   * forward calls, unless this client has recently failed to reach the leader. It never switches to a learned member
+   * from an address that belongs to no member, such as a proxy.
    */
   prefer(at: number, leader: number): void {
     const answering = this.#masters[at]!;
@@ -175,13 +204,14 @@ export class Liveness {
     if (master.usable) {
       this.preferred = leader;
     } else if (master.member) {
-      this.#explore(leader, master.probeTime); // briefly, because a probe delays the exit of the process
+      // The timeout is short, because a pending probe delays the exit of the process.
+      this.#explore(leader, master.probeTime);
     }
   }
 
   /** Probes the learned members that are not usable yet, without waiting for them. */
   explore(): void {
-    this.#masters.forEach((_, at) => this.#explore(at, EXPLORE_TIME));
+    this.#masters.forEach((_, at) => this.#explore(at, EXPLORE_TIMEOUT_SECONDS));
   }
 
   /** Whether every learned member has been probed. */
@@ -194,12 +224,12 @@ export class Liveness {
     if (master.member && !master.usable && now() >= master.exploreAfter) {
       master.exploreAfter = Infinity;
       void this.#reach(at, seconds).finally(() => {
-        master.exploreAfter = now() + EXPLORE_AGAIN;
+        master.exploreAfter = now() + EXPLORE_RETRY_SECONDS;
       });
     }
   }
 
-  /** Probes a master, and notes whether it is reachable. */
+  /** Probes a master, and records whether it is reachable. */
   async #reach(at: number, seconds: number): Promise<Health> {
     const health = await this.#probe(at, seconds, this.route(at));
     if (health === "silent") {
@@ -209,10 +239,13 @@ export class Liveness {
     return health;
   }
 
-  /** Notes that a call waits at a master. `cuts` is how often the call has been ended for a silence. */
+  /**
+   * Registers a call that waits at a master, and probes the master if it stays quiet. `waits` is true for a long poll.
+   * `cuts` is the number of times that the call has already been aborted because of a silent master.
+   */
   begin(at: number, waits: boolean, cuts = 0): Waiting {
     const master = this.#masters[at]!;
-    const limit = waits ? QUIET_WAITING : QUIET;
+    const limit = waits ? LONG_POLL_QUIET_SECONDS : QUIET_SECONDS;
     const call = new Trigger();
     const began = now();
     let moved = -Infinity;
@@ -242,23 +275,26 @@ export class Liveness {
     };
   }
 
-  /** Watches one call, because the answers to other calls may come from other masters. Returns when to look again. */
+  /**
+   * Checks on one call that waits at a proxy, and returns the seconds until the next check. Each call is watched
+   * separately, because the responses to other calls may come from other masters.
+   */
   #watchBehindProxy(at: number, call: Trigger, began: number, moved: number, cuts: number): number {
     const master = this.#masters[at]!;
-    // The limit doubles, so that a call which is merely slow finishes in the end.
-    const left = Math.max(began + QUIET * 2 ** cuts, moved + QUIET_WAITING) - now();
+    // The time limit doubles with each abort, so that a call that is merely slow eventually finishes.
+    const left = Math.max(began + QUIET_SECONDS * 2 ** cuts, moved + LONG_POLL_QUIET_SECONDS) - now();
     if (left > 0) {
       return left;
     }
-    if (began < master.rerouted + SUSPECT_TIME) {
+    if (began < master.rerouted + SUSPECT_SECONDS) {
       call.abort();
-    } else if (now() > master.probed + QUIET) {
+    } else if (now() > master.probed + QUIET_SECONDS) {
       void this.check(at, ROUTES.length);
     }
-    return LOOK;
+    return CHECK_INTERVAL_SECONDS;
   }
 
-  /** Probes an address with `count` routes, until one of them is found to be in trouble. */
+  /** Probes an address with up to `count` routes, and stops at the first route that is unhealthy. */
   async check(at: number, count = 1): Promise<void> {
     const master = this.#masters[at]!;
     if (master.probing) {
@@ -275,7 +311,7 @@ export class Liveness {
     master.probing = false;
   }
 
-  /** Probes a master, and leaves it if another one is in better shape. true: it is well. */
+  /** Probes a master, and fails over if another master or route is healthier. Returns true if the master is healthy. */
   async #checkOnce(at: number, route: string): Promise<boolean> {
     const master = this.#masters[at]!;
     const [began, allowed, over] = [now(), master.probeTime, new AbortController()];
@@ -284,34 +320,35 @@ export class Liveness {
       health = found;
       over.abort();
       if (found !== "silent" && now() - began > allowed) {
-        master.slowTime = Math.min(2 * allowed, MAX_PROBE_TIME);
-        master.slowUntil = now() + REMEMBER;
+        master.slowTime = Math.min(2 * allowed, MAX_PROBE_TIMEOUT_SECONDS);
+        master.slowUntil = now() + PENALTY_SECONDS;
       }
     });
-    let escape: Escape | undefined;
-    await pause(LOOK, over.signal);
-    while (!over.signal.aborted && !escape && now() - began < allowed) {
-      escape = await this.#escapeToNewLeader(at);
-      const interval = Math.max(LOOK, (now() - began) / 10); // an overloaded cluster gets fewer probes
-      await pause(escape ? 0 : interval, over.signal);
+    let failover: Failover | undefined;
+    await pause(CHECK_INTERVAL_SECONDS, over.signal);
+    while (!over.signal.aborted && !failover && now() - began < allowed) {
+      failover = await this.#findFailoverToNewLeader(at);
+      const interval = Math.max(CHECK_INTERVAL_SECONDS, (now() - began) / 10); // an overloaded cluster gets fewer probes
+      await pause(failover ? 0 : interval, over.signal);
     }
     if (health !== "well" && health !== "leaderless") {
-      escape ??= await this.#escapeFromSilence(at, route);
+      failover ??= await this.#findFailoverFromSilence(at, route);
     }
-    // The answer may have been read only now: this process may have been the one that stood still.
+    // `health` is read again, because the probe's response may have been processed only now if this process was
+    // stalled.
     if (health === "leaderless") {
-      escape = await this.#escapeToMaster(at, true);
+      failover = await this.#findFailoverToMaster(at, true);
     }
     const isWell = health === "well";
     if (!isWell) {
-      escape?.();
+      failover?.();
     }
     await probed;
     return isWell;
   }
 
-  /** Finds an escape if the next master knows a leader that this master has not named. */
-  async #escapeToNewLeader(at: number): Promise<Escape | undefined> {
+  /** Returns a failover action if the next master knows a different leader than master `at` has last named. */
+  async #findFailoverToNewLeader(at: number): Promise<Failover | undefined> {
     const oldLeader = this.#masters[at]!.leader;
     this.explore();
     if (!oldLeader) {
@@ -323,20 +360,21 @@ export class Liveness {
     return isWell && other.leader !== "" && other.leader !== oldLeader ? () => this.#leave(at, i) : undefined;
   }
 
-  async #escapeFromSilence(at: number, route: string): Promise<Escape | undefined> {
+  async #findFailoverFromSilence(at: number, route: string): Promise<Failover | undefined> {
     if (this.after(at).length === 1) {
-      // The members are out of reach behind a proxy, and each would cost a probe's time.
-      return (await this.#escapeToRoute(at, route)) ?? this.#escapeToMaster(at, false);
+      // Try the other routes first. The members are unreachable behind a proxy, and probing each member would take a
+      // full timeout.
+      return (await this.#findFailoverToRoute(at, route)) ?? this.#findFailoverToMaster(at, false);
     }
-    return (await this.#escapeToMaster(at, false)) ?? this.#escapeToRoute(at, route);
+    return (await this.#findFailoverToMaster(at, false)) ?? this.#findFailoverToRoute(at, route);
   }
 
-  async #escapeToMaster(at: number, needsLeader: boolean): Promise<Escape | undefined> {
-    const other = await this.#other(at);
+  async #findFailoverToMaster(at: number, needsLeader: boolean): Promise<Failover | undefined> {
+    const other = await this.#findOtherMaster(at);
     return other && (other.health === "well" || !needsLeader) ? () => this.#leave(at, other.at) : undefined;
   }
 
-  async #escapeToRoute(at: number, silentRoute: string): Promise<Escape | undefined> {
+  async #findFailoverToRoute(at: number, silentRoute: string): Promise<Failover | undefined> {
     const master = this.#masters[at]!;
     if (master.member || !master.configured) {
       return undefined;
@@ -349,28 +387,30 @@ export class Liveness {
     return undefined;
   }
 
-  /** Ends the calls that wait at a master, and sends them and later ones to another. */
+  /** Aborts the calls that wait at a master, and directs their retries and later calls to the master `other`. */
   #leave(at: number, other: number): void {
     const master = this.#masters[at]!;
-    master.avoidUntil = now() + REMEMBER;
+    master.avoidUntil = now() + PENALTY_SECONDS;
     this.preferred = other;
     master.waiting.forEach((_, call) => call.abort());
   }
 
-  /** Ends the calls that wait at a proxy, so that they are retried with another route. */
+  /**
+   * Switches a proxy's address to another route, and aborts its long polls so that they are retried with that route.
+   */
   #reroute(at: number, route: string): void {
     const master = this.#masters[at]!;
     master.route = route;
     master.rerouted = now();
     for (const [call, waits] of master.waiting) {
       if (waits) {
-        call.abort(); // the others end themselves, in #watchBehindProxy
+        call.abort(); // other calls are aborted by #watchBehindProxy
       }
     }
   }
 
-  /** Returns another master that answers, preferably one that knows a leader. */
-  async #other(at: number): Promise<{ at: number; health: Health } | undefined> {
+  /** Finds another master that responds, preferably a master that knows a leader. */
+  async #findOtherMaster(at: number): Promise<{ at: number; health: Health } | undefined> {
     let leaderless: { at: number; health: Health } | undefined;
     this.explore();
     for (const i of this.#ranked(at).filter((other) => other !== at)) {
@@ -381,7 +421,7 @@ export class Liveness {
         return { at: i, health };
       }
       if (health === "silent") {
-        master.avoidUntil = now() + REMEMBER;
+        master.avoidUntil = now() + PENALTY_SECONDS;
       } else {
         leaderless ??= { at: i, health };
       }

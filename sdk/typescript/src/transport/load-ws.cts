@@ -1,4 +1,4 @@
-/** Loading the package ws. This file is CommonJS in both builds, because only `require` loads a package synchronously. */
+/** Loads the package ws. This file is CommonJS in both builds, because only `require` loads a package synchronously. */
 
 /**
  * Returns the WebSocket client of ws. The package is loaded on first use: a process that only submits starts faster

@@ -1,4 +1,4 @@
-/** The connections to one master. */
+/** Opens and pools the connections to one master. */
 
 import type { ClientRequestArgs } from "node:http";
 import * as net from "node:net";
@@ -8,7 +8,8 @@ import { connected } from "./connected.js";
 import type { Address } from "./settings.js";
 import type { Trust } from "./trust.js";
 
-const MAX_IDLE = 64; // connections that are kept for later requests
+/** The maximum number of idle connections that are retained for later requests. */
+const MAX_IDLE_CONNECTIONS = 64;
 
 /** The options of a request that is sent through a Pool. */
 export interface PoolRequestArgs extends ClientRequestArgs {
@@ -26,15 +27,19 @@ export class Pool extends http.Agent {
     readonly trust: Trust | undefined,
     readonly cluster: string,
   ) {
-    super({ keepAlive: true, maxFreeSockets: MAX_IDLE });
+    super({ keepAlive: true, maxFreeSockets: MAX_IDLE_CONNECTIONS });
   }
 
   override createConnection(options: ClientRequestArgs, handOver: unknown): undefined {
-    const settle = handOver as (error: Error | null, socket?: net.Socket) => void; // Node's types want a socket with an error too
+    // The cast is needed because Node's types require a socket even together with an error.
+    const settle = handOver as (error: Error | null, socket?: net.Socket) => void;
     (options as PoolRequestArgs).dial().then((socket) => settle(null, socket), settle);
   }
 
-  /** Lets the process exit while a connection is idle. Node's own method also has TCP send a probe every second. */
+  /**
+   * Lets the process exit while a connection is idle. Node's default method would also send a TCP keep-alive probe
+   * every second.
+   */
   override keepSocketAlive(socket: net.Socket): boolean {
     socket.unref();
     return true;
@@ -47,14 +52,17 @@ export class Pool extends http.Agent {
     }
   }
 
-  /** Closes the idle connections now, and each of the others when its request has finished. */
+  /** Closes the idle connections now, and each busy connection when its request has finished. */
   retire(): void {
     this.maxFreeSockets = 0;
     this.closeIdle();
   }
 }
 
-/** Opens a connection. With TLS it returns only after the master has proved its identity, and sends nothing before. */
+/**
+ * Opens a connection to a master. With TLS, it returns only after the master has proved its identity, and sends no data
+ * before that.
+ */
 export async function openSocket(address: Address, trust: Trust | undefined, signal: AbortSignal): Promise<net.Socket> {
   if (trust) {
     return trust.connect(address, signal);

@@ -1,20 +1,24 @@
-/** Keeping an idle client up to date with the members of its cluster. */
+/** Keeps an idle client's list of cluster members up to date. */
 
 import { clearTimeout, setTimeout } from "node:timers";
 
 import { now } from "../core/pause.js";
 
-const REFRESH = 1.5; // seconds without a response before the members are asked for
-const DORMANT = 120; // seconds without a call before a client stops holding connections for that
-const REFRESH_DORMANT = 15;
+/** The members are refreshed after this time without a response. */
+const REFRESH_INTERVAL_SECONDS = 1.5;
+/**
+ * After this time without a call, a client is dormant: it refreshes less often, and closes its connections in between.
+ */
+const DORMANT_AFTER_SECONDS = 120;
+const DORMANT_REFRESH_INTERVAL_SECONDS = 15;
 
 /** A client's view of the masters. */
 export interface Refreshable {
-  /** Asks for the members. */
+  /** Requests the current members from a master. If `dormant` is true, the connections are closed afterwards. */
   refresh(dormant: boolean): Promise<void>;
 }
 
-/** A timer that keeps neither the process nor its client alive. */
+/** Refreshes a client's members periodically. Its timer keeps neither the process nor the client alive. */
 export class Refresher {
   readonly #client: WeakRef<Refreshable>;
   #timer: NodeJS.Timeout | undefined;
@@ -25,7 +29,7 @@ export class Refresher {
     this.#client = new WeakRef(client);
   }
 
-  /** Notes the response to a call, and has the client refreshed from now on. */
+  /** Records that a call has received a response, and starts the periodic refresh if it is not running. */
   heard(): void {
     this.#called = this.#refreshed = now();
     if (!this.#timer) {
@@ -33,22 +37,22 @@ export class Refresher {
     }
   }
 
-  /** Leaves the client alone until its next call. */
+  /** Stops refreshing until the client's next call. */
   stop(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
   }
 
   #arm(): void {
-    this.#timer = setTimeout(() => void this.#look(), 1000);
+    this.#timer = setTimeout(() => void this.#refreshIfDue(), 1000);
     this.#timer.unref();
   }
 
-  async #look(): Promise<void> {
+  async #refreshIfDue(): Promise<void> {
     const timer = this.#timer;
     const client = this.#client.deref();
-    const dormant = now() - this.#called > DORMANT;
-    if (now() - this.#refreshed >= (dormant ? REFRESH_DORMANT : REFRESH)) {
+    const dormant = now() - this.#called > DORMANT_AFTER_SECONDS;
+    if (now() - this.#refreshed >= (dormant ? DORMANT_REFRESH_INTERVAL_SECONDS : REFRESH_INTERVAL_SECONDS)) {
       this.#refreshed = now();
       await client?.refresh(dormant);
     }

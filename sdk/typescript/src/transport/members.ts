@@ -1,23 +1,30 @@
-/** The members of a cluster, as its masters name them in the headers of their responses. */
+/** Parses the members of a cluster from the headers of its masters' responses. */
 
 import type { IncomingHttpHeaders } from "node:http";
 
 import { type Address, parseAddress } from "./settings.js";
 
-const MAX_MEMBERS = 32; // bounds what a bad response can make a client connect to
+/** Limits the number of addresses that a faulty response can make a client connect to. */
+const MAX_MEMBERS = 32;
 
 /** A cluster and its members. */
 export interface Roster {
   readonly cluster: string;
-  /** Addresses as host:port, separated by commas. */
+  /** The members' addresses as host:port, separated by commas. */
   readonly members: string;
-  /** Taken from the connection that brought the list, so no list leads from TLS to plaintext. */
+  /**
+   * Whether the members use TLS. The value comes from the connection that delivered the list, so a list cannot
+   * downgrade a client to plaintext.
+   */
   readonly tls: boolean;
 }
 
 export const NO_ROSTER: Roster = { cluster: "", members: "", tls: false };
 
-/** Returns the roster after a response: the same object if nothing is new. Only a configured address can name another cluster. */
+/**
+ * Returns the roster updated from a response's headers, or `known` itself if nothing has changed. Only a response from
+ * a configured address can switch the roster to another cluster.
+ */
 export function updatedRoster(known: Roster, headers: IncomingHttpHeaders, tls: boolean, configured: boolean): Roster {
   const cluster = String(headers["taskraft-cluster"] || known.cluster);
   const members = String(headers["taskraft-members"] ?? "");
@@ -27,7 +34,7 @@ export function updatedRoster(known: Roster, headers: IncomingHttpHeaders, tls: 
   return cluster && members && members !== known.members ? { cluster, members, tls } : known;
 }
 
-/** Returns the members' addresses that are valid. */
+/** Returns the members' addresses. Invalid addresses are skipped. */
 export function memberAddresses({ members, tls }: Roster): Address[] {
   return members.split(",", MAX_MEMBERS).flatMap((member) => {
     try {

@@ -1,4 +1,7 @@
-/** Submitting large payloads. The call comes before the upload, so a rejection or a duplicate costs no transfer. */
+/**
+ * Submits tasks with large payloads. The submit is sent first, and a payload is uploaded only if the masters lack it. A
+ * rejected or duplicate task therefore causes no upload.
+ */
 
 import { Refused } from "../core/errors.js";
 import { isLarge } from "../core/size-limits.js";
@@ -7,7 +10,8 @@ import { type Blob, toBlob, upload } from "./blobs.js";
 import type { Masters } from "./masters.js";
 import type { CallOptions, Limit } from "./timeouts.js";
 
-const MIN_BLOB_BYTES = 32 << 20; // the lowest limit that a cluster can have for all large values
+/** The lowest limit that a cluster can have on the total size of its blobs. */
+const MIN_BLOB_BYTES = 32 << 20;
 
 /** @internal The large payloads of one call. */
 export class Payloads {
@@ -18,7 +22,10 @@ export class Payloads {
     readonly limit: Limit,
   ) {}
 
-  /** Replaces each payload that has to be a blob by its reference. */
+  /**
+   * Replaces each payload that has to be a blob with the blob's reference. The specs are changed in place, and
+   * returned.
+   */
   async refer(specs: Json[]): Promise<Json[]> {
     for (const spec of specs) {
       const blob = isLarge(spec.payload) && (await toBlob(this.masters, "payload", spec.payload, spec.contentType, { limit: this.limit }));
@@ -30,7 +37,7 @@ export class Payloads {
     return specs;
   }
 
-  /** Uploads the payloads that tasks refer to, and reports whether there were any. */
+  /** Uploads the payloads that the specs refer to. Returns true if there was any payload to upload. */
   async upload(specs: readonly Json[]): Promise<boolean> {
     const wanted = new Map(specs.filter((spec) => this.#blobs.has(spec.payloadBlob)).map((spec) => [`${spec.payloadBlob} ${spec.queue}`, spec]));
     await this.#checkTotal(new Set([...wanted.values()].map((spec) => this.#blobs.get(spec.payloadBlob)!)));
@@ -40,7 +47,10 @@ export class Payloads {
     return wanted.size > 0;
   }
 
-  /** Throws Refused if payloads can never be stored together. Uploading them would only take room from other tasks. */
+  /**
+   * Throws Refused if the payloads together exceed the cluster's blob limit. Uploading them would only take space from
+   * other tasks.
+   */
   async #checkTotal(blobs: Set<Blob>): Promise<void> {
     const total = [...blobs].reduce((sum, blob) => sum + blob.data.length, 0);
     if (total <= MIN_BLOB_BYTES) {
@@ -53,7 +63,10 @@ export class Payloads {
     }
   }
 
-  /** Sends a request with these tasks, and again after an upload whenever the masters lack a payload. */
+  /**
+   * Sends a request that submits `specs`. Whenever the masters lack a payload, it uploads the payloads and repeats the
+   * request.
+   */
   async supply<T>(specs: readonly Json[], send: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
@@ -66,7 +79,10 @@ export class Payloads {
     }
   }
 
-  /** Makes a change that has one payload, which `spec` holds. `body` is called when that has its reference. */
+  /**
+   * Posts a change whose only payload is in `spec`. `body` builds the request after a large payload has been replaced
+   * with its reference.
+   */
   async post(path: string, spec: Json, body = (): Json => spec, options: CallOptions = {}): Promise<Json> {
     return this.supply(await this.refer([spec]), () => this.masters.change("POST", path, JSON.stringify(body()), { ...options, limit: this.limit }));
   }

@@ -1,4 +1,4 @@
-/** Waiting for tasks to finish: any number of them share one stream. */
+/** Waits for tasks to finish. All of a client's waits share one WebSocket stream. */
 
 import { setImmediate } from "node:timers";
 
@@ -9,13 +9,21 @@ import type { CallOptions } from "./timeouts.js";
 import type { WebSocket } from "./websocket.js";
 
 const FINISHED = new Set(["SUCCEEDED", "DEAD", "CANCELLED"]);
-const MAX_IDS = 10_000; // in one message
-const MAX_WATCHED = 60_000; // on one stream; the others wait until there is room
-const POLL_FOR = 60; // seconds after which a master without the stream is asked for it again
-const CONNECT_TIME = 3; // seconds that a try gets at least, also if the first callers are out of patience
-const GLANCE = 0.25; // seconds; a shorter timeout asks whether the task has finished, and must get an answer
+/** The maximum number of task ids in one message. */
+const MAX_IDS = 10_000;
+/** The maximum number of tasks on one stream. Further tasks are queued until the stream has capacity. */
+const MAX_WATCHED = 60_000;
+/** How long long polling is used before the client tries to open a stream again. */
+const POLL_FALLBACK_SECONDS = 60;
+/** The minimum timeout for opening a stream, even if the earliest callers are about to time out. */
+const MIN_CONNECT_SECONDS = 3;
+/**
+ * A wait with a shorter timeout only checks whether the task has finished. It uses a request of its own, because it
+ * needs a response.
+ */
+const SHORT_WAIT_SECONDS = 0.25;
 
-/** Tells whether a record is that of a task that has ended. */
+/** Reports whether a task's record shows that the task has finished. */
 export function hasEnded(record: Json): boolean {
   return FINISHED.has(record.state);
 }
@@ -29,7 +37,7 @@ interface Caller {
 /** A task for which callers wait. */
 interface Watch {
   readonly callers: Set<Caller>;
-  /** Set while it is long-polled instead. */
+  /** Aborts the long poll. It is set only if the task is long-polled instead of watched on the stream. */
   polling?: AbortController;
 }
 
@@ -45,23 +53,28 @@ interface Source {
   leave(at: number): void;
 }
 
-/** Waits over a WebSocket, or with long polls if the master or a proxy has none. */
+/**
+ * Waits for tasks over a WebSocket. It falls back to long polling if the master or a proxy does not support the
+ * WebSocket.
+ */
 export class Watcher {
   readonly #watches = new Map<number, Watch>();
   readonly #unsent = new Set<number>();
-  readonly #sent = new Set<number>(); // on the present stream
+  /** The ids of the tasks that the current stream watches. */
+  readonly #sent = new Set<number>();
   #forget: number[] = [];
   #stream: WebSocket | undefined;
-  #connecting: AbortController | undefined; // set while #run runs
+  /** Aborts `#run`. It is set only while `#run` is running. */
+  #connecting: AbortController | undefined;
   #pollUntil = -Infinity;
-  #planned = false;
+  #isFlushScheduled = false;
 
   constructor(readonly masters: Source) {}
 
-  /** Returns the record of a task once it has finished. Throws NotYet after so many seconds. */
+  /** Returns the record of a task once the task has finished. Throws NotYet after `seconds`. */
   wait(id: number, seconds: number, signal: AbortSignal | undefined): Promise<Json> {
-    if (seconds < GLANCE) {
-      return this.#glance(id, seconds, signal);
+    if (seconds < SHORT_WAIT_SECONDS) {
+      return this.#checkOnce(id, seconds, signal);
     }
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
@@ -93,7 +106,7 @@ export class Watcher {
     return expired ?? new NotYet(`task ${id} has not ended within ${seconds} s${trouble && `: no master answers (${trouble})`}`);
   }
 
-  async #glance(id: number, seconds: number, signal: AbortSignal | undefined): Promise<Json> {
+  async #checkOnce(id: number, seconds: number, signal: AbortSignal | undefined): Promise<Json> {
     const wait = Math.max(seconds, 0.001);
     try {
       const record = await this.masters.get(`/v1/tasks/${id}:wait?timeout=${wait.toFixed(3)}s`, { timeout: wait + 1, signal });
@@ -115,12 +128,13 @@ export class Watcher {
       return;
     }
     this.#watches.set(id, { callers: new Set([caller]) });
-    // An invalid id would end the stream for all. A request of its own gets the master's error.
+    // An invalid id would close the stream for all callers, so it is sent in a separate request, which gets the
+    // master's error.
     if (now() < this.#pollUntil || !(Number.isSafeInteger(id) && id > 0)) {
       void this.#poll(id);
     } else {
       this.#unsent.add(id);
-      this.#plan();
+      this.#scheduleFlush();
     }
   }
 
@@ -133,19 +147,19 @@ export class Watcher {
       if (this.#sent.delete(id)) {
         this.#forget.push(id);
       }
-      this.#plan();
+      this.#scheduleFlush();
     }
   }
 
-  #each(id: number, act: (caller: Caller) => void): void {
+  #forEachCaller(id: number, act: (caller: Caller) => void): void {
     this.#watches.get(id)?.callers.forEach(act);
   }
 
-  #plan(): void {
-    if (!this.#planned) {
-      this.#planned = true;
+  #scheduleFlush(): void {
+    if (!this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
       setImmediate(() => {
-        this.#planned = false;
+        this.#isFlushScheduled = false;
         this.#flush();
       });
     }
@@ -179,15 +193,15 @@ export class Watcher {
     stream.busy = this.#sent.size > 0;
   }
 
-  /** Opens one stream after the other, as long as there are tasks to watch. */
+  /** Keeps a stream open, and reconnects after failures, as long as there are tasks to watch. */
   async #run(): Promise<void> {
     const { signal } = (this.#connecting = new AbortController());
-    let heard = now(); // when a stream last worked
+    let heard = now(); // the last time at which a stream worked
     for (let failures = 0; this.#unsent.size > 0 && !signal.aborted; failures++) {
       let why: unknown;
       try {
         const { patience } = this.masters;
-        const timeout = Math.max(heard + patience - now(), Math.min(patience || CONNECT_TIME, CONNECT_TIME));
+        const timeout = Math.max(heard + patience - now(), Math.min(patience || MIN_CONNECT_SECONDS, MIN_CONNECT_SECONDS));
         const stream = await this.masters.socket("/v1/tasks:watch", { patience: 0.5, timeout, signal, warns: true });
         if (!stream) {
           this.#pollAll();
@@ -198,7 +212,9 @@ export class Watcher {
           [heard, failures] = [now(), 0];
         }
         if (refusal && refusal.status < 500 && refusal.reason !== "TOKEN_EXPIRED") {
-          this.#pollAll(); // such as for a task that the token may not see: a request of its own tells which
+          // One task may be the cause, such as a task that the token may not see. Separate requests show which task it
+          // is.
+          this.#pollAll();
           break;
         }
         why = new NoMaster(`no master has answered in time (${refusal?.message ?? "the stream closes"})`);
@@ -211,15 +227,19 @@ export class Watcher {
       }
     }
     this.#connecting = undefined;
-    this.#plan(); // a caller may have come since the signal fired
+    // A new caller may have arrived since the signal fired.
+    this.#scheduleFlush();
   }
 
-  /** Passes an error on. After an outage that began at `heard`, only to those whose patience is over. */
+  /**
+   * Rejects the waiting callers with an error. If the error is an outage, which started at `heard`, only the callers
+   * whose patience has run out are rejected.
+   */
   #fail(error: unknown, heard: number): void {
     const over = ({ since }: Caller): boolean => now() - Math.max(since, heard) >= this.masters.patience;
     const renewable = error instanceof Refused && error.reason === "TOKEN_EXPIRED" && this.masters.settings.tokenFile;
     for (const id of this.#unsent) {
-      this.#each(id, (caller) => (!(error instanceof NoMaster || renewable) || over(caller)) && caller.reject(error));
+      this.#forEachCaller(id, (caller) => (!(error instanceof NoMaster || renewable) || over(caller)) && caller.reject(error));
     }
   }
 
@@ -245,16 +265,16 @@ export class Watcher {
   #receive({ ended = [], unknown = [], forgotten = [] }: Json): void {
     for (const record of ended as Json[]) {
       this.#sent.delete(Number(record.id));
-      this.#each(Number(record.id), (caller) => caller.resolve(record));
+      this.#forEachCaller(Number(record.id), (caller) => caller.resolve(record));
     }
     for (const id of [...unknown, ...forgotten].map(Number)) {
       this.#sent.delete(id);
-      void this.#poll(id); // for the master's own error
+      void this.#poll(id); // a separate request gets the master's own error
     }
   }
 
   #pollAll(): void {
-    this.#pollUntil = now() + POLL_FOR;
+    this.#pollUntil = now() + POLL_FALLBACK_SECONDS;
     this.#unsent.forEach((id) => void this.#poll(id));
     this.#unsent.clear();
   }

@@ -1,4 +1,4 @@
-/** Concurrent submits, which share requests. Each still gets its own result or error. */
+/** Combines concurrent submits into shared requests. Each submit still gets its own result or error. */
 
 import { setImmediate } from "node:timers";
 
@@ -8,34 +8,37 @@ import type { Json } from "../core/values.js";
 import { type CallOptions, Limit } from "./timeouts.js";
 import { isTooOld } from "./version-check.js";
 
-export const MAX_TASKS = 1000; // in one request
-export const MAX_BYTES = 900 << 10; // of one request, which may have 1 MiB
+/** The maximum number of tasks in one request. */
+export const MAX_TASKS = 1000;
+/** The maximum size of the tasks in one request. The masters accept requests of up to 1 MiB. */
+export const MAX_BYTES = 900 << 10;
 
-// While requests are fast, one at a time carries the most tasks. On a slow link a submit must not wait for a whole
-// request of others.
-const FAST = 0.01; // seconds
+// Requests are sent concurrently only if they take longer than this. While requests are fast, sending one at a time
+// puts the most tasks into each. On a slow link, a submit must not have to wait for the whole request of other submits.
+const FAST_REQUEST_SECONDS = 0.01; // seconds
 const MAX_REQUESTS = 4;
 
-// Most submits end within this many seconds. Until then they share one timer.
-const UNWATCHED = 0.1;
+// Most submits finish within this time. Until then they share one timer, instead of each having a timer for its
+// timeout.
+const SHARED_TIMER_SECONDS = 0.1;
 
-/** Reasons that no single task of a request causes. */
-const GENERAL = /^(|DISK_LOW|MEMORY_LOW|TOO_MANY_CALLS|CALL_.*)$/;
+/** Matches the rejection reasons that apply to a whole request, and that no single task causes. */
+const WHOLE_REQUEST_REASONS = /^(|DISK_LOW|MEMORY_LOW|TOO_MANY_CALLS|CALL_.*)$/;
 
-/** What the masters have done with a submit. */
+/** The masters' response to one submit. */
 export interface Receipt {
   id: number;
   existing: boolean | undefined;
   replaced: boolean | undefined;
 }
 
-/** A request with several submits. */
+/** A request that carries one or more submits. */
 interface Request {
-  /** The masters may have accepted it. */
+  /** True if the masters may have accepted the request. */
   maybe: boolean;
-  /** How many of its callers still wait. */
+  /** The number of callers that still wait for the request. */
   left: number;
-  /** Fires when none does. */
+  /** Fires when no caller waits for the request any more. */
   readonly abandoned: Trigger;
 }
 
@@ -66,16 +69,21 @@ interface Sender {
   late(limit: Limit, maybe?: boolean): Error;
 }
 
-/** Sends the submits that have arrived while earlier requests were under way. A lone submit never waits. */
+/** Batches the submits that arrive while earlier requests are in flight. A lone submit is never delayed. */
 export class Submitter {
   #queue: Submit[] = [];
-  #requests = 0; // under way
-  #began = 0; // when the latest one did
-  #took = 0; // by the one that ended last
-  #progress = -Infinity; // when one last succeeded
-  #planned = false;
+  /** The number of requests in flight. */
+  #requests = 0;
+  /** The start time of the latest request. */
+  #lastStart = 0;
+  /** The duration of the request that finished last, in seconds. */
+  #lastDuration = 0;
+  /** The time at which a request last succeeded. */
+  #lastSuccess = -Infinity;
+  #isFlushScheduled = false;
   #unwatched: Submit[] = [];
-  #disarm: (() => void) | undefined; // their timer
+  /** Cancels the timer that the submits in `#unwatched` share. */
+  #disarm: (() => void) | undefined;
 
   constructor(readonly masters: Sender) {}
 
@@ -83,19 +91,19 @@ export class Submitter {
   submit(spec: string, limit: Limit): Promise<Receipt> {
     return new Promise((resolve, reject) => {
       const submit = new Submit(spec, limit, resolve, reject);
-      if (limit.signal || limit.seconds <= UNWATCHED) {
+      if (limit.signal || limit.seconds <= SHARED_TIMER_SECONDS) {
         this.#watch(submit);
       } else if (this.#unwatched.push(submit) === 1) {
-        this.#disarm = after(UNWATCHED, () => this.#unwatched.splice(0).forEach((one) => this.#watch(one)));
+        this.#disarm = after(SHARED_TIMER_SECONDS, () => this.#unwatched.splice(0).forEach((one) => this.#watch(one)));
       }
       this.#queue.push(submit);
-      this.#plan();
+      this.#scheduleFlush();
     });
   }
 
   #watch(submit: Submit): void {
     if (!submit.over) {
-      submit.dismiss = submit.limit.watch(() => this.#giveUp(submit), () => (submit.request ? -Infinity : this.#progress));
+      submit.dismiss = submit.limit.watch(() => this.#giveUp(submit), () => (submit.request ? -Infinity : this.#lastSuccess));
     }
   }
 
@@ -107,12 +115,12 @@ export class Submitter {
     }
   }
 
-  /** Sends the queue after this turn of the event loop, in which other callers may add to it. */
-  #plan(): void {
-    if (!this.#planned && this.#queue.length > 0) {
-      this.#planned = true;
+  /** Sends the queued submits after this turn of the event loop, so that other callers can still join them. */
+  #scheduleFlush(): void {
+    if (!this.#isFlushScheduled && this.#queue.length > 0) {
+      this.#isFlushScheduled = true;
       setImmediate(() => {
-        this.#planned = false;
+        this.#isFlushScheduled = false;
         while (this.#queue.length > 0 && this.#mayRequest()) {
           void this.#run(this.#take());
         }
@@ -121,10 +129,10 @@ export class Submitter {
   }
 
   #mayRequest(): boolean {
-    return this.#requests === 0 || (this.#requests < MAX_REQUESTS && Math.max(this.#took, now() - this.#began) > FAST);
+    return this.#requests === 0 || (this.#requests < MAX_REQUESTS && Math.max(this.#lastDuration, now() - this.#lastStart) > FAST_REQUEST_SECONDS);
   }
 
-  /** Removes as many submits from the queue as a request has room for. */
+  /** Removes and returns as many queued submits as fit into one request. */
   #take(): Submit[] {
     const taken: Submit[] = [];
     let size = 0;
@@ -136,7 +144,7 @@ export class Submitter {
       }
       count++;
       if (!submit.over) {
-        submit.limit.renew(this.#progress);
+        submit.limit.renew(this.#lastSuccess);
         taken.push(submit);
       }
     }
@@ -145,7 +153,7 @@ export class Submitter {
   }
 
   async #run(submits: Submit[]): Promise<void> {
-    const began = (this.#began = now());
+    const began = (this.#lastStart = now());
     this.#requests++;
     await this.#send(submits);
     this.#requests--;
@@ -153,11 +161,14 @@ export class Submitter {
     if (this.#unwatched.length === 0) {
       this.#disarm?.();
     }
-    this.#took = now() - began;
-    this.#plan();
+    this.#lastDuration = now() - began;
+    this.#scheduleFlush();
   }
 
-  /** A request is accepted whole or not at all, so a rejected one is halved until only the guilty tasks are rejected. */
+  /**
+   * Sends submits in one request. The masters accept a request entirely or not at all, so a rejected request is
+   * bisected until only the tasks that cause the rejection fail.
+   */
   async #send(all: Submit[]): Promise<void> {
     let submits = all.filter((submit) => !submit.over);
     if (submits.length === 0) {
@@ -165,12 +176,13 @@ export class Submitter {
     }
     const request = { maybe: false, left: submits.length, abandoned: new Trigger() };
     submits.forEach((submit) => (submit.request = request));
-    const alone = submits.length === 1; // its errors then name its fields without an index
+    // A single task is sent without a batch, so that its errors name its fields without an index.
+    const alone = submits.length === 1;
     const body = (): string => {
       submits = submits.filter((submit) => !submit.over);
       return alone ? submits[0]!.spec : `{"tasks":[${submits.map((submit) => submit.spec).join(",")}]}`;
     };
-    // The callers' limits end the request, unless the client allows only a single try.
+    // The request is retried until its callers have timed out, unless the client allows only a single try.
     const patience = this.masters.patience && Infinity;
     const options = { outcome: request, patience, limit: new Limit({ signal: request.abandoned }, Infinity) };
     try {
@@ -179,10 +191,11 @@ export class Submitter {
         this.#accept(submits, { ids: [id], existing: [existing], replaced: [replaced] });
       } else {
         const answer = await this.masters.change("POST", "/v1/tasks:batch", body, options);
-        this.#accept(submits, answer); // as `body` has left them
+        // `body` has removed the abandoned submits from `submits`, so they match the response.
+        this.#accept(submits, answer);
       }
     } catch (e) {
-      if (alone || !mayBeOneTask(e)) {
+      if (alone || !mayBeCausedByOneTask(e)) {
         submits.forEach((submit) => submit.end().reject(e));
         return;
       }
@@ -194,14 +207,14 @@ export class Submitter {
   }
 
   #accept(submits: Submit[], { ids, existing = [], replaced = [] }: Json): void {
-    this.#progress = now();
+    this.#lastSuccess = now();
     submits.forEach((submit, i) => submit.end().resolve({ id: Number(ids[i]), existing: existing[i], replaced: replaced[i] }));
   }
 }
 
-function mayBeOneTask(error: unknown): boolean {
+function mayBeCausedByOneTask(error: unknown): boolean {
   if (!(error instanceof Refused) || isTooOld(error)) {
     return false;
   }
-  return error.status === 413 || (error.status < 500 && error.status !== 401 && !GENERAL.test(error.reason));
+  return error.status === 413 || (error.status < 500 && error.status !== 401 && !WHOLE_REQUEST_REASONS.test(error.reason));
 }

@@ -1,45 +1,57 @@
-/** How long a call may take. */
+/** Defines the options that limit how long a call may take, and tracks a call's deadline. */
 
 import { abortSignal, duration, requireOptionsOrNull, type Shape } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { after, now, onAbort, type Signal } from "../core/pause.js";
 
-/** Bounds one call. Neither a timeout nor a signal undoes a change that has reached the masters. */
+/** The options that limit one call. Neither a timeout nor an abort undoes a change that has reached the masters. */
 export interface RequestOptions {
-  /** Seconds, or text such as "500ms", after which NoMaster is thrown. Default: the client's timeout of 60 s. */
+  /**
+   * The time after which the call throws `NoMaster`, as seconds or as text such as "500ms". Default: the client's
+   * timeout, which is 60 seconds by default.
+   */
   timeout?: Duration | undefined;
   /** Aborts the call, which then throws the signal's reason. */
   signal?: AbortSignal | undefined;
 }
 
-/** What a call may be told. Times are seconds. */
+/** The low-level options of one call to the masters. All times are in seconds. */
 export interface CallOptions extends RequestOptions {
-  /** How long the master may wait before it answers. */
+  /** How long the master may wait before it responds, as in a long poll. */
   wait?: number;
-  /** How long to look for a master after the first failure; then NoMaster is thrown. */
+  /** How long to search for a master after the first failure, before `NoMaster` is thrown. */
   patience?: number;
   answerTime?: number;
   contentType?: string;
-  /** @internal Takes the place of `timeout` and `signal`, for a call that consists of several requests. */
+  /** @internal Replaces `timeout` and `signal`, so that the several requests of one call share a deadline. */
   limit?: Limit;
-  /** @internal Kept up to date: whether a master may have carried the call out. */
+  /** @internal An object in which the call records whether a master may have executed it. */
   outcome?: { maybe: boolean };
-  /** @internal Whether to log that no master answers. Default: if the call is patient. */
+  /** @internal Whether to log that no master responds. Default: true if `patience` is at least 10 seconds. */
   warns?: boolean;
-  /** @internal The response to this change is a bare record, so its warnings are in the header Taskraft-Warning. */
+  /**
+   * @internal Set if the response to a change is a bare record, so that its warnings are in the header
+   * Taskraft-Warning.
+   */
   warnsInHeader?: boolean;
-  /** @internal As in Exchange. */
+  /** @internal Whether the request asks for an upgrade to a WebSocket. See `Exchange`. */
   upgrades?: boolean;
-  /** @internal As in Exchange. */
+  /** @internal Whether the response's body is returned as a stream. See `Exchange`. */
   streams?: boolean;
-  /** @internal `answerTime` and the default timeout count from the last progress of a body. */
+  /**
+   * @internal Set for a blob transfer. `answerTime` and the default timeout then count from the last progress of a
+   * body.
+   */
   transfers?: boolean;
 }
 
 /** @internal */
 export const REQUEST: Shape<RequestOptions> = { timeout: duration, signal: abortSignal };
 
-/** @internal Checks the options of a call, and returns those that bound it. null counts as not given. */
+/**
+ * @internal Validates the options of a call, and returns only its `timeout` and `signal`. A null option counts as not
+ * set.
+ */
 export function bounds(where: string, options: RequestOptions | undefined, shape: Shape<RequestOptions> = REQUEST): RequestOptions {
   if (options === undefined || options === null) {
     return {};
@@ -48,34 +60,38 @@ export function bounds(where: string, options: RequestOptions | undefined, shape
   return { timeout: options.timeout ?? undefined, signal: options.signal ?? undefined };
 }
 
-/** @internal The deadline and the signal of one call. */
+/** @internal The deadline and the abort signal of one call. */
 export class Limit {
   readonly seconds: number;
   readonly signal: Signal | undefined;
-  /** On the clock of `now`. */
+  /** The deadline, on the clock of `now`. */
   end: number;
-  readonly #stated: boolean;
+  readonly #hasExplicitTimeout: boolean;
 
-  /** `patience` is the client's default. A patience of 0 means a single try, however long it takes. */
+  /**
+   * Starts the timeout. `patience` is the client's default timeout in seconds, where 0 means a single try without a
+   * time limit.
+   */
   constructor({ timeout, signal }: { timeout?: Duration | undefined; signal?: Signal | undefined }, patience: number) {
     signal?.throwIfAborted();
-    this.#stated = timeout !== undefined;
+    this.#hasExplicitTimeout = timeout !== undefined;
     this.seconds = timeout === undefined ? patience || Infinity : toSeconds(timeout);
     this.signal = signal;
     this.end = now() + this.seconds;
   }
 
   /**
-   * Notes when the queue in which the call waits last made progress. The default timeout counts from then: it is
-   * meant for outages, and a long queue at a healthy cluster is none.
+   * Extends a default timeout, so that it counts from `progress`: the time at which the call's queue last advanced. The
+   * default timeout is meant for outages, and a long queue at a healthy cluster is not an outage. An explicit timeout
+   * is not extended.
    */
   renew(progress: number): void {
-    if (!this.#stated) {
+    if (!this.#hasExplicitTimeout) {
       this.end = Math.max(this.end, progress + this.seconds);
     }
   }
 
-  /** Calls `giveUp` when the time is over or the signal fires, and returns a function that undoes this. */
+  /** Calls `giveUp` when the deadline passes or the signal fires. Returns a function that stops watching. */
   watch(giveUp: () => void, progress: () => number): () => void {
     const look = (): void => {
       this.renew(progress());

@@ -1,4 +1,4 @@
-/** The check, before a client's first call, that its master is new enough. */
+/** Checks before a client's first call that the master is new enough for this SDK. */
 
 import { setImmediate } from "node:timers";
 
@@ -15,7 +15,10 @@ export function tooOld(detail: string): Refused {
   return new Refused(409, { reason: "LEVEL_REFUSED", detail, metadata: { oldest_level: String(OLDEST_LEVEL) } });
 }
 
-/** @internal Reports whether an error is from `tooOld`. A master's own LEVEL_REFUSED concerns only one feature. */
+/**
+ * @internal Reports whether an error comes from `tooOld`. A LEVEL_REFUSED from a master does not count, because it
+ * concerns only one feature.
+ */
 export function isTooOld(error: unknown): boolean {
   return error instanceof Refused && "oldest_level" in error.metadata;
 }
@@ -27,12 +30,18 @@ interface StatusRequest {
   waiters: number;
 }
 
-/** @internal Reads the status until one master has passed. Concurrent calls share the request. */
+/**
+ * @internal Reads the masters' status until one master has passed the check. Concurrent calls share one request for
+ * each master.
+ */
 export class VersionCheck {
   passed = false;
   readonly #requests = new Map<Wire, StatusRequest>();
 
-  /** Returns a master's answer to a request for its status, within the bounds of `call`. Throws as Wire.exchange does. */
+  /**
+   * Requests a master's status, within the timeout and the signals of `call`. It throws the same errors as
+   * `Wire.exchange`.
+   */
   async readStatus(wire: Wire, call: Exchange): Promise<Answer> {
     const { seconds, signal, left } = call;
     const request = this.#requests.get(wire) ?? this.#send(wire, call);
@@ -48,7 +57,7 @@ export class VersionCheck {
       });
     } finally {
       undo.forEach((one) => one());
-      // A retry must not join a request that may hang.
+      // The request is no longer shared, because it may hang, and a retry must not join it.
       if (this.#requests.get(wire) === request) {
         this.#requests.delete(wire);
       }
@@ -59,7 +68,10 @@ export class VersionCheck {
     }
   }
 
-  /** Passes a master by its status, or throws. A failure is not cached, because the master may be upgraded. */
+  /**
+   * Throws Refused if a master's status shows that the master is too old. Only success is cached, because the master
+   * may be upgraded.
+   */
   verify(status: Answer): void {
     const { name, version, newest_feature_level = 0 } = status.json();
     if (newest_feature_level < OLDEST_LEVEL) {

@@ -1,4 +1,4 @@
-/** A WebSocket that carries one JSON object in each message, and notices a silent master. */
+/** Wraps a WebSocket that carries one JSON object in each message, and detects a master that stops responding. */
 
 import type { Socket } from "node:net";
 import { clearInterval, setInterval } from "node:timers";
@@ -8,11 +8,13 @@ import { onAbort } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Waiting } from "./liveness.js";
 
-// Seconds without any data before a ping. Behind a proxy only the stream itself can show that its master has gone
-// silent: other requests take other ways.
-const QUIET = 2;
-const QUIET_IDLE = 10;
-const STALE = 30; // seconds without any data, which pings would have brought
+// A ping is sent after this time without any data: the first value for a busy stream, and the second for an idle
+// stream. Behind a proxy, only the stream itself can show that its master has stopped responding, because other
+// requests may reach other masters.
+const BUSY_PING_SECONDS = 2;
+const IDLE_PING_SECONDS = 10;
+/** A stream without any data for this long is presumed dead, because pings would have produced data. */
+const STALE_SECONDS = 30;
 
 /** The part of an open client of ws that a stream uses. It is declared here so that applications need no @types/ws. */
 export interface WsClient {
@@ -25,35 +27,42 @@ export interface WsClient {
 
 /** A stream of messages to and from a master. */
 export class WebSocket {
-  /** Seconds after a ping without any data, after which the stream is closed. */
+  /** The seconds to wait for any data after a ping, before the stream is closed. */
   pongTime = 2;
-  /** The index of the master. */
+  /** The index of the master to which the stream is connected. */
   at = 0;
-  /** Has the master's liveness watched. */
+  /** Registers the stream with the liveness checks of its master. It is called when the stream becomes busy. */
   attend: (() => Waiting) | undefined;
   readonly #client: WsClient;
   readonly #socket: Socket;
-  readonly #early: Buffer[] = []; // messages that have arrived before `read`
+  /** The messages that have arrived before `read` was called. */
+  readonly #early: Buffer[] = [];
   #reader: { receive: (message: Json) => void; closed: () => void } | undefined;
   #closed = false;
-  // These count the seconds in which the event loop has run, so that a blocked loop closes no stream.
+  // `#quiet` and `#sincePing` count only the seconds in which the event loop has run, so that a blocked event loop does
+  // not close the stream.
   #quiet = 0;
   #sincePing: number | undefined;
-  #heard = Date.now(); // the wall clock also advances while the machine is suspended
+  /** The time of the last data. It uses the wall clock, which also advances while the machine is suspended. */
+  #heard = Date.now();
   #waiting: Waiting | undefined;
   #refusal: Refused | undefined;
 
-  /** `socket` is the connection of `client`. */
+  /** Wraps an open client of ws. `socket` is that client's underlying connection. */
   constructor(client: WsClient, socket: Socket) {
     this.#client = client;
     this.#socket = socket;
     client.on("message", (data) => this.#deliver(data));
     client.on("error", () => this.close());
     client.on("close", () => this.close());
-    socket.on("data", () => this.#noteData()); // a large message can take longer than `pongTime`
+    // Any bytes count as a sign of life, because a large message can take longer than `pongTime`.
+    socket.on("data", () => this.#noteData());
   }
 
-  /** Passes messages on until the stream ends. Returns the master's error, if it has sent one. */
+  /**
+   * Passes each message to `receive` until the stream closes. Returns the master's error, if the master has sent an
+   * error.
+   */
   read(receive: (message: Json) => void): Promise<Refused | undefined> {
     return new Promise((resolve) => {
       if (this.#closed) {
@@ -70,10 +79,14 @@ export class WebSocket {
     });
   }
 
-  /** While a stream is busy it keeps the process alive, and it is closed if its master goes silent. */
+  /**
+   * Marks the stream as busy or idle. A busy stream keeps the process alive, and is closed if its master fails a
+   * liveness check.
+   */
   set busy(busy: boolean) {
-    if (busy && Date.now() - this.#heard > 1000 * STALE) {
-      this.close(); // the process was frozen, as serverless functions are, and the connection is probably dead
+    if (busy && Date.now() - this.#heard > 1000 * STALE_SECONDS) {
+      // The process was frozen, as serverless functions are, so the connection is probably dead.
+      this.close();
     }
     if (busy && !this.#closed) {
       this.#socket.ref();
@@ -88,7 +101,7 @@ export class WebSocket {
     }
   }
 
-  /** Sends a message, which may be encoded already. */
+  /** Sends a message. A string is taken to be encoded JSON. */
   send(message: Json | string): void {
     if (!this.#closed) {
       this.#client.send(typeof message === "string" ? message : JSON.stringify(message));
@@ -111,7 +124,7 @@ export class WebSocket {
       if (this.#sincePing >= this.pongTime) {
         this.close();
       }
-    } else if (this.#quiet >= (this.#waiting ? QUIET : QUIET_IDLE)) {
+    } else if (this.#quiet >= (this.#waiting ? BUSY_PING_SECONDS : IDLE_PING_SECONDS)) {
       this.#sincePing = 0;
       this.#client.ping();
     }
@@ -126,7 +139,7 @@ export class WebSocket {
 
   #deliver(data: Buffer): void {
     if (this.#closed) {
-      return; // ws still emits the messages that it had read
+      return; // ws still emits the messages that it read before the close
     }
     if (!this.#reader) {
       this.#early.push(data);

@@ -1,8 +1,8 @@
 /**
- * Noticing when the code of a handler runs.
+ * Detects when the code of a handler runs, so that the watchdog can distinguish a busy handler from a hung handler.
  *
- * A timer or a socket keeps the async context of the handler that created it, even after the handler has lost interest in
- * it. Such background resources do not count, nor does anything that their callbacks start.
+ * A timer or a socket keeps the async context of the handler that created it, even after the handler has stopped using
+ * it. Such background resources do not count as activity, nor does anything that their callbacks start.
  */
 
 import { createHook, executionAsyncResource } from "node:async_hooks";
@@ -10,20 +10,25 @@ import * as v8 from "node:v8";
 
 import { runningTask } from "../core/tracking.js";
 
-/** The members by which Node's async resources are told apart. */
+/** The properties that identify the type of one of Node's async resources. */
 interface Resource {
-  /** Only a timer has it. It is null unless the timer repeats. */
+  /** Exists only on a timer. The value is null unless the timer repeats. */
   _repeat?: number | null;
   hasRef?(): boolean;
-  /** Only the handle of a socket or a pipe has it. */
+  /** Exists only on the handle of a socket or a pipe. */
   readStart?: unknown;
 }
 
-/** Resets `idleSeconds` of each attempt whose code runs, until the returned function is called. It slows down every promise. */
+/**
+ * Resets an attempt's `idleSeconds` whenever its code runs, until the returned function is called. The hooks slow down
+ * every promise in the process.
+ */
 export function watchActivity(): () => void {
   const background = new WeakSet<Resource>();
-  const tickSources = new WeakMap<Resource, Resource>(); // the socket whose callback has called process.nextTick
-  const promiseOwners = new WeakMap<object, object | undefined>(); // the attempt, if its own code has created the promise
+  // Maps each process.nextTick callback to the socket whose callback has scheduled it.
+  const tickSources = new WeakMap<Resource, Resource>();
+  // Maps each promise to the attempt whose own code has created it, if any.
+  const promiseOwners = new WeakMap<object, object | undefined>();
 
   const currentSource = (): Resource => {
     const resource = executionAsyncResource();
@@ -55,7 +60,7 @@ export function watchActivity(): () => void {
     before: noteActivity,
   }).enable();
 
-  // A socket that settles the promises of other code is a pooled connection.
+  // A socket that settles the promises of other code is a pooled connection, so it counts as a background resource.
   const stopSettled = v8.promiseHooks.onSettled((promise) => {
     const source = currentSource();
     if (source.readStart && promiseOwners.has(promise) && promiseOwners.get(promise) !== runningTask()?.attempt.deref()) {
@@ -69,7 +74,10 @@ export function watchActivity(): () => void {
   };
 }
 
-/** Reports whether a resource is a timer that repeats, or that does not keep the process alive, as those inside `fetch`. */
+/**
+ * Reports whether a resource is a timer that repeats, or that does not keep the process alive, like the timers inside
+ * `fetch`.
+ */
 function isBackgroundTimer(resource: Resource): boolean {
   return resource._repeat !== undefined && (resource._repeat !== null || resource.hasRef?.() === false);
 }

@@ -1,8 +1,9 @@
 /**
- * The blobs of a worker's attempts: downloads before a handler runs, and uploads before a step or a report is sent.
+ * Transfers the blobs of a worker's attempts. It downloads them before a handler runs, and uploads them before a step
+ * or a report is sent.
  *
- * Handlers see every value inline, in whichever thread or process they run. An attempt keeps its slot during its
- * transfers, so the slots bound the memory.
+ * Handlers see every value inline, in whichever thread or process they run. An attempt occupies its slot during its
+ * transfers, so the number of slots bounds the memory use.
  */
 
 import { Permanent, Refused, Stopped } from "../core/errors.js";
@@ -17,18 +18,21 @@ import type { Recorder } from "./recorder.js";
 import { failed, released, type Report } from "./report.js";
 import type { Table } from "./table.js";
 
-const PATIENCE = 3; // seconds without a master, after which a transfer checks whether its attempt is over
-const MAX_PAUSE = 2; // seconds between two tries
-const DOWNLOADS = 4; // of one attempt at a time
+/** After this time without a master, a transfer checks whether its attempt has ended. */
+const PATIENCE_SECONDS = 3;
+/** The maximum backoff between two tries of a transfer. */
+const MAX_BACKOFF_SECONDS = 2;
+/** The maximum number of concurrent downloads for one attempt. */
+const MAX_CONCURRENT_DOWNLOADS = 4;
 
-/** Where a message has a value. */
-type Place = [holder: Json, field: "payload" | "result"];
+/** The location of a value in a message: an object and the name of its field. */
+type ValueLocation = [holder: Json, field: "payload" | "result"];
 
 /** The transfers of a worker in one cluster. */
 export class Transfers {
   readonly #closed = new AbortController();
-  readonly #options = { patience: PATIENCE, signal: this.#closed.signal };
-  /** By fence: the answer to the latest step that had to wait for an upload. */
+  readonly #options = { patience: PATIENCE_SECONDS, signal: this.#closed.signal };
+  /** The outcome of each attempt's latest step that has to wait for an upload, by fence. */
   readonly #uploading = new Map<string, Promise<string>>();
 
   constructor(
@@ -42,25 +46,29 @@ export class Transfers {
     this.#closed.abort();
   }
 
-  /** Downloads the values that an assignment lacks, if there are any. The promise has a report if that fails. */
+  /**
+   * Downloads the blobs of an assignment, or returns undefined if there are none. If a download fails, the promise
+   * resolves with the report to send for the attempt.
+   */
   fetch(attempt: Attempt): Promise<Report | undefined> | undefined {
     const { assignment } = attempt;
     if (!assignment.payload_blob && !assignment.steps) {
       return undefined;
     }
-    const payload: Place[] = assignment.resumes ? [] : [[assignment, "payload"]]; // a kept handler has its input
-    const wanted = [...payload, ...stepBlobs(assignment).map((holder): Place => [holder, "result"])].filter((place) => absent(...place));
+    // A kept handler that is resumed already has its input.
+    const payload: ValueLocation[] = assignment.resumes ? [] : [[assignment, "payload"]];
+    const wanted = [...payload, ...stepBlobs(assignment).map((holder): ValueLocation => [holder, "result"])].filter((place) => absent(...place));
     return wanted.length > 0 ? this.#fetch(attempt, wanted) : undefined;
   }
 
-  async #fetch(attempt: Attempt, wanted: Place[]): Promise<Report | undefined> {
-    const fill = async ([holder, field]: Place): Promise<void> => {
+  async #fetch(attempt: Attempt, wanted: ValueLocation[]): Promise<Report | undefined> {
+    const fill = async ([holder, field]: ValueLocation): Promise<void> => {
       holder[field] = await this.#retry(attempt.assignment, () => download(this.me.masters, attempt.task, absent(holder, field)!, this.#options));
       unbundle(holder);
     };
     try {
       while (wanted.length > 0) {
-        await Promise.all(wanted.splice(0, DOWNLOADS).map(fill));
+        await Promise.all(wanted.splice(0, MAX_CONCURRENT_DOWNLOADS).map(fill));
         attempt.stopSignal.throwIfAborted();
       }
       return undefined;
@@ -69,9 +77,9 @@ export class Transfers {
     }
   }
 
-  /** Is Recorder.record for a step or a request that may have large values. */
+  /** Records a step or sends a request like `Recorder.record`, but uploads its large values first. */
   record(step: Json): Promise<string> {
-    // The masters must get the steps in their order, so a step does not overtake an upload.
+    // The masters must receive the steps in order, so a step waits for the uploads of earlier steps.
     const earlier = step.ask ? undefined : this.#uploading.get(step.fence);
     if (!earlier && largeValues(step).length === 0) {
       return this.recorder.record(step);
@@ -86,7 +94,7 @@ export class Transfers {
 
   async #record(step: Json, earlier: Promise<string> | undefined): Promise<string> {
     try {
-      const small = await this.#shrink(step).finally(() => earlier);
+      const small = await this.#uploadLargeValues(step).finally(() => earlier);
       return this.#closed.signal.aborted && !step.ask ? "STEP_VOID" : await this.recorder.record(small);
     } catch (e) {
       const { message } = e as Error;
@@ -97,22 +105,28 @@ export class Transfers {
     }
   }
 
-  /** Uploads the large values of a report, if there are any. The promise has the report to send. */
+  /**
+   * Uploads the large values of a report, or returns undefined if there are none. The promise resolves with the report
+   * to send instead.
+   */
   shrink(attempt: Attempt, report: Report): Promise<Report> | undefined {
     return largeValues(report.body).length > 0 ? this.#report(attempt, report) : undefined;
   }
 
   async #report(attempt: Attempt, report: Report): Promise<Report> {
     try {
-      return { to: report.to, body: await this.#shrink(report.body) };
+      return { to: report.to, body: await this.#uploadLargeValues(report.body) };
     } catch (e) {
       attempt.kept?.drop();
       return failure(attempt, e, "upload a large value", e instanceof Permanent);
     }
   }
 
-  /** Returns a copy with references. A later attempt may have to send the original again, with uploads of its own. */
-  async #shrink(message: Json): Promise<Json> {
+  /**
+   * Uploads the large values of a message, and returns a copy that has blob references in their place. The original is
+   * not changed, because a later attempt may have to send it again, with its own uploads.
+   */
+  async #uploadLargeValues(message: Json): Promise<Json> {
     const { masters } = this.me;
     const small: Json = message.result === undefined ? JSON.parse(JSON.stringify(message)) : { ...message };
     const owner = { task: message.task, fence: message.fence };
@@ -128,7 +142,10 @@ export class Transfers {
     return small;
   }
 
-  /** Pauses the attempt's timer. The masters extend an attempt that waits for room, and stop one that they have not extended. */
+  /**
+   * Uploads a blob while the attempt's local timeout is paused. The masters decide about the timeout instead: they
+   * extend an attempt that waits for blob space, and stop an attempt that they have not extended.
+   */
   async #upload(blob: Blob, owner: Json): Promise<void> {
     const attempt = this.#running(owner.fence) ?? { timerPauses: 0 };
     attempt.timerPauses++;
@@ -143,7 +160,10 @@ export class Transfers {
     return this.table.running().find(({ assignment }) => assignment.fence === fence);
   }
 
-  /** Outlasts outages, a proxy's errors and a full cluster. Throws Stopped when the attempt is over, and Permanent for a rejection. */
+  /**
+   * Retries a transfer through outages, proxy errors and a full cluster. Throws Stopped when the attempt has ended, and
+   * Permanent if the masters reject the transfer.
+   */
   async #retry<T>({ task, fence }: Json, transfer: () => Promise<T>): Promise<T> {
     for (let tries = 0; ; tries++) {
       try {
@@ -160,13 +180,15 @@ export class Transfers {
           this.me.log(`task ${task} waits to transfer a large value: ${(e as Error).message}`);
         }
       }
-      await pause(Math.min(0.05 * 2 ** tries, MAX_PAUSE), this.#closed.signal);
+      await pause(Math.min(0.05 * 2 ** tries, MAX_BACKOFF_SECONDS), this.#closed.signal);
     }
   }
 }
 
-/** Returns the values that may have to be blobs in a step, a report or a request that starts waits. */
-function largeValues(message: Json): Place[] {
+/**
+ * Returns the locations of the values that may have to be blobs, in a step, a report or a request that starts waits.
+ */
+function largeValues(message: Json): ValueLocation[] {
   const { result, result_blob, restart, park, suspend, start } = message;
   if (!(restart || park || suspend || start)) {
     return result_blob === "" || isLarge(result) ? [[message, "result"]] : [];

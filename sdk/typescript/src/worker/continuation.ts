@@ -1,6 +1,7 @@
 /**
- * Finding out when the code after an `await` has finished. A Go or Python program exits with its main function. Node
- * continues while any timer or socket is left, and cannot tell a handler's from those of the program's cleanup.
+ * Detects when the code after an `await` has finished. A Go or Python program exits when its main function returns.
+ * Node keeps running while any timer or socket remains, and cannot tell whether they belong to a handler or to the
+ * application's cleanup.
  */
 
 import { createHook, executionAsyncId } from "node:async_hooks";
@@ -8,17 +9,23 @@ import { clearInterval, setImmediate, setInterval } from "node:timers";
 
 import { now } from "../core/pause.js";
 
-/** How many seconds the code must have been idle. Callbacks that it has not awaited, such as a log's last writes, get that time. */
-const IDLE_TIME = 4;
+/**
+ * How long the code must have been idle to count as finished. This gives callbacks that it has not awaited, such as a
+ * logger's last writes, time to run.
+ */
+const IDLE_SECONDS = 4;
 const POLL_MILLISECONDS = 250;
 
 /**
- * @internal Resolves immediately, and calls `finished` when the code that awaits it has no pending promise or timer left.
- * A runtime without async hooks never calls it. It does not keep the process alive.
+ * @internal Resolves immediately, and calls `finished` when the code that awaits the returned promise has no pending
+ * promise or timer left. In a runtime without async hooks, `finished` is never called. The check does not keep the
+ * process alive.
  */
 export function afterContinuation(finished: () => void): Promise<void> {
-  const descendants = new Set<number>(); // the async resources that the code has created, directly or in their callbacks
-  const pending = new Set<number>(); // those of them that are unresolved promises or active timers
+  // The async resources that the awaiting code has created, directly or in their callbacks.
+  const descendants = new Set<number>();
+  // The descendants that are unresolved promises or active timers.
+  const pending = new Set<number>();
   let resuming = false;
   let observed = false;
   let activeAt = now();
@@ -57,7 +64,7 @@ export function afterContinuation(finished: () => void): Promise<void> {
     setImmediate(() => {
       resuming = false;
       const poll = setInterval(() => {
-        if (observed && pending.size === 0 && now() - activeAt >= IDLE_TIME) {
+        if (observed && pending.size === 0 && now() - activeAt >= IDLE_SECONDS) {
           clearInterval(poll);
           hook.disable();
           finished();

@@ -1,4 +1,4 @@
-/** The lifecycle events of a worker. */
+/** Defines and emits the lifecycle events of a worker. */
 
 import { describe } from "../core/describe.js";
 import { now } from "../core/pause.js";
@@ -6,33 +6,43 @@ import type { Attempt } from "../handler/attempt.js";
 import { isFatal } from "./report.js";
 
 /**
- * The events of a worker, with the arguments of their listeners. Those of an attempt fire when its handler starts
- * or finishes, before the masters have the result. `seconds` is how long it ran.
+ * The events of a worker, each with the arguments of its listeners. An attempt's events fire when its handler starts or
+ * finishes, before the masters have the result. `seconds` is how long the attempt ran.
  */
 export interface WorkerEvents {
-  /** The masters know the worker. */
+  /** The masters have accepted the worker. */
   ready: [];
+  /** An attempt has started. */
   started: [event: { attempt: Attempt }];
+  /** The handler has returned `result`. */
   completed: [event: { attempt: Attempt; seconds: number; result: unknown }];
-  /** The attempt has failed. With `permanent` the task is not retried; otherwise its `maxAttempts` decide. With `dead` it is now DEAD. */
+  /**
+   * An attempt has failed. `permanent` is true if the error rules out a retry. Otherwise the task's `maxAttempts`
+   * decides. `dead` is true if this failure makes the task DEAD.
+   */
   failed: [event: { attempt: Attempt; seconds: number; error: unknown; permanent: boolean; dead: boolean }];
-  /** A try of a step with a retry policy has failed. That does not fail the attempt. */
+  /** One try of a step with a retry policy has failed. This does not fail the attempt. */
   stepFailed: [event: { attempt: Attempt; step: string; error: unknown }];
-  /** The task waits without a slot: for a sleep, a signal or a child task, or after a Snooze. */
+  /** The task has freed its slot to wait for a sleep, a signal, a child task or the delay of a Snooze. */
   suspended: [event: { attempt: Attempt; seconds: number }];
-  /** The task returns to its queue without using an attempt. */
+  /** The task returns to its queue, and the attempt does not count as a failure. */
   released: [event: { attempt: Attempt; seconds: number; error: unknown }];
   /** No master responds. The worker keeps trying. */
   disconnected: [error: Error];
+  /** A master responds again after `disconnected`. */
   reconnected: [];
-  /** The masters have rejected the worker permanently, or an internal error, `healthAddr` or `exitWhenStuck` has stopped it, and `done` rejects. */
+  /**
+   * The worker has stopped with an error, and `done` rejects. The cause is a permanent rejection by the masters, an
+   * internal error, an unusable `healthAddr`, or `exitWhenStuck`.
+   */
   error: [error: Error];
-  /** The graceful shutdown has begun. */
+  /** The graceful shutdown has started. */
   stopping: [];
+  /** The worker has shut down. */
   stopped: [];
 }
 
-const NAMES: Record<keyof WorkerEvents, true> = {
+const EVENT_NAMES: Record<keyof WorkerEvents, true> = {
   ready: true,
   started: true,
   completed: true,
@@ -53,15 +63,15 @@ export type Listener<Name extends keyof WorkerEvents> = (...args: WorkerEvents[N
 /** Listeners by the names of their events. */
 export type Listeners = { [Name in keyof WorkerEvents]?: Listener<Name> };
 
-/** @internal Calls listeners. An error of a listener is logged, and affects neither the task nor the worker. */
+/** @internal Calls a worker's listeners. A listener's error is logged, and affects neither the task nor the worker. */
 export class Emitter {
   readonly #listeners = new Map<string, Listener<any>[]>();
 
   constructor(readonly log: (text: string) => void) {}
 
   on(name: keyof WorkerEvents, listener: Listener<any>): void {
-    if (!Object.hasOwn(NAMES, name)) {
-      throw new TypeError(`a worker has no event "${name}": want one of ${Object.keys(NAMES).join(", ")}`);
+    if (!Object.hasOwn(EVENT_NAMES, name)) {
+      throw new TypeError(`a worker has no event "${name}": want one of ${Object.keys(EVENT_NAMES).join(", ")}`);
     }
     if (typeof listener !== "function") {
       throw new TypeError(`the listener of "${name}" is not a function`);
@@ -73,7 +83,7 @@ export class Emitter {
     this.#listeners.set(name, this.#listeners.get(name)?.filter((one) => one !== listener) ?? []);
   }
 
-  /** Emits `failed`. An attempt that makes its task DEAD is also logged as an error, with its stack trace. */
+  /** Emits the event `failed`. If the failure makes the task DEAD, the error is also logged with its stack trace. */
   failed(attempt: Attempt, error: unknown, permanent: boolean, seconds = now() - attempt.began): void {
     const dead = isFatal(attempt, permanent);
     if (dead) {

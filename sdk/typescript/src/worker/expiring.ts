@@ -1,12 +1,15 @@
-/** A map whose entries expire. */
+/** Provides a map whose entries expire. */
 
 import { AsyncResource } from "node:async_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 
-/** Notes by task. Their timers do not keep the process alive. */
+/** Maps task ids to values (notes) that each expire after their own time. The timers do not keep the process alive. */
 export class ExpiringNotes<Note> {
   readonly #entries = new Map<number, { note: Note; timer: NodeJS.Timeout }>();
-  /** A timer would otherwise retain the async context of its caller, and with that a dropped handler. */
+  /**
+   * The async context in which the timers are created. A timer would otherwise retain its caller's context, and thereby
+   * a dropped handler.
+   */
   readonly #context = new AsyncResource("taskraft");
 
   constructor(readonly expired?: (task: number, note: Note) => void) {}
@@ -26,7 +29,7 @@ export class ExpiringNotes<Note> {
     this.#entries.delete(task);
   }
 
-  /** The oldest first. */
+  /** Returns the ids of the tasks that have a note, the oldest note first. */
   tasks(): Iterable<number> {
     return this.#entries.keys();
   }

@@ -1,22 +1,26 @@
-/** Telling the masters what has become of the handlers of suspended tasks. */
+/** Reports to the masters what has happened to the handlers of suspended tasks. suspensions.ts explains the terms. */
 
 import { Refused } from "../core/errors.js";
 import { after, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { BAD, GONE, type Identity } from "./identity.js";
 
-const MAX_ITEMS = 1000; // of each list in a request
-const GATHER = 0.005; // seconds for more reports to join a request
-const RETRY = 0.5; // seconds
+/** The maximum length of each list in one request. */
+const MAX_ITEMS = 1000;
+/** The delay before a request, in which more reports can join it. */
+const BATCH_DELAY_SECONDS = 0.005;
+/** The delay before a failed request is retried. */
+const RETRY_DELAY_SECONDS = 0.5;
 
-/** Sends batches, one at a time, until a master has answered. */
+/** Sends handler reports in batches, one request at a time. Each request is retried until a master responds. */
 export class HandlerReports {
   readonly #closed = new AbortController();
-  readonly #unsent = new Map<string, Json>(); // by fence
+  /** The reports that have not been sent, by fence. */
+  readonly #unsent = new Map<string, Json>();
   #unchecked: number[] = [];
   #sending: Promise<void> | undefined;
 
-  /** `gone` gets the checked tasks that have finished. */
+  /** `gone` is called for each task that `check` finds to have finished. */
   constructor(
     readonly me: Identity,
     readonly gone: (task: number) => void,
@@ -27,7 +31,10 @@ export class HandlerReports {
     this.#sending ??= this.#sendAll();
   }
 
-  /** Asks whether the tasks of kept handlers have finished, unless the last check is still under way. */
+  /**
+   * Asks the masters whether the tasks of kept handlers have finished. It does nothing while an earlier check is still
+   * queued.
+   */
   check(tasks: Iterable<number>): void {
     if (this.#unchecked.length === 0) {
       this.#unchecked = [...tasks];
@@ -35,7 +42,7 @@ export class HandlerReports {
     }
   }
 
-  /** Sends the remaining reports, for at most so many seconds. */
+  /** Sends the remaining reports, and gives up after `seconds`. */
   async close(seconds: number): Promise<void> {
     const disarm = after(seconds, () => this.#closed.abort());
     await this.#sending;
@@ -44,7 +51,7 @@ export class HandlerReports {
   }
 
   async #sendAll(): Promise<void> {
-    await pause(GATHER);
+    await pause(BATCH_DELAY_SECONDS);
     while (this.#unsent.size + this.#unchecked.length > 0) {
       const reports: Json[] = [];
       for (const [fence, report] of this.#unsent) {
@@ -68,9 +75,9 @@ export class HandlerReports {
       } catch (e) {
         if (e instanceof Refused && (GONE.has(e.reason) || BAD.has(e.reason))) {
           this.me.log(`the masters have rejected reports on suspended handlers: ${e.message}`);
-          break; // their timers replay the tasks
+          break; // the masters' timers replay the tasks even without the reports
         }
-        await pause(RETRY, signal);
+        await pause(RETRY_DELAY_SECONDS, signal);
       }
     }
     return {};

@@ -1,4 +1,4 @@
-/** A worker's liveness and readiness, and the HTTP server that answers probes. */
+/** Defines a worker's liveness and readiness, and serves them over HTTP to health probes. */
 
 import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
@@ -7,23 +7,25 @@ import type { AddressInfo } from "node:net";
 import { TaskraftError } from "../core/errors.js";
 import { http } from "../core/http.js";
 
-const CLIENT_TIMEOUT = 5000; // milliseconds for which a probe client may be silent
+/** How long a probe's connection may be idle before it is closed. */
+const CLIENT_TIMEOUT_MILLISECONDS = 5000;
 
 /** The result of `worker.health()`. */
 export interface Health {
-  /** At least one slot is not stuck. It never depends on the masters. */
+  /** True if at least one slot is not stuck. Liveness never depends on the masters. */
   live: boolean;
-  /** The worker is attached to a leader, and is neither draining nor shutting down. */
+  /** True if the worker is attached to a leader, and is neither draining nor shutting down. */
   ready: boolean;
+  /** The worker's total number of slots. */
   slots: number;
   /** The number of slots whose handlers were told to stop and have not returned. */
   stuck: number;
 }
 
-/** A function for each path, which returns why its check fails, or "". */
+/** The health check for each URL path. A check returns the reason for its failure, or "" if it passes. */
 type Checks = ReadonlyMap<string, () => string>;
 
-/** @internal Returns the host and port of a health address. Without a host, it means all interfaces. */
+/** @internal Parses a health address into its host and port. An undefined host means all interfaces. */
 export function parseAddress(address: string): { host: string | undefined; port: number } {
   const match = /^(?:\[([^\]]+)\]|([^:[\]]*)):(\d+)$/.exec(address);
   if (!match || Number(match[3]) > 65535) {
@@ -32,9 +34,9 @@ export function parseAddress(address: string): { host: string | undefined; port:
   return { host: match[1] || match[2] || undefined, port: Number(match[3]) };
 }
 
-/** @internal Serves the checks until it is closed. */
+/** @internal An HTTP server that answers health probes until it is closed. */
 export class HealthServer {
-  /** Rejects if the address cannot be bound. */
+  /** Resolves when the server is listening, and rejects if the address cannot be bound. */
   readonly listening: Promise<void>;
   #server: Server | undefined;
 
@@ -44,7 +46,7 @@ export class HealthServer {
     });
   }
 
-  /** Frees the address, without waiting for clients. */
+  /** Stops listening, and closes all connections without waiting for their clients. */
   async close(): Promise<void> {
     await this.listening.catch(() => undefined);
     this.#server?.close();
@@ -53,7 +55,7 @@ export class HealthServer {
 
   async #listen(where: ReturnType<typeof parseAddress>, checks: Checks, log: (text: string) => void): Promise<void> {
     const server = http.createServer((request, response) => respond(checks, request, response));
-    server.timeout = CLIENT_TIMEOUT;
+    server.timeout = CLIENT_TIMEOUT_MILLISECONDS;
     await once(server.listen(where), "listening");
     server.on("error", (e) => log(`the health server cannot accept a connection: ${e.message}`));
     this.#server = server;

@@ -1,4 +1,7 @@
-/** What polling and the stream have in common: taking tasks, pausing, and bearing refusals. */
+/**
+ * Implements the logic that polling and the stream share: accepting assignments, pausing an unhealthy worker, and
+ * handling the masters' rejections.
+ */
 
 import type { Refused } from "../core/errors.js";
 import { now, pause } from "../core/pause.js";
@@ -10,26 +13,34 @@ import type { Identity } from "./identity.js";
 import { released } from "./report.js";
 import type { Table } from "./table.js";
 
-const BEAR = 15; // seconds after which another process has the id, or the token is void, for good
-// A poll or a stream is replaced by a late copy of itself now and then. So many within so many seconds show a clone of
-// this process, such as a restored VM, that uses the same boot id.
-const CLONE_POLLS = 5;
-const CLONE_WITHIN = 30;
-const QUIET = new Set(["WORKER_ID_IN_USE", "STREAM_REPLACED", "NO_SESSION"]); // as after a restart
-const FOR_GOOD = new Set(["BOOT_REPLACED", "INVALID_FIELD", "MALFORMED_REQUEST"]);
+/** After this time, a rejection is final if another process has the worker's id or the token is invalid. */
+const REJECTION_TIMEOUT_SECONDS = 15;
+// Occasionally a poll or a stream is replaced by a delayed copy of itself. CLONE_REPLACEMENTS replacements within
+// CLONE_WINDOW_SECONDS indicate a clone of this process that uses the same boot id, such as a restored VM.
+const CLONE_REPLACEMENTS = 5;
+const CLONE_WINDOW_SECONDS = 30;
+/** The rejections that are not logged, because they are normal after a restart. */
+const UNLOGGED_REASONS = new Set(["WORKER_ID_IN_USE", "STREAM_REPLACED", "NO_SESSION"]);
+const PERMANENT_REASONS = new Set(["BOOT_REPLACED", "INVALID_FIELD", "MALFORMED_REQUEST"]);
 
-/** Takes the assignments of one cluster. */
+/** Accepts the assignments of one cluster, and starts or releases their attempts. */
 export class Intake {
-  /** More tasks came than there are slots. */
+  /** Set when more tasks have arrived than the worker has free slots. */
   full = false;
-  /** That of the keeper when the present stream or poll began. */
+  /** The keeper's epoch at the start of the current stream or poll. shared-state.ts explains the epoch. */
   epoch = 0;
-  #refused: number | undefined; // since when, for a reason that may pass
-  #replaced: number[] = []; // when polls were replaced lately
-  #answered = false; // once at least
-  #refusal = ""; // that was logged
-  #pause = 0; // the next one, if the worker is still unwell
-  #resume = 0; // when the present one ends
+  /** The time since which the masters have been rejecting the worker for a reason that may be temporary. */
+  #rejectedSince: number | undefined;
+  /** The times at which polls were recently replaced. */
+  #replaced: number[] = [];
+  /** Whether the masters have accepted the worker at least once. */
+  #wasAccepted = false;
+  /** The message of the last logged rejection, which is not logged again. */
+  #loggedRejection = "";
+  /** The length of the latest pause in seconds, which doubles if the worker is still unhealthy. */
+  #pause = 0;
+  /** The time at which the current pause ends. */
+  #resumeAt = 0;
 
   constructor(
     readonly me: Identity,
@@ -39,14 +50,15 @@ export class Intake {
     readonly begin: (attempts: Attempt[]) => void,
   ) {}
 
-  /** For how many more seconds the worker takes no tasks. */
+  /** The remaining seconds of the pause in which the worker takes no tasks. */
   get paused(): number {
-    return Math.max(this.#resume - now(), 0);
+    return Math.max(this.#resumeAt - now(), 0);
   }
 
   /**
-   * Returns the new attempts, and hands back what there is no slot for. That comes when a handler goes on though its
-   * task was cancelled or timed out: the masters count its slot as free.
+   * Returns the new attempts for the assignments, and releases the attempts for which no slot is free. A slot can be
+   * missing when a handler keeps running after its task was cancelled or timed out, because the masters count that slot
+   * as free.
    */
   take(assignments: Json[] = []): Attempt[] {
     const fresh = this.table.take(assignments.map((assignment) => new Attempt(assignment, this.host)));
@@ -57,11 +69,14 @@ export class Intake {
     }
     excess.forEach((attempt) => this.table.finish(attempt, released(attempt)));
     this.full = true;
-    this.heart.beatNow(); // the answer names the handlers that have to end
+    this.heart.beatNow(); // the response names the handlers that have to stop
     return fresh.filter((attempt) => !excess.includes(attempt));
   }
 
-  /** Starts the handlers, or hands the tasks back if they came too late. */
+  /**
+   * Starts the handlers of the attempts. It releases the attempts instead if they arrived too `late`, or the worker is
+   * paused.
+   */
   start(attempts: Attempt[], late: boolean): void {
     if (late || this.paused > 0) {
       attempts.forEach((attempt) => this.table.finish(attempt, released(attempt)));
@@ -71,42 +86,50 @@ export class Intake {
     }
   }
 
-  /** Takes no tasks for a while: 1 s, and twice as long each time until a task succeeds. */
+  /**
+   * Pauses the intake because the worker is unhealthy. The pause starts at about 1 second, and doubles each time, up to
+   * 60 seconds.
+   */
   unwell(): void {
-    if (now() >= this.#resume) {
+    if (now() >= this.#resumeAt) {
       this.#pause = Math.min(Math.max(2 * this.#pause, 1), 60);
-      this.#resume = now() + this.#pause * (0.75 + Math.random() / 2);
+      this.#resumeAt = now() + this.#pause * (0.75 + Math.random() / 2);
       this.me.log(`the worker is unwell and takes no tasks for ${this.#pause.toFixed(1)} s`);
     }
   }
 
-  /** Notes that a task has succeeded. */
+  /** Records that a task has succeeded, which halves the next pause. */
   well(): void {
     this.#pause /= 2;
   }
 
-  /** Notes that the masters have accepted the worker. */
+  /** Records that the masters have accepted the worker. */
   answered(): void {
-    this.#refused = undefined;
-    this.#answered = true;
-    this.#refusal = "";
+    this.#rejectedSince = undefined;
+    this.#wasAccepted = true;
+    this.#loggedRejection = "";
   }
 
-  /** Waits a moment after a refusal that may pass, and throws any other. */
+  /**
+   * Waits briefly after a rejection that may be temporary, so that the caller can retry. Throws any other rejection.
+   */
   async bear(refusal: Refused, signal: AbortSignal): Promise<void> {
-    if (!this.#bearable(refusal)) {
+    if (!this.#isTemporary(refusal)) {
       throw refusal;
     }
     await pause(0.5, signal);
     if (refusal.reason === "STREAM_REPLACED") {
-      this.#partFromClone();
+      this.#recordReplacement();
     }
   }
 
-  /** Notes a replaced poll, and takes a new identity after many, once no task is held. */
-  #partFromClone(): void {
-    this.#replaced = [...this.#replaced.filter((at) => now() - at < CLONE_WITHIN), now()];
-    if (this.#replaced.length >= CLONE_POLLS && this.table.held().length === 0) {
+  /**
+   * Records that a poll was replaced. After many replacements, the worker takes a new identity as soon as it holds no
+   * task.
+   */
+  #recordReplacement(): void {
+    this.#replaced = [...this.#replaced.filter((at) => now() - at < CLONE_WINDOW_SECONDS), now()];
+    if (this.#replaced.length >= CLONE_REPLACEMENTS && this.table.held().length === 0) {
       this.#replaced = [];
       this.me.renew();
       this.heart.beatNow();
@@ -114,23 +137,24 @@ export class Intake {
     }
   }
 
-  /** Tells whether a refusal may pass. */
-  #bearable(refusal: Refused): boolean {
+  /** Reports whether a rejection may be temporary, and logs a temporary rejection once. */
+  #isTemporary(refusal: Refused): boolean {
     const { reason, status, message } = refusal;
-    const renewed = status === 401 && this.#answered; // its file may get the new token soon
-    const proxyFails = !reason && this.#answered;
+    const renewed = status === 401 && this.#wasAccepted; // the token file may get a new token soon
+    const proxyFails = !reason && this.#wasAccepted;
     if (reason === "TOKEN_EXPIRED" || proxyFails) {
-      this.#refused = undefined; // the provider or proxy may be down for any length of time
+      // No time limit applies, because the identity provider or the proxy may be down for any length of time.
+      this.#rejectedSince = undefined;
     } else if (reason === "WORKER_ID_IN_USE" || renewed) {
-      this.#refused ??= now();
-      if (now() - this.#refused > BEAR) {
+      this.#rejectedSince ??= now();
+      if (now() - this.#rejectedSince > REJECTION_TIMEOUT_SECONDS) {
         return false;
       }
-    } else if (FOR_GOOD.has(reason) || isTooOld(refusal) || status === 401 || status === 403 || !reason) {
-      return false; // no reason: a wrong address
+    } else if (PERMANENT_REASONS.has(reason) || isTooOld(refusal) || status === 401 || status === 403 || !reason) {
+      return false; // a rejection without a reason means that the address is wrong
     }
-    if (!QUIET.has(reason) && message !== this.#refusal) {
-      this.#refusal = message;
+    if (!UNLOGGED_REASONS.has(reason) && message !== this.#loggedRejection) {
+      this.#loggedRejection = message;
       this.me.log(`the masters refuse to give tasks, trying again: ${message}`);
     }
     return true;

@@ -1,4 +1,7 @@
-/** The limits on a worker's waiting handlers, in all its clusters together. */
+/**
+ * Limits the handlers that a worker keeps in memory while their tasks are suspended, over all its clusters.
+ * suspensions.ts explains kept handlers and second runs.
+ */
 
 import { setTimeout } from "node:timers";
 
@@ -6,19 +9,21 @@ import { now } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { KeptHandler } from "./kept.js";
 
-const EXTRA_SECOND_RUNS = 1000; // beyond maxKept
-const MIDDLEWARE_DELAY = 0.1; // seconds after which middleware may be waiting for a lock of a kept handler
+/** How many second runs can be kept beyond `maxKept`. */
+const EXTRA_SECOND_RUNS = 1000;
+/** Middleware that delays a handler for this long may be waiting for a lock that a kept handler holds. */
+const MIDDLEWARE_DELAY_SECONDS = 0.1;
 
-/** What a kept handler takes. */
+/** The resources that a kept handler uses. */
 export interface Claim {
   bytes: number;
-  /** It has a thread or a process. */
+  /** Whether the handler occupies its own thread or process. */
   readonly isolated: boolean;
-  /** From when on it is dropped if middleware delays another handler. */
+  /** The time from which the handler is dropped if middleware delays another handler. */
   readonly yieldsAt: number;
 }
 
-/** Kept handlers, the oldest first. */
+/** A set of kept handlers, oldest first, with the total of their bytes. */
 class HandlerGroup {
   readonly claims = new Map<KeptHandler, Claim>();
   readonly isolated = new Set<KeptHandler>();
@@ -39,13 +44,14 @@ class HandlerGroup {
   }
 }
 
-/** @internal Decides which handlers stay in memory, and which may hold a slot. */
+/** @internal Decides which waiting handlers stay in memory, and which may hold a slot. */
 export class KeptLimits {
   readonly #evictable = new HandlerGroup();
   readonly #secondRuns = new HandlerGroup();
-  /** The second runs that hold a slot, because they cannot be kept. */
+  /** The attempts in a second run that hold their slot while they wait, because their handlers cannot be kept. */
   readonly slotHolders = new Set<Attempt>();
-  readonly #inMiddleware = new Map<Attempt, number>(); // since when, the oldest first
+  /** The attempts that are in middleware, each with the time at which it entered, oldest first. */
+  readonly #inMiddleware = new Map<Attempt, number>();
   #checkIsDue = false;
 
   constructor(
@@ -54,12 +60,12 @@ export class KeptLimits {
     readonly slots: number,
   ) {}
 
-  /** How many more handlers may hold a slot. Half of the slots remain for other tasks. */
+  /** The number of additional waiting handlers that may hold a slot. Half of the slots are reserved for other tasks. */
   get freeHolds(): number {
     return Math.max(this.slots >> 1, 1) - this.slotHolders.size;
   }
 
-  /** Reports whether evicting others can make room for a handler. */
+  /** Reports whether a handler can be kept, if necessary by evicting other handlers. */
   admits(claim: Claim, secondRun: boolean): boolean {
     const { claims, isolated, bytes } = this.#secondRuns;
     if (this.maxKept === 0 || bytes + claim.bytes > this.maxBytes || this.#mustYield(claim)) {
@@ -80,14 +86,15 @@ export class KeptLimits {
     this.#secondRuns.remove(handler);
   }
 
-  /** Counts a handler's buffered output. */
+  /** Adds newly buffered output to the bytes that a kept handler uses, and enforces the limits. */
   grow(handler: KeptHandler, bytes: number): void {
     const group = this.#secondRuns.claims.has(handler) ? this.#secondRuns : this.#evictable;
     group.claims.get(handler)!.bytes += bytes;
     group.bytes += bytes;
     this.#evict();
     if (this.#secondRuns.bytes > this.maxBytes) {
-      void handler.wake(); // its next attempt sends the output
+      // Second runs cannot be evicted, so the handler is woken instead. Its next attempt sends the output.
+      void handler.wake();
     }
   }
 
@@ -117,13 +124,13 @@ export class KeptLimits {
 
   #mustYield({ yieldsAt }: Claim): boolean {
     const [since = Infinity] = this.#inMiddleware.values();
-    return now() >= Math.max(since + MIDDLEWARE_DELAY, yieldsAt);
+    return now() >= Math.max(since + MIDDLEWARE_DELAY_SECONDS, yieldsAt);
   }
 
   #checkMiddlewareSoon(): void {
     if (!this.#checkIsDue && this.#inMiddleware.size > 0 && this.#evictable.claims.size + this.#secondRuns.claims.size > 0) {
       this.#checkIsDue = true;
-      setTimeout(() => this.#checkMiddleware(), (1000 * MIDDLEWARE_DELAY) / 2).unref();
+      setTimeout(() => this.#checkMiddleware(), (1000 * MIDDLEWARE_DELAY_SECONDS) / 2).unref();
     }
   }
 

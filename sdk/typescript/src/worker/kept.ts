@@ -1,21 +1,24 @@
-/** A handler that stays in memory while its task is suspended. */
+/** Represents a kept handler, which is a handler that stays in memory while its task is suspended. */
 
 import type { Json } from "../core/values.js";
 import type { Attempt, Suspended, Teller } from "../handler/attempt.js";
 import { WINDOW } from "../handler/output-buffer.js";
 import type { SuspendAnswer } from "../workflow/protocols.js";
 
-/** @internal The keeper of a handler. */
+/** @internal The callbacks through which a kept handler notifies its owner. */
 export interface KeptOwner {
-  /** Asks for the next attempt, and reports whether one will follow. */
+  /** Asks the masters for the task's next attempt. Returns true if an attempt will follow. */
   wake(): Promise<boolean>;
-  /** The handler has written so many more bytes. */
+  /** Called when the handler has buffered `bytes` more bytes of output. */
   buffered?(bytes: number): void;
-  /** The handler is resumed or dropped. */
+  /** Called when the handler is resumed or dropped. */
   ended(answer: SuspendAnswer): void;
 }
 
-/** @internal A handler between two attempts. It holds the handler's progress and output for the next one. */
+/**
+ * @internal A handler that waits in memory between two attempts. It buffers the handler's progress and output for the
+ * next attempt.
+ */
 export class KeptHandler implements Suspended {
   #progress: [state: Json, message: string] | undefined;
   readonly #output: Parameters<Teller["write"]>[] = [];
@@ -43,7 +46,7 @@ export class KeptHandler implements Suspended {
     }
   }
 
-  /** Asks for the next attempt. */
+  /** Asks for the task's next attempt, and drops the handler if no attempt will follow. */
   async wake(): Promise<void> {
     if (!this.#waking && !this.#ended) {
       this.#waking = true;
@@ -54,14 +57,16 @@ export class KeptHandler implements Suspended {
     }
   }
 
-  /** Ends the handler, unless it has been resumed. */
+  /** Drops the handler, unless it has already been resumed. */
   drop(): void {
     this.#end({ dropped: {} });
   }
 
   resume(assignment: Json): void {
     const { attempt } = this;
-    void attempt.flow; // the middleware of an isolated handler may need the first assignment's steps later
+    // Create the workflow state now, because an isolated handler's middleware may later need the steps of the first
+    // assignment.
+    void attempt.flow;
     attempt.kept = attempt.live = attempt.output = undefined;
     attempt.follow(assignment);
     this.#output.forEach((piece) => attempt.teller.write(...piece));

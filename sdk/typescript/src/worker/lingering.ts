@@ -1,8 +1,9 @@
 /**
- * Handlers that outlast the shutdown of their worker.
+ * Keeps a worker's session alive for handlers that are still running after the worker's shutdown.
  *
- * Nothing can interrupt a handler on the event loop. If its task were handed back, the next attempt would run beside it. So
- * the session keeps the task until the handler ends or hangs, or the process exits. None of this keeps the process alive.
+ * Nothing can interrupt a handler on the event loop. If its task were released, the next attempt would run concurrently
+ * with the handler. So the session holds the task until the handler finishes or hangs, or until the process exits. This
+ * module never keeps the process alive.
  */
 
 import { clearInterval, setInterval } from "node:timers";
@@ -19,11 +20,13 @@ import { type Ended, type Table, toBody } from "./table.js";
 import type { Watchdog } from "./watchdog.js";
 
 const TICK_MILLISECONDS = 250;
-const PATIENCE = 2; // seconds
+/** The timeout for sending a report. */
+const REPORT_TIMEOUT_SECONDS = 2;
 
 /**
- * Has the keeper's thread keep the session for the attempts that the table still runs, and then says goodbye. The stream
- * stays open until then, because the masters expire the session of a draining worker a second after its stream has closed.
+ * Keeps the session alive through the keeper's thread until the table's running attempts have finished, and then closes
+ * the session with a goodbye. The stream stays open until then, because the masters expire a draining worker's session
+ * one second after its stream closes.
  */
 export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Watchdog, stream: Stream | undefined): void {
   let unconfirmed: Ended[] = [];
@@ -36,7 +39,7 @@ export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Wat
 
   const onExit = (): void => {
     table.releaseAll();
-    keeper.reportBlocking(nextBody(), PATIENCE);
+    keeper.reportBlocking(nextBody(), REPORT_TIMEOUT_SECONDS);
   };
 
   const tick = async (): Promise<void> => {
@@ -56,7 +59,7 @@ export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Wat
       stream?.stopAttaching();
     }
     sending = true;
-    const error = await me.ask("report", body, { patience: PATIENCE, answerTime: PATIENCE }).then(() => undefined, (e: Error) => e);
+    const error = await me.ask("report", body, { patience: REPORT_TIMEOUT_SECONDS, answerTime: REPORT_TIMEOUT_SECONDS }).then(() => undefined, (e: Error) => e);
     sending = false;
     if (error instanceof NoMaster && !body.goodbye) {
       return;

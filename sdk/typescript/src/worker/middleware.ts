@@ -1,16 +1,22 @@
-/** Functions that wrap handlers. */
+/** Runs middleware, which is a function that wraps a worker's handlers. */
 
 import { warn } from "../core/log.js";
 import type { Attempt } from "../handler/attempt.js";
 
 /**
- * Wraps every handler of a worker. `next` runs the rest of the middleware and the handler, and what the middleware
- * returns or throws is the outcome of the attempt. If it returns undefined, the handler's outcome stands, unless that is
- * an error that the middleware has caught. Rethrow what you catch: a handler that waits throws Parked.
+ * A function that wraps every handler of a worker.
+ *
+ * The value that the middleware returns, or the error that it throws, is the outcome of the attempt. If the middleware
+ * returns undefined, the handler's outcome applies, unless that outcome is an error that the middleware has caught.
+ * Rethrow the errors that you catch, because a handler throws `Parked` in order to wait.
+ *
+ * @param input The task's input.
+ * @param attempt The running attempt.
+ * @param next Runs the remaining middleware and the handler, and resolves with their result.
  */
 export type Middleware = (input: unknown, attempt: Attempt, next: () => Promise<unknown>) => unknown;
 
-/** What `next` returns. Unlike a plain promise, it notices an await. */
+/** The promise that `next` returns. Unlike a plain promise, it records whether it was awaited. */
 class Outcome extends Promise<unknown> {
   awaited = false;
   failed = false;
@@ -29,7 +35,10 @@ class Outcome extends Promise<unknown> {
   }
 }
 
-/** @internal Runs one middleware around `rest`. Express's `next();` must not complete a task whose handler still runs. */
+/**
+ * @internal Runs one middleware around `rest`. If the middleware calls `next()` without awaiting it, as is usual in
+ * Express, this function awaits it, so that the task does not complete while its handler is running.
+ */
 export async function wrap(middleware: Middleware, input: unknown, attempt: Attempt, rest: () => unknown): Promise<unknown> {
   let outcome: Outcome | undefined;
   let returned = false;

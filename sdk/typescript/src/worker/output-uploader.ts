@@ -1,4 +1,4 @@
-/** Sending the output of attempts, ahead of their reports. */
+/** Uploads the output of attempts to the masters, before the attempts' reports are sent. */
 
 import { setImmediate } from "node:timers";
 
@@ -13,22 +13,28 @@ import type { Identity } from "./identity.js";
 import { failed, released, type Report } from "./report.js";
 import type { Table } from "./table.js";
 
-const REQUEST = 512 << 10; // bytes of output; with one more chunk and in base64, a request stays below 1 MiB
-const ALL_WINDOWS = 64 << 20; // bytes, of all slots together
-const PATIENCE = 10; // seconds for which a report waits for output that need not be complete
-const PAUSE = 0.25; // seconds after a request that has failed
+/** The output in one request. With one more chunk and in base64, the request stays below 1 MiB. */
+const MAX_REQUEST_BYTES = 512 << 10;
+/** The total size of the output windows of all slots. */
+const TOTAL_WINDOW_BYTES = 64 << 20;
+/** How long a report waits for its attempt's output, unless the task requires complete output. */
+const REPORT_WAIT_SECONDS = 10;
+/** The delay after a failed request. */
+const RETRY_DELAY_SECONDS = 0.25;
 
 type Batch = [attempt: Attempt, pieces: Piece[]][];
 
 /**
- * Sends either complete output, which waits for the masters' disks, or all other output. An attempt keeps its slot
- * until its output is sent, so the slots bound the memory.
+ * Uploads one class of output. If `complete` is true, it handles the tasks that require complete output, whose uploads
+ * wait for the masters' disks. Otherwise it handles all other tasks. An attempt occupies its slot until its output is
+ * sent, so the number of slots bounds the memory use.
  */
 export class Uploader {
   readonly #closed = new AbortController();
   readonly #wake = new Bell();
   readonly #reports = new Map<Attempt, { report: Report; since: number }>();
-  #refusal = ""; // that was logged
+  /** The message of the last logged rejection, which is not logged again. */
+  #loggedRejection = "";
 
   constructor(
     readonly me: Identity,
@@ -38,28 +44,30 @@ export class Uploader {
 
   /** Returns a buffer for the output of an attempt. */
   open(attempt: Attempt): OutputBuffer {
-    const window = Math.max(CHUNK, Math.min(WINDOW, ALL_WINDOWS / this.table.slots));
+    const window = Math.max(CHUNK, Math.min(WINDOW, TOTAL_WINDOW_BYTES / this.table.slots));
     const output = new OutputBuffer(this.complete, window, () => this.#wake.ring());
     if (!this.table.runs(attempt)) {
-      output.discard(); // a timer that the handler has left behind
+      // The attempt has finished, so the writer is a leftover, such as a timer of the handler.
+      output.discard();
     }
     return output;
   }
 
-  /** Gives the table a report once the attempt's output is sent. */
+  /** Passes an attempt's report to the table once the attempt's output has been sent. */
   finish(attempt: Attempt, report: Report): void {
     if (!attempt.output) {
       return this.table.finish(attempt, report);
     }
     attempt.output.close();
     if (this.#closed.signal.aborted) {
-      return this.table.finish(attempt, this.complete ? released(attempt) : report); // a lingering handler's output is not sent
+      // The output of a handler that outlasts the worker's shutdown is not sent.
+      return this.table.finish(attempt, this.complete ? released(attempt) : report);
     }
     this.#reports.set(attempt, { report, since: now() });
     this.#wake.ring();
   }
 
-  /** Gives up all output that is not sent. */
+  /** Stops uploading, and discards all unsent output. */
   close(): void {
     this.#closed.abort();
     this.#wake.ring();
@@ -73,12 +81,13 @@ export class Uploader {
       if (!this.#writers().some(({ output }) => output!.urgent)) {
         await this.#wake.wait();
       }
-      await new Promise((turned) => setImmediate(turned)); // other handlers may end in the same turn
-      const batch = this.#next();
+      // Wait for one turn of the event loop, in which other handlers may finish and join the request.
+      await new Promise((turned) => setImmediate(turned));
+      const batch = this.#takeBatch();
       const failing = batch.length > 0 && !(await this.#send(batch));
       this.#releaseReports(failing);
       if (failing) {
-        await pause(PAUSE, signal);
+        await pause(RETRY_DELAY_SECONDS, signal);
       }
     }
   }
@@ -87,11 +96,12 @@ export class Uploader {
     return this.table.running().filter(({ output }) => output?.complete === this.complete);
   }
 
-  #next(): Batch {
+  #takeBatch(): Batch {
     const batch: Batch = [];
     const writers = this.#writers().filter(({ output }) => output!.unsent);
-    const first = Math.floor(Math.random() * writers.length); // no attempt can fill every request
-    let room = REQUEST;
+    // Start at a random attempt, so that no attempt can fill every request.
+    const first = Math.floor(Math.random() * writers.length);
+    let room = MAX_REQUEST_BYTES;
     for (const attempt of [...writers.slice(first), ...writers.slice(0, first)]) {
       const pieces = room > 0 ? attempt.output!.take(room) : [];
       if (pieces.length > 0) {
@@ -102,7 +112,7 @@ export class Uploader {
     return batch;
   }
 
-  /** Makes one request, and reports whether it has succeeded. */
+  /** Sends a batch of output in one request. Returns true if the request has succeeded. */
   async #send(batch: Batch): Promise<boolean> {
     let answer: Json;
     try {
@@ -116,7 +126,8 @@ export class Uploader {
     for (const [{ output, assignment }, pieces] of batch) {
       const limit = limits.get(assignment.fence);
       if (limit === undefined) {
-        output!.discard(); // the task has moved on, so the masters will reject the report too
+        // The attempt is no longer valid, so the masters will reject its report too.
+        output!.discard();
       } else {
         output!.sent(pieces, limit, Number(answer.position?.term ?? 0));
       }
@@ -127,8 +138,8 @@ export class Uploader {
   #failed(batch: Batch, error: unknown): void {
     if (error instanceof Refused) {
       const refusal = `the masters refused the output: ${error.message}`;
-      if (refusal !== this.#refusal) {
-        this.me.log((this.#refusal = refusal));
+      if (refusal !== this.#loggedRejection) {
+        this.me.log((this.#loggedRejection = refusal));
       }
       if (error.reason && [400, 413, 422].includes(error.status)) {
         batch.forEach(([{ output }]) => output!.discard(refusal)); // a retry cannot succeed
@@ -142,7 +153,7 @@ export class Uploader {
   #releaseReports(failing: boolean): void {
     for (const [attempt, { report, since }] of this.#reports) {
       const { done, failure } = attempt.output!;
-      if (done || (failing && attempt.stopReason) || (!this.complete && now() - since > PATIENCE)) {
+      if (done || (failing && attempt.stopReason) || (!this.complete && now() - since > REPORT_WAIT_SECONDS)) {
         attempt.output!.discard();
         this.#reports.delete(attempt);
         if (this.complete && report.to === "completions" && (failure || !done)) {

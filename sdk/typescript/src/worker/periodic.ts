@@ -1,4 +1,4 @@
-/** Periodic tasks: cron schedules that are declared in code, and created by the workers. */
+/** Implements periodic tasks, which are cron schedules that the code declares and the workers create. */
 
 import { createHash } from "node:crypto";
 
@@ -15,27 +15,27 @@ import type { RequestOptions } from "../transport/timeouts.js";
 
 declare module "../core/shared.js" {
   interface Shared {
-    /** The schedules of `periodic`, by name. */
+    /** The schedules that `periodic` has declared, by name. */
     declarations?: Map<string, Declaration>;
   }
 }
 
-/** @internal The application of a worker that names none. */
+/** @internal The application name for a worker that has no option `app`. */
 export const ANY_APP = "*";
 
-const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$/;
+const NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$/;
 
 /** The options of `periodic`. */
 export interface PeriodicOptions<Input> extends SchedulePolicies {
-  /** The schedule's name; default: the task's kind in lower case. */
+  /** The name of the schedule. Default: the task's kind in lower case. */
   name?: string;
-  /** The input of each run. */
+  /** The input of each run. It is required if the task needs an input. */
   input?: Input;
 }
 
 const PERIODIC: is.Shape<PeriodicOptions<unknown>> = { ...POLICIES, name: is.text, input: is.rule("any value", () => true) };
 
-/** The options of a task that needs an input must have it. */
+/** The trailing arguments of `periodic`. If the task needs an input, the options and their `input` are required. */
 type PeriodicArguments<Input> = undefined extends Input ? [options?: PeriodicOptions<Input>] : [options: PeriodicOptions<Input> & { input: Input }];
 
 /** A declared schedule. */
@@ -43,9 +43,9 @@ export interface Declaration {
   name: string;
   task: object;
   call: Call<unknown>;
-  /** An encrypted payload differs each time, so the task is encoded once. */
+  /** The schedule's spec for the API. It is encoded only once, because an encrypted payload could differ each time. */
   spec: Json;
-  /** The digest by which the masters tell the versions of an application's schedule apart. */
+  /** A digest of the spec, by which the masters distinguish the versions of an application's schedule. */
   revision: string;
 }
 
@@ -55,9 +55,24 @@ export function declarations(): Map<string, Declaration> {
 }
 
 /**
- * Submits a task at the times of a cron expression, such as "0 9 * * MON", and returns the task. Every worker that
- * handles the task creates or updates the schedule when it starts. A schedule that leaves the code stops firing. By
- * default, a run waits for the previous one. docs/guides/schedules.md has the policies.
+ * Declares a cron schedule that submits a task periodically.
+ *
+ * Every worker that handles the task creates or updates the schedule when it starts. A schedule that is removed from
+ * the code stops firing. By default, a run waits for the previous run. docs/guides/schedules.md describes the policies.
+ *
+ * @param task The definition of the task to submit.
+ * @param cron A cron expression, such as "0 9 * * MON".
+ * @param options The task's `input`, the schedule's `name` (default: the task's kind in lower case), and its policies.
+ * @returns The same task definition.
+ * @throws `TypeError` if an argument is invalid, or another schedule has the same name.
+ * @example
+ * ```ts
+ * import { applySchedules, periodic, task } from "taskraft";
+ *
+ * const report = task("report", (team: string) => console.log(team));
+ * periodic(report, "0 9 * * MON", { input: "sales", timeZone: "Europe/Berlin" });
+ * await applySchedules(); // not needed if a worker starts in this process
+ * ```
  */
 export function periodic<Input, Result>(task: Task<Input, Result>, cron: string, ...[options]: PeriodicArguments<Input>): Task<Input, Result> {
   if (typeof task?.kind !== "string" || typeof cron !== "string") {
@@ -66,11 +81,11 @@ export function periodic<Input, Result>(task: Task<Input, Result>, cron: string,
   const given: PeriodicOptions<Input> = options ?? {};
   is.requireOptions("periodic()", given, PERIODIC);
   const name = given.name ?? task.kind.toLowerCase();
-  if (!NAME.test(name)) {
+  if (!NAME_PATTERN.test(name)) {
     throw new TypeError(`schedule "${name}": pass a name of up to 128 of the characters A-Z a-z 0-9 _ . -`);
   }
   const there = declarations().get(name);
-  // A module that is loaded again declares the same schedule for a new Task object.
+  // A reloaded module declares the same schedule for a new Task object, which is not a conflict.
   if (there && (there.call.kind !== task.kind || there.task === task)) {
     throw new TypeError(`there are two schedules named "${name}": pass the option name to one`);
   }
@@ -82,8 +97,14 @@ export function periodic<Input, Result>(task: Task<Input, Result>, cron: string,
 }
 
 /**
- * Creates or updates all schedules of `periodic` now, and returns their names. Call it in a deployment if the workers'
- * token lacks the role `submit`, with the workers' `app`.
+ * Creates or updates all schedules that `periodic` has declared, without starting a worker. Call it during a deployment
+ * if the workers' token lacks the role `submit`.
+ *
+ * @param options `app` must be the same as the workers' option `app` (default: none). `client` is the client to use
+ *   (default: the client that tasks use).
+ * @returns The names of the schedules.
+ * @throws `InvalidInput` if a schedule's input does not match its task's schema.
+ * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
  */
 export async function applySchedules(options: { app?: string; client?: Client } = {}): Promise<string[]> {
   is.requireOptions("applySchedules()", options, { app: is.text, client: is.rule("a Client", (value) => typeof value?.mastersFor === "function") });
@@ -96,12 +117,12 @@ export async function applySchedules(options: { app?: string; client?: Client } 
   return [...declarations().keys()];
 }
 
-/** @internal Asks for a cluster's feature level. */
+/** @internal Requests a cluster's feature level from a master. */
 export async function featureLevel(masters: Masters, request: RequestOptions): Promise<number> {
   return (await masters.get("/v1/cluster/status", request)).feature_level ?? 1;
 }
 
-/** @internal Returns an application if a cluster of this feature level can record it, and otherwise "". */
+/** @internal Returns `app` if a cluster at this feature level can record that application name, and otherwise "". */
 export function storableApp(app: string, level: number): string {
   return app === ANY_APP && level < DECLARATIONS ? "" : app;
 }

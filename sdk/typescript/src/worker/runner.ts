@@ -1,4 +1,4 @@
-/** One run of a handler from its assignment to its report: tracing, middleware, the handler and the events. */
+/** Runs a handler from its assignment to its report, with tracing, middleware and lifecycle events. */
 
 import { AsyncResource } from "node:async_hooks";
 
@@ -19,7 +19,10 @@ import { compensated, parked, released, type Report, returned, threw } from "./r
 
 /** @internal Runs the attempts of a worker. */
 export class Runner {
-  /** Without `isolates`, all handlers run on this thread. `limits` is told for how long middleware delays them. */
+  /**
+   * Without `isolates`, all handlers run on this thread. `limits` is notified when an attempt enters or leaves
+   * middleware.
+   */
   constructor(
     readonly middleware: readonly Middleware[],
     readonly events: Emitter,
@@ -28,19 +31,25 @@ export class Runner {
   ) {}
 
   /**
-   * Never throws. The handler has begun when it returns, unless a schema or a middleware has awaited something. A run
-   * that ends while its task is suspended has no report.
+   * Runs an attempt, and resolves with its report. It never throws. There is no report if the run ends while its task
+   * is suspended.
+   *
+   * The handler starts synchronously, unless it is isolated, or a schema or a middleware awaits something.
    */
   run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
-    // In a scope of its own, AsyncLocalStorage.enterWith does not reach the caller or the next attempt.
+    // The run gets its own async scope, so that AsyncLocalStorage.enterWith does not leak to the caller or the next
+    // attempt.
     const run = (): Promise<Report | undefined> => new AsyncResource("TaskraftAttempt").runInAsyncScope(() => this.#run(task, attempt, worker, transfers));
     return task.handling.isolate && this.isolates ? this.#withIsolate(this.isolates, task, attempt, run) : run();
   }
 
-  /** Runs an attempt once its isolate has started. Middleware and listeners do not see an attempt that is handed back before that. */
+  /**
+   * Runs an attempt once its isolate has started. If the start takes too long, the attempt is released, and neither
+   * middleware nor listeners see it.
+   */
   async #withIsolate(isolates: Isolates, task: AnyTask, attempt: Attempt, run: () => Promise<Report | undefined>): Promise<Report | undefined> {
     try {
-      // If no thread or process can be created, the run meets the same error, and reports it.
+      // If no thread or process can be created, the run continues, gets the same error, and reports it.
       if (await isolates.reserve(task, attempt).catch(() => true)) {
         return await run();
       }
@@ -53,7 +62,7 @@ export class Runner {
 
   async #run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
     attempt.began = now();
-    const span = shared.tracing?.run(attempt.assignment, attributesOf(attempt, worker));
+    const span = shared.tracing?.run(attempt.assignment, spanAttributes(attempt, worker));
     let result: unknown;
     let error: unknown;
     let report: Report;
@@ -73,11 +82,12 @@ export class Runner {
       return undefined;
     }
     if (attempt.park) {
-      report = parked(attempt, attempt.park); // also if a middleware has caught what ended the handler
+      // The task is suspended even if a middleware has caught the error that ended the handler.
+      report = parked(attempt, attempt.park);
     }
     const seconds = now() - attempt.began;
     if (attempt.compensated) {
-      // Like any cancelled attempt, it counts as failed.
+      // An attempt that has compensated counts as failed, like any cancelled attempt.
       const cancelled = new Stopped("cancelled");
       span?.fail(cancelled);
       span?.end();
@@ -91,8 +101,8 @@ export class Runner {
     if (report.body.error && uploading) {
       attempt.park = error = undefined;
     }
-    // A late result is still sent, because the masters decide. But they have normally rejected it by now.
-    const late = report.to === "completions" ? lateness(attempt) : undefined;
+    // A late result is still sent, because the masters decide whether it counts. The events assume that they reject it.
+    const late = report.to === "completions" ? findLateReason(attempt) : undefined;
     error ??= late;
     if (report.to === "completions" && !late) {
       this.events.emit("completed", { attempt, seconds, result });
@@ -111,7 +121,8 @@ export class Runner {
 
   #handle(task: AnyTask, attempt: Attempt, trace?: Json): unknown {
     const isolates = task.handling.isolate && this.isolates;
-    const assignment = isolates && { ...attempt.assignment, ...trace }; // still encrypted: an isolate has its own keys
+    // The payload stays encrypted, because an isolate has its own keys.
+    const assignment = isolates && { ...attempt.assignment, ...trace };
     const from = (i: number, input: unknown): unknown => {
       if (i < this.middleware.length) {
         this.limits?.enterMiddleware(attempt);
@@ -125,8 +136,11 @@ export class Runner {
   }
 }
 
-/** Returns why the masters reject the result of a handler that has returned, if they do. A blocked event loop delays the stop. */
-function lateness({ stopReason, deadline, host }: Attempt): Stopped | undefined {
+/**
+ * Returns the reason why the masters will reject a returned handler's result, or undefined if they will accept it. It
+ * also checks the deadline directly, because a blocked event loop delays the stop signal.
+ */
+function findLateReason({ stopReason, deadline, host }: Attempt): Stopped | undefined {
   if (stopReason === "cancelled" || stopReason === "lost") {
     return new Stopped(stopReason);
   }
@@ -134,7 +148,7 @@ function lateness({ stopReason, deadline, host }: Attempt): Stopped | undefined 
   return hasTimedOut && (host.level ?? 0) < SUPERVISION ? new Stopped("timed_out") : undefined;
 }
 
-function attributesOf({ task, queue, kind, number, fence }: Attempt, worker: string): Json {
+function spanAttributes({ task, queue, kind, number, fence }: Attempt, worker: string): Json {
   return {
     "taskraft.task": task,
     "taskraft.queue": queue,

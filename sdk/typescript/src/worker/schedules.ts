@@ -1,4 +1,4 @@
-/** Storing the schedules that a worker's code declares. */
+/** Sends the schedules that a worker's code declares to the masters. */
 
 import type { Client } from "../client/client.js";
 import { InvalidInput, NoMaster, Refused, TaskraftError } from "../core/errors.js";
@@ -8,22 +8,32 @@ import type { Json } from "../core/values.js";
 import type { RequestOptions } from "../transport/timeouts.js";
 import { ANY_APP, type Declaration, declarations, featureLevel, storableApp, store } from "./periodic.js";
 
-const REDECLARE = 30; // seconds between tries while the masters keep another definition
-const PAUSE = 5; // seconds between tries while no master responds
-const START_TIME = 3; // seconds for which a worker's first handlers wait for a master's verdict
+/** The retry interval while the masters retain a different definition of a schedule. */
+const REDECLARE_INTERVAL_SECONDS = 30;
+/** The retry interval while a schedule has never been accepted, such as during an outage. */
+const RETRY_INTERVAL_SECONDS = 5;
+/** How long a worker's first handlers wait for the masters to accept or reject a schedule. */
+const START_TIMEOUT_SECONDS = 3;
 
-/** Stores the schedules of one worker: at its start, and in the background until the masters have all of them. */
+/**
+ * Stores the schedules of one worker. It sends them when the worker starts, and retries in the background until the
+ * masters have them all.
+ */
 export class Declarer {
   /**
-   * What the worker's sessions announce. An application also announces the schedules of tasks that its other workers
-   * handle, or those would become dormant while these other workers are scaled to zero.
+   * The schedules that the worker's sessions announce. A worker with an application name also announces the schedules
+   * of tasks that only the application's other workers handle. Those schedules would otherwise become dormant while the
+   * other workers are scaled to zero.
    */
   readonly announced: Json[];
   readonly #own: Declaration[];
   #pending: Declaration[];
-  readonly #accepted = new Set<string>(); // the schedules that the masters have accepted at least once
-  readonly #unowned = new Set<string>(); // the schedules that were stored without an application
-  readonly #logged = new Map<string, string>(); // the message that was last logged, by schedule
+  /** The names of the schedules that the masters have accepted at least once. */
+  readonly #accepted = new Set<string>();
+  /** The names of the schedules that were stored without an application. */
+  readonly #unowned = new Set<string>();
+  /** The last logged message for each schedule, by name. */
+  readonly #logged = new Map<string, string>();
   #sessionOpened = new AbortController();
 
   constructor(
@@ -39,23 +49,26 @@ export class Declarer {
     this.#pending = this.#own;
   }
 
-  /** Sends all schedules again: while the worker had no session, other workers could replace them. */
+  /** Sends all schedules again, because other workers may have replaced them while this worker had no session. */
   onSessionOpened(): void {
     this.#sessionOpened.abort();
   }
 
-  /** Sends all schedules, and rejects for one that must fail the start. An outage only delays them. undefined: there is none. */
+  /**
+   * Sends all schedules when the worker starts, or returns undefined if it has no schedules. The promise rejects if a
+   * schedule could never run, which must fail the start. An outage only delays the schedules.
+   */
   declareAtStart(signal: AbortSignal): Promise<void> | undefined {
-    return this.#own.length > 0 ? this.#sendPending({ signal, timeout: START_TIME }) : undefined;
+    return this.#own.length > 0 ? this.#sendPending({ signal, timeout: START_TIMEOUT_SECONDS }) : undefined;
   }
 
-  /** Sends what is left until the signal is aborted, and rejects as `declareAtStart` does. */
+  /** Retries the pending schedules until the signal is aborted. Rejects if a schedule could never run. */
   async run(signal: AbortSignal): Promise<void> {
     const ignore = onAbort(signal, () => this.#sessionOpened.abort());
     try {
       while (!signal.aborted) {
         const isDelayed = this.#pending.some(({ name }) => !this.#accepted.has(name));
-        await pause(isDelayed ? PAUSE : REDECLARE, this.#sessionOpened.signal);
+        await pause(isDelayed ? RETRY_INTERVAL_SECONDS : REDECLARE_INTERVAL_SECONDS, this.#sessionOpened.signal);
         if (this.#sessionOpened.signal.aborted) {
           this.#sessionOpened = new AbortController();
           this.#pending = this.#own;
@@ -67,7 +80,7 @@ export class Declarer {
     }
   }
 
-  /** Sends the pending schedules until a master fails to respond. */
+  /** Sends the pending schedules, and stops early if no master responds. */
   async #sendPending(request: RequestOptions): Promise<void> {
     for (const declaration of this.#pending) {
       let level = 0;
@@ -77,14 +90,15 @@ export class Declarer {
         isDone = await this.#declare(declaration, level, request);
       } catch (e) {
         if (e instanceof NoMaster || request.signal?.aborted) {
-          return; // the worker logs that no master answers
+          return; // the worker already logs the outage
         }
         const text = `schedule ${declaration.name} was not created or updated: ${(e as Error).message}`;
         if (this.#failsStart(declaration, e, level)) {
           throw new TaskraftError(text, { cause: e });
         }
         this.#logOnce(declaration, `error: ${text}`);
-        isDone = e instanceof Refused && e.status === 403; // its repeats would fill the audit log
+        // A denied request is not retried, because the retries would fill the audit log.
+        isDone = e instanceof Refused && e.status === 403;
       }
       if (isDone) {
         this.#pending = this.#pending.filter((one) => one !== declaration);
@@ -101,18 +115,23 @@ export class Declarer {
       return error instanceof InvalidInput;
     }
     if (error.status === 400) {
-      return error.reason !== ""; // without one, it is a proxy's
+      return error.reason !== ""; // a rejection without a reason comes from a proxy
     }
-    // Earlier masters do not tell whether somebody has applied the schedule, and none tells the worker of another queue.
+    // These rejections are conclusive only in some cases. Older masters do not reveal whether the schedule has already
+    // been applied, and no master reveals it to a worker of another queue.
     return ["NO_RIGHT", "SCHEDULE_EXISTS"].includes(error.reason) && level >= DECLARATIONS && this.queues.includes(call.options.queue || "default");
   }
 
-  /** Sends a schedule. false: it must be sent again. */
+  /**
+   * Sends one schedule. Returns false if the masters have retained another revision, so that the schedule must be sent
+   * again.
+   */
   async #declare(declaration: Declaration, level: number, request: RequestOptions): Promise<boolean> {
     const { name, call, spec, revision } = declaration;
     const app = storableApp(this.app || ANY_APP, level);
     if (!app && this.#unowned.has(name)) {
-      return true; // a second replace could undo a newer worker's definition
+      // Replacing the schedule a second time could overwrite a newer worker's definition.
+      return true;
     }
     const stored = await store(this.client.mastersFor(call), declaration, { level, app, replace: !app }, request);
     this.#accepted.add(name);

@@ -1,10 +1,11 @@
 /**
- * The memory that a worker shares with the thread that keeps its session.
+ * Defines the memory that a worker shares with the standby thread, which keeps the worker's session alive.
  *
- * While the event loop is blocked, that thread tells the masters which attempts have begun, and they requeue the others.
- * So the two sides keep an order: the thread raises the epoch before it reads the fences, and the worker adds a fence
- * before it reads the epoch. Either the masters learn of an attempt, or the worker sees that the epoch has changed since
- * it asked for tasks, and does not begin the attempt.
+ * While the event loop is blocked, the standby thread tells the masters which attempts have started, and the masters
+ * requeue the others. To avoid a race, the two sides follow an order. The thread increments a counter, the epoch,
+ * before it reads the fences of the started attempts. The worker adds an attempt's fence before it reads the epoch. So
+ * either the masters learn of the attempt, or the worker sees that the epoch has changed since it asked for tasks, and
+ * does not start the attempt.
  */
 
 export const MAX_FENCES = 1 << 15;
@@ -12,9 +13,10 @@ export const MAX_FENCES = 1 << 15;
 const CELL = { contact: 0, ttl: 1, until: 2, tick: 3, supervises: 4, epoch: 5, fenceCount: 6 };
 const CELLS = Object.keys(CELL).length;
 
-/** One thread's view of the memory. Times are seconds on the worker's clock. */
+/** One thread's view of the shared memory. Times are in seconds on the worker's clock. */
 export class Vitals {
-  readonly #cells: BigInt64Array; // millionths
+  /** The values that CELL lists. Except for the epoch and the fence count, they are stored in millionths. */
+  readonly #cells: BigInt64Array;
   readonly #fences: BigUint64Array;
 
   constructor(readonly memory = new SharedArrayBuffer(8 * (CELLS + MAX_FENCES))) {
@@ -22,7 +24,7 @@ export class Vitals {
     this.#fences = new BigUint64Array(memory, 8 * CELLS);
   }
 
-  /** When the last heartbeat was sent that was answered: the masters have kept the tasks since then. */
+  /** The send time of the last heartbeat that got a response. The session is known to have been alive at that time. */
   get contact(): number {
     return this.#read(CELL.contact);
   }
@@ -39,7 +41,10 @@ export class Vitals {
     this.#write(CELL.ttl, seconds);
   }
 
-  /** An event loop that is still blocked then counts as hung unless it computes, and its session is allowed to expire. */
+  /**
+   * The time after which a blocked event loop counts as hung, unless it is using the CPU. The session is then allowed
+   * to expire.
+   */
   get until(): number {
     return this.#read(CELL.until);
   }
@@ -48,7 +53,7 @@ export class Vitals {
     this.#write(CELL.until, moment);
   }
 
-  /** When the worker's clock last ticked. */
+  /** The time of the last tick of the worker's clock, which shows that the event loop was running. */
   get tick(): number {
     return this.#read(CELL.tick);
   }
@@ -66,7 +71,10 @@ export class Vitals {
     this.#write(CELL.supervises, Number(value));
   }
 
-  /** Is raised before and after each report that the worker is blocked, so it is odd during one. */
+  /**
+   * A counter that is incremented before and after each report that the worker is blocked. It is odd during such a
+   * report.
+   */
   get epoch(): number {
     return Number(Atomics.load(this.#cells, CELL.epoch));
   }
@@ -75,7 +83,7 @@ export class Vitals {
     Atomics.add(this.#cells, CELL.epoch, 1n);
   }
 
-  /** Stores the fence of an attempt that begins, as the last one so far. */
+  /** Stores the fence of a starting attempt at `index`, and makes that fence the last in the list. */
   setLastFence(index: number, fence: bigint): void {
     this.#fences[index] = fence;
     Atomics.store(this.#cells, CELL.fenceCount, BigInt(index + 1));
@@ -87,10 +95,11 @@ export class Vitals {
     Atomics.store(this.#cells, CELL.fenceCount, BigInt(fences.length));
   }
 
-  /** Returns the fences of all attempts that have begun, and of some that have finished. */
+  /** Returns the fences of all attempts that have started. The list may include attempts that have finished. */
   fences(): string[] {
     const read = (): bigint[] => [...this.#fences.subarray(0, Number(Atomics.load(this.#cells, CELL.fenceCount)))];
-    return [...new Set([...read(), ...read()])].map(String); // setFences can tear only one of two reads
+    // The fences are read twice, because a concurrent setFences can tear only one of the two reads.
+    return [...new Set([...read(), ...read()])].map(String);
   }
 
   #read(cell: number): number {

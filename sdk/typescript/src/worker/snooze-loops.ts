@@ -4,19 +4,23 @@ import { seconds } from "../core/durations.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Report } from "./report.js";
 
-const SHORT_SNOOZE = 1; // seconds
-const LOOP_LENGTH = 20; // short snoozes in a row
-const MAX_TASKS = 10_000; // a task that finishes on another worker leaves its count behind
+/** A snooze below this length counts as short. */
+const SHORT_SNOOZE_SECONDS = 1;
+/** This many consecutive short snoozes count as a loop. */
+const LOOP_LENGTH = 20;
+/** Limits the number of counters, because a task that finishes on another worker leaves its counter behind. */
+const MAX_TASKS = 10_000;
 
 /** Counts the short snoozes of each task on one worker. A snooze of 0 is valid, so a loop is only logged. */
 export class SnoozeLoops {
-  readonly #counts = new Map<string, number>(); // by cluster and task, least recently snoozed first
+  /** The number of consecutive short snoozes, by cluster and task. The least recently snoozed task comes first. */
+  readonly #counts = new Map<string, number>();
 
   constructor(readonly log: (text: string) => void) {}
 
-  /** Notes how an attempt has finished. */
+  /** Updates a task's counter from the report of a finished attempt, and logs a warning when it detects a loop. */
   note(attempt: Attempt, { body }: Report): void {
-    const isShort = body.snooze === true && seconds(body.retry_after) < SHORT_SNOOZE;
+    const isShort = body.snooze === true && seconds(body.retry_after) < SHORT_SNOOZE_SECONDS;
     if (!isShort && this.#counts.size === 0) {
       return;
     }

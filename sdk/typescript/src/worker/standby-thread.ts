@@ -1,4 +1,7 @@
-/** The thread of standby.ts. */
+/**
+ * Runs inside the standby thread, which sends heartbeats while a worker's event loop is blocked. standby.ts is the
+ * worker's side.
+ */
 
 import type { MessagePort } from "node:worker_threads";
 
@@ -9,10 +12,17 @@ import type { Roster } from "../transport/members.js";
 import type { Settings } from "../transport/settings.js";
 import { Vitals } from "./shared-state.js";
 
-const OVERDUE = 0.4; // of the TTL; the worker's own heartbeat is due after a third
-const BLOCKED = 2; // seconds without a tick of the worker's clock
-const BUSY = 0.15; // of a core. A blocked process that uses more is computing
-const LONGEST_GRACE = 3600; // seconds for which the masters wait for a handler after its timeout
+/**
+ * The thread sends a heartbeat after this fraction of the TTL without contact. The worker's own heartbeat is due after
+ * a third.
+ */
+const OVERDUE_TTL_FRACTION = 0.4;
+/** The event loop counts as blocked after this time without a tick of the worker's clock. */
+const BLOCKED_AFTER_SECONDS = 2;
+/** A blocked process that uses more than this fraction of a CPU core is computing, not hung. */
+const BUSY_CPU_FRACTION = 0.15;
+/** The longest time for which the masters wait for a handler after its timeout. */
+const MAX_GRACE_SECONDS = 3600;
 
 /** The session of a worker in one cluster. */
 export interface Session {
@@ -23,17 +33,24 @@ export interface Session {
   memory: SharedArrayBuffer;
 }
 
-/** Begins to keep a session, or without one stops it. */
+/**
+ * A command to the thread. With a `session`, the thread starts keeping that session alive. Without it, the thread stops
+ * keeping the session with this `key`.
+ */
 export interface Order {
   key: number;
   session?: Session | undefined;
-  /** A last report to send for the session instead. The thread then sets `sent[0]` to 1. */
+  /** If set, the thread sends this final report for the session instead of heartbeats, and then sets `sent[0]` to 1. */
   report?: { body: Json; patience: number; sent: Int32Array };
 }
 
-/** Follows the orders of the workers. `clock` is one moment on their clock and on the wall clock. */
+/**
+ * Executes the commands that the workers send to `port`. `clock` gives the same instant on the workers' clock and on
+ * the wall clock.
+ */
 export function keep(port: MessagePort, clock: { now: number; date: number }): void {
-  const offset = clock.now + (Date.now() - clock.date) / 1000 - now(); // some runtimes give a thread its own origin
+  // Some runtimes give each thread's clock its own origin, so the thread converts to the workers' clock.
+  const offset = clock.now + (Date.now() - clock.date) / 1000 - now();
   const kept = new Map<number, AbortController>();
   port.on("message", ({ key, session, report }: Order) => {
     kept.get(key)?.abort();
@@ -42,7 +59,7 @@ export function keep(port: MessagePort, clock: { now: number; date: number }): v
       void send(session, report);
     } else if (session) {
       kept.set(key, new AbortController());
-      void beat(session, () => now() + offset, kept.get(key)!.signal);
+      void runHeartbeats(session, () => now() + offset, kept.get(key)!.signal);
     }
   });
 }
@@ -67,30 +84,31 @@ async function send(session: Session, { body, patience, sent }: NonNullable<Orde
   Atomics.notify(sent, 0);
 }
 
-async function beat(session: Session, clock: () => number, signal: AbortSignal): Promise<void> {
+async function runHeartbeats(session: Session, clock: () => number, signal: AbortSignal): Promise<void> {
   const vitals = new Vitals(session.memory);
   let masters: Masters | undefined;
-  let usage = { time: clock(), cpu: cpuSeconds() }; // at the previous heartbeat
+  let usage = { time: clock(), cpu: cpuSeconds() }; // the CPU time at the previous heartbeat
   while (!signal.aborted) {
     const { contact, ttl, until, supervises } = vitals;
     const sent = clock();
-    if (sent >= contact + OVERDUE * ttl) {
-      const isBlocked = supervises && sent >= vitals.tick + BLOCKED;
-      const isComputing = cpuSeconds() - usage.cpu > BUSY * (sent - usage.time);
+    if (sent >= contact + OVERDUE_TTL_FRACTION * ttl) {
+      const isBlocked = supervises && sent >= vitals.tick + BLOCKED_AFTER_SECONDS;
+      const isComputing = cpuSeconds() - usage.cpu > BUSY_CPU_FRACTION * (sent - usage.time);
       usage = { time: sent, cpu: cpuSeconds() };
-      // A blocked handler that computes does not hang. The worker's own watchdog judges the others.
-      const grace = supervises && (isComputing || !isBlocked) ? LONGEST_GRACE : 0;
+      // A handler that blocks the event loop by computing is not hung, so it gets a grace period. While the event loop
+      // is not blocked, the worker's own watchdog detects hung handlers.
+      const grace = supervises && (isComputing || !isBlocked) ? MAX_GRACE_SECONDS : 0;
       if (sent < until + grace) {
         try {
           masters ??= connect(session);
           await heartbeat(masters, session, vitals, isBlocked, signal);
           vitals.contact = sent;
         } catch {
-          // The worker's own heartbeat meets the same error, and acts on it.
+          // The worker's own heartbeat gets the same error, and handles it.
         }
       }
     }
-    // Often, because the masters may name a shorter TTL than was assumed.
+    // The checks are frequent, because the masters may set a shorter TTL than the worker has assumed.
     await pause(Math.min(ttl / 10, 0.5), signal);
   }
   masters?.close();

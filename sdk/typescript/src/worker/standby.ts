@@ -1,7 +1,8 @@
 /**
- * Keeping a session alive while the event loop is blocked.
+ * Keeps a worker's session alive while the event loop is blocked.
  *
- * One thread serves all workers of the process. It sends a heartbeat only when the worker's own is overdue.
+ * One standby thread serves all workers of the process. The thread sends a heartbeat only when a worker's own heartbeat
+ * is overdue.
  */
 
 import * as threads from "node:worker_threads";
@@ -18,11 +19,11 @@ const BOOT = `
 const { parentPort, workerData } = require("node:worker_threads");
 new Function("require", workerData.source)(require)("worker/standby-thread.js").keep(parentPort, workerData.clock);`;
 
-/** The thread, and how many keepers use it. */
+/** The standby thread, and the number of keepers that use it. */
 let running: { thread: threads.Worker; users: number } | undefined;
 let lastKey = 0;
 
-/** Has the session of one worker in one cluster kept alive. */
+/** Keeps the session of one worker in one cluster alive, through the standby thread. */
 export class Keeper {
   readonly vitals = new Vitals();
   readonly #key = ++lastKey;
@@ -39,7 +40,7 @@ export class Keeper {
     }
   }
 
-  /** Passes on what has changed about the worker. */
+  /** Passes the worker's current TTL, identity and cluster members to the standby thread. */
   update(): void {
     const { masters, id, boot, ttl } = this.me;
     this.vitals.ttl = ttl;
@@ -53,12 +54,15 @@ export class Keeper {
     }
   }
 
-  /** Whether the thread has started. */
+  /** Whether the standby thread has been started for this keeper. */
   get runs(): boolean {
     return this.#shared !== undefined;
   }
 
-  /** Has the thread send the session's last report. It blocks the event loop meanwhile, so that no handler continues. */
+  /**
+   * Sends the session's final report through the standby thread. It blocks the event loop for up to `patience` seconds,
+   * so that no handler continues during the report.
+   */
   reportBlocking(body: Json, patience: number): void {
     const sent = new Int32Array(new SharedArrayBuffer(4));
     this.#post({ key: this.#key, session: this.#session, report: { body, patience, sent } });
@@ -80,10 +84,10 @@ export class Keeper {
 }
 
 function start(failed: (e: Error) => void): NonNullable<typeof running> {
-  // The program's loaders and instrumentation are not for this thread.
+  // NODE_OPTIONS is cleared, so that the application's loaders and instrumentation do not run in this thread.
   const env = { ...process.env, NODE_OPTIONS: "" };
   const workerData = { source: EMBEDDED, clock: { now: now(), date: Date.now() } };
-  // Reflect hides the call from bundlers, which would take the code for the name of a file.
+  // Reflect hides the call from bundlers, which would mistake the source code for a file name.
   const thread: threads.Worker = Reflect.construct(threads.Worker, [BOOT, { eval: true, execArgv: [], env, workerData }]);
   thread.on("error", failed).unref();
   return { thread, users: 0 };

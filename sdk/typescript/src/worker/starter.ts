@@ -2,11 +2,12 @@ import { setImmediate } from "node:timers";
 
 import { now } from "../core/pause.js";
 
-const SLICE = 0.02; // seconds
+/** How long handlers may block the event loop before the starter yields. */
+const TIME_SLICE_SECONDS = 0.02;
 
 /**
- * Starts handlers, and lets the event loop turn when they have blocked it for a while. Otherwise the result of a
- * handler that computes would wait for all others that came with it, and so would a cancellation.
+ * Starts handlers, and yields to the event loop when they have blocked it for a time slice. Otherwise a CPU-bound
+ * handler's result would have to wait for all handlers that were assigned with it, and so would a cancellation.
  */
 export class Starter {
   readonly #waiting: (() => void)[] = [];
@@ -20,7 +21,7 @@ export class Starter {
   }
 
   #run(): void {
-    const end = now() + SLICE;
+    const end = now() + TIME_SLICE_SECONDS;
     let count = 0;
     while (count < this.#waiting.length && now() < end) {
       this.#waiting[count++]!();
@@ -28,7 +29,8 @@ export class Starter {
     this.#waiting.splice(0, count);
     this.#yielding = this.#waiting.length > 0;
     if (this.#yielding) {
-      setImmediate(() => setImmediate(() => this.#run())); // reports are sent in the first of the two turns
+      // Yield for two turns of the event loop, because reports are sent in the first turn.
+      setImmediate(() => setImmediate(() => this.#run()));
     }
   }
 }

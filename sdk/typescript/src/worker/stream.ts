@@ -1,4 +1,7 @@
-/** A worker's WebSocket: assignments arrive on it and reports leave on it, so that both share a commit. */
+/**
+ * Manages a worker's WebSocket. Assignments and reports use the same stream, so that the leader can commit them
+ * together.
+ */
 
 import { hostname } from "node:os";
 import { setImmediate } from "node:timers";
@@ -14,23 +17,32 @@ import type { Intake } from "./intake.js";
 import { type Ended, type Table, toBody } from "./table.js";
 import type { Requests } from "./workflow-requests.js";
 
-const ATTACH_TIME = 15; // seconds
-const GOODBYE_TIME = 2; // seconds
+/** How long the leader may take to accept a new stream. */
+const ATTACH_TIMEOUT_SECONDS = 15;
+/** How long the stream stays open after a goodbye, for the leader to close it. */
+const GOODBYE_TIMEOUT_SECONDS = 2;
 
-/** Keeps a stream to the leader open, as long as the worker lives. Heartbeats and steps have their own requests. */
+/** Keeps a stream to the leader open for the worker's lifetime. Heartbeats and steps use separate requests. */
 export class Stream {
-  /** Resolves when no more tasks come: with false if the masters have no stream. Rejects if they refuse for good. */
+  /**
+   * Resolves when no more tasks will arrive on the stream. The value is false if the masters do not support the stream.
+   * Rejects if the masters reject the worker permanently.
+   */
   readonly done: Promise<boolean>;
   #finish: (streamed: boolean) => void = () => undefined;
   readonly #closed = new AbortController();
-  readonly #sent = new Map<string, Ended>(); // reports without an outcome, by fence
+  /** The sent reports whose outcomes have not arrived, by fence. */
+  readonly #sent = new Map<string, Ended>();
   #socket: WebSocket | undefined;
-  #ended: Promise<unknown> = Promise.resolve(); // of that socket
+  /** Resolves when the current socket has closed. */
+  #ended: Promise<unknown> = Promise.resolve();
   #attached = false;
-  #once = false; // it has been attached
+  /** Whether a leader has ever accepted a socket of this stream. */
+  #wasEverAttached = false;
   #draining = false;
   #keepsProcessAlive = true;
-  #told = { stuck: "", withheld: 0 }; // what the leader knows
+  /** The unavailable slots, as they were last reported to the leader. */
+  #reportedSlots = { stuck: "", withheld: 0 };
 
   constructor(
     readonly me: Identity,
@@ -46,12 +58,15 @@ export class Stream {
     });
   }
 
-  /** Whether a leader has accepted the present socket. */
+  /** Whether a leader has accepted the current socket. */
   get attached(): boolean {
     return this.#attached;
   }
 
-  /** Sends reports, unless the stream is down. If it breaks before their outcomes, the table gets them back. */
+  /**
+   * Sends reports, and returns false if the stream is down. If the stream fails before their outcomes arrive, the
+   * reports return to the table.
+   */
   report(ended: Ended[]): boolean {
     if (this.#attached) {
       ended.forEach((one) => this.#sent.set(one[1].body.fence, one));
@@ -60,16 +75,19 @@ export class Stream {
     return this.#attached;
   }
 
-  /** Tells the leader of slots that it must not fill, if they have changed. */
+  /** Tells the leader which slots it must not fill, if those slots have changed. */
   update(): void {
     const { stuck, withheld } = this.#unavailable();
-    if (this.#socket && (String(stuck) !== this.#told.stuck || withheld !== this.#told.withheld)) {
-      this.#told = { stuck: String(stuck), withheld };
+    if (this.#socket && (String(stuck) !== this.#reportedSlots.stuck || withheld !== this.#reportedSlots.withheld)) {
+      this.#reportedSlots = { stuck: String(stuck), withheld };
       this.#socket.send({ stuck: { fences: stuck }, withheld });
     }
   }
 
-  /** Attaches again if the cluster has reached a feature level that the attach has left out, or the keeper has ended the stream's use. */
+  /**
+   * Reconnects if the last attach message is outdated. That is the case if the cluster has reached a feature level that
+   * the message did not use, or if the standby thread has reported the worker as blocked.
+   */
   reattachIfOutdated(): void {
     const isOutdated = (): boolean => this.heart.isOutdated(this.intake.epoch) || (this.me.level < SUPERVISION && this.requests.allowsNow(SUPERVISION));
     if (this.#attached && isOutdated()) {
@@ -77,11 +95,11 @@ export class Stream {
     }
   }
 
-  /** Takes no more tasks. The stream stays open for reports. */
+  /** Stops taking tasks. The stream stays open for reports. */
   drain(): void {
     this.#draining = true;
     this.#socket?.send({ draining: true });
-    if (!this.#socket && !this.#once) {
+    if (!this.#socket && !this.#wasEverAttached) {
       this.#closed.abort();
     }
     this.#finish(true);
@@ -95,18 +113,21 @@ export class Stream {
     }
   }
 
-  /** Leaves the socket open, but opens no other. An attach after a goodbye would start a new session. */
+  /** Leaves the current socket open, but prevents reconnects. An attach after a goodbye would start a new session. */
   stopAttaching(): void {
     this.#closed.abort();
   }
 
-  /** Closes the stream. A goodbye is said on it, where that cannot overtake the attach. */
+  /**
+   * Closes the stream. If `goodbye` is true, it first ends the session with a message on the stream, where the goodbye
+   * cannot overtake the attach.
+   */
   async close(goodbye: boolean): Promise<void> {
     this.#closed.abort();
     if (goodbye) {
       this.#socket?.send({ goodbye: true });
     }
-    const disarm = after(goodbye ? GOODBYE_TIME : 0, () => this.#socket?.close());
+    const disarm = after(goodbye ? GOODBYE_TIMEOUT_SECONDS : 0, () => this.#socket?.close());
     await this.#ended;
     disarm();
   }
@@ -134,8 +155,8 @@ export class Stream {
         if (attached && !(refusal && refusal.status < 500)) {
           failures = 0;
         }
-        // A refusal after the attach may be for one report. That is sent again in a request, and the next attach
-        // tells whether the worker itself is refused.
+        // A rejection after the attach may concern only one report. That report is sent again in a separate request,
+        // and the next attach shows whether the worker itself is rejected.
         why = refusal && refusal.status < 500 && (!attached || refusal.reason === "STREAM_REPLACED") ? refusal : undefined;
         if (!why && !signal.aborted) {
           me.masters.leave(socket.at);
@@ -158,7 +179,11 @@ export class Stream {
     }
   }
 
-  /** Opens the WebSocket. A proxy without a backend refuses it just like one that passes no WebSockets. */
+  /**
+   * Opens the WebSocket, or returns undefined if WebSockets are not supported. A proxy without a backend fails in the
+   * same way as a proxy without WebSocket support. So after a failure, a heartbeat checks that a master is reachable,
+   * and the WebSocket is tried again.
+   */
   async #open(signal: AbortSignal): Promise<WebSocket | undefined> {
     const open = (): Promise<WebSocket | undefined> => this.me.masters.socket("/v1/workers:work", { patience: 3, signal });
     const socket = await open();
@@ -168,7 +193,7 @@ export class Stream {
     try {
       await this.me.ask("heartbeat", { held: this.table.held() }, { signal });
     } catch (e) {
-      // A poll gets the same refusal, if it matters.
+      // A rejection is ignored here. If it matters, the next poll gets the same rejection.
       if (!(e instanceof Refused)) {
         throw e;
       }
@@ -176,21 +201,22 @@ export class Stream {
     return open();
   }
 
-  /** Attaches, and handles messages until the stream ends. */
+  /** Attaches the worker to the leader, and handles messages until the stream closes. */
   async #serve(socket: WebSocket, announcement: Json | undefined): Promise<{ refusal: Refused | undefined; attached: boolean }> {
     const { me, table } = this;
     const { stuck, withheld } = this.#unavailable();
     const began = now();
-    const disarm = after(ATTACH_TIME, () => setImmediate(() => this.#attached || socket.close()));
+    const disarm = after(ATTACH_TIMEOUT_SECONDS, () => setImmediate(() => this.#attached || socket.close()));
     const where = { host: hostname(), pid: process.pid, exit_when_done: this.exitWhenDone };
     const load = { slots: table.slots, held: table.held(), stuck, withheld };
     const attach = { worker_id: me.id, boot_id: me.boot, ...me.hello, ...announcement, ...where, ...load };
     this.#socket = socket;
     this.intake.epoch = this.heart.keeper.vitals.epoch;
-    this.#told = { stuck: String(stuck), withheld };
+    this.#reportedSlots = { stuck: String(stuck), withheld };
     socket.busy = this.#keepsProcessAlive;
     socket.send({ attach });
-    socket.send({}); // promises the acknowledgements of #receive
+    // An empty message tells the leader that this worker acknowledges assignments, as #receive does.
+    socket.send({});
     if (this.#draining) {
       socket.send({ draining: true });
     }
@@ -207,7 +233,7 @@ export class Stream {
   #receive({ attached, outcomes, aborts, assignments, no_more_tasks }: Json, began: number): void {
     const { me, table, heart, intake } = this;
     if (attached) {
-      this.#attached = this.#once = true;
+      this.#attached = this.#wasEverAttached = true;
       me.answered(attached);
       me.noteSession(attached);
       intake.answered();

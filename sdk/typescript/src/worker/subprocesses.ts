@@ -1,4 +1,7 @@
-/** Killing the subprocesses of handlers that outlast a shutdown, so that they do not run concurrently with the next attempt. */
+/**
+ * Kills the subprocesses of handlers that outlast a shutdown, so that they do not run concurrently with the next
+ * attempt.
+ */
 
 import type { ChildProcess } from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";
@@ -7,10 +10,14 @@ import { runningTask } from "../core/tracking.js";
 import type { Attempt } from "../handler/attempt.js";
 import { Tree } from "../isolation/process-tree.js";
 
-const owners = new Map<ChildProcess, WeakRef<object>>(); // the attempt that has started each running subprocess
+/** Maps each running subprocess to the attempt that has started it. */
+const owners = new Map<ChildProcess, WeakRef<object>>();
 let isTracking = false;
 
-/** Tracks the subprocesses of handlers from now on. When the process exits, those of unfinished handlers are killed. */
+/**
+ * Tracks the subprocesses of handlers from now on. When this process exits, the subprocesses of unfinished handlers are
+ * killed.
+ */
 export function trackSubprocesses(): void {
   if (isTracking) {
     return;
@@ -24,7 +31,7 @@ export function trackSubprocesses(): void {
       child.once("exit", () => owners.delete(child));
     }
   });
-  // It goes first, because a later listener requeues the tasks.
+  // This listener must run first, because a later exit listener requeues the tasks.
   process.prependListener("exit", () => killSubprocesses(() => true));
 }
 

@@ -1,8 +1,13 @@
 /**
- * The worker's side of the suspension rule. docs/sdks/http-workflows.md has the protocol.
+ * Decides what happens to a handler while its task is suspended. docs/sdks/http-workflows.md describes the protocol.
  *
- * Every handler is kept until it has settled, if the limits allow it. The I/O of a dropped handler continues, so the worker
- * need not guess whether it had any: a late request causes a second run, and a handler that makes none settles.
+ * A kept handler stays in memory, and resumes with the task's next attempt. A dropped handler is abandoned, and the
+ * next attempt replays it from the start. The I/O of a dropped handler continues, so the worker does not need to guess
+ * whether the handler had any. If a dropped handler asks for another step or wait (a late request), it was cut off in
+ * the middle of its work. The task then gets a second run, in which the handler gets more time. A handler that makes no
+ * late request in time has settled.
+ *
+ * Every handler is kept until it has settled, if the limits allow it.
  */
 
 import { clearInterval, setImmediate, setInterval } from "node:timers";
@@ -20,33 +25,41 @@ import { KeptHandler } from "./kept.js";
 import type { Claim, KeptLimits } from "./kept-limits.js";
 import { parked, type Report } from "./report.js";
 
-/** @internal How suspensions reach the masters. */
+/** @internal The channel through which suspensions are sent to the masters. */
 export interface SuspensionSender {
-  /** As Host.record. */
+  /** Sends a request to the masters and returns their response, like `Host.record`. */
   record(request: Json): Promise<string>;
   report(attempt: Attempt, report: Report): void;
 }
 
-/** A suspension whose handler may still work outside steps. It must not refer to the handler. */
+/**
+ * A suspension whose handler may still be working outside steps. It must not refer to the handler, which would keep the
+ * handler in memory.
+ */
 interface Unsettled {
   fence: string;
   secondRun: boolean;
   isolate: Attempt["isolate"];
 }
 
-/** @internal The suspended tasks of a worker in one cluster. */
+/** @internal Tracks the suspended tasks of a worker in one cluster. */
 export class Suspensions {
   readonly #kept = new Map<number, KeptHandler>();
   readonly #unsettled = new ExpiringNotes<Unsettled>((task, note) => this.#settle(task, note));
-  /** The delays of late requests. The masters ignore such a request if a wait has ended before it. */
+  /**
+   * The delay of each task's late request, in seconds. The worker stores it because the masters ignore a late request
+   * if a wait has ended before the request.
+   */
   readonly #delays = new ExpiringNotes<number>();
-  /** The fences of second runs that wait for their turn to hold a slot. */
+  /** The fences of the second runs that are postponed until they can hold a slot, by task. */
   readonly #postponed = new ExpiringNotes<string>();
   /** The seconds that the I/O of each second run is expected to take. */
   readonly #secondRuns = new WeakMap<Attempt, number>();
-  /** When each run of a handler first waited. */
+  /** The time at which each run of a handler first waited. */
   readonly #firstWaits = new WeakMap<Attempt, number>();
-  /** The kept handlers that have used a part of their time in earlier waits, and so are dropped before they settle. */
+  /**
+   * The kept handlers that have used part of their time in earlier waits, and are therefore dropped before they settle.
+   */
   readonly #earlyDrops = new ExpiringNotes<KeptHandler>((_task, handler) => handler.drop());
   readonly #reports: HandlerReports;
   readonly #checker = setInterval(() => this.#check(), 1000 * TIMES.check).unref();
@@ -60,12 +73,12 @@ export class Suspensions {
     this.#reports = new HandlerReports(me, (task) => this.#cancel(task));
   }
 
-  /** Reports whether the task's last handler is known to have been cut off. */
+  /** Reports whether an attempt is a second run, because the task's previous handler is known to have been cut off. */
   isSecondRun(attempt: Attempt): boolean {
     return attempt.assignment.second_run === true || this.#delays.get(attempt.task) !== undefined;
   }
 
-  /** Keeps a waiting handler, drops it, or lets it hold its slot. */
+  /** Decides whether a waiting handler is kept, is dropped, or holds its slot while it waits. */
   suspend(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
     const { task, assignment, isolate } = attempt;
     const ioTime = this.#expectedIoTime(attempt);
@@ -95,7 +108,7 @@ export class Suspensions {
     return answer;
   }
 
-  /** Causes the second run of a task whose dropped handler has asked for more. */
+  /** Handles a late request of a dropped handler, by asking the masters for a second run of its task. */
   late({ task, fence, delay }: LateRequest): void {
     this.#rememberDelay(task, delay);
     if (this.#unsettled.get(task)?.fence === fence) {
@@ -106,11 +119,14 @@ export class Suspensions {
     }
   }
 
-  /** Ends the suspension of an assigned task. It returns the attempt of a resumed handler. */
+  /**
+   * Ends the suspension of a task that has been assigned again. If a kept handler is resumed, it returns that handler's
+   * attempt.
+   */
   assigned(attempt: Attempt): Attempt | undefined {
     const { task, assignment } = attempt;
     if (attempt.number === 1 && !this.#kept.has(task)) {
-      return undefined; // as for most plain tasks
+      return undefined; // the fast path, for most tasks without waits
     }
     const handler = this.#kept.get(task);
     const resumes = handler !== undefined && handler.attempt.assignment.fence === assignment.resumes && !handler.attempt.stopReason;
@@ -124,7 +140,7 @@ export class Suspensions {
     return handler.attempt;
   }
 
-  /** Notes that an attempt has freed its slot. */
+  /** Records that an attempt has freed its slot, which may let a postponed second run start. */
   finished(attempt: Attempt): void {
     const held = this.limits.slotHolders.delete(attempt);
     if (held) {
@@ -132,20 +148,24 @@ export class Suspensions {
     }
   }
 
-  /** Drops all handlers, and keeps no more. */
+  /** Drops all kept handlers, and prevents further handlers from being kept. */
   drain(): void {
     this.#draining = true;
     this.#kept.forEach((handler) => handler.drop());
   }
 
-  /** Sends the last reports. The masters' timers replay the handlers that have not settled. */
+  /**
+   * Sends the remaining reports, for at most `patience` seconds. The masters' timers replay the handlers that have not
+   * settled.
+   */
   async close(patience: number): Promise<void> {
     clearInterval(this.#checker);
     this.#replayPostponed(Infinity);
     for (const task of this.#unsettled.tasks()) {
       const { fence, secondRun } = this.#unsettled.get(task)!;
       if (secondRun) {
-        this.#replay(task, fence); // its timer is long
+        // The masters' timer for a second run is long, so the replay is requested now.
+        this.#replay(task, fence);
       }
     }
     this.#unsettled.clear();
@@ -153,23 +173,30 @@ export class Suspensions {
     await this.#reports.close(patience);
   }
 
-  /** The note has to outlast a postponement. Without it, the next run would get too little time again. */
+  /**
+   * Stores the delay of a late request. The entry has to outlast a postponement, or else the next run would again get
+   * too little time.
+   */
   #rememberDelay(task: number, delay: number): void {
     this.#delays.set(task, Math.max(delay, this.#delays.get(task) ?? 0), TIMES.secondRun + TIMES.backlog);
   }
 
-  /** Returns undefined unless the handler is in a second run. */
+  /**
+   * Returns the seconds that the handler's I/O is expected to take, or undefined if the attempt is not a second run.
+   */
   #expectedIoTime(attempt: Attempt): number | undefined {
     if (this.isSecondRun(attempt)) {
       const delay = this.#delays.get(attempt.task) ?? 0;
-      this.#secondRuns.set(attempt, 1.25 * delay + 0.05); // I/O varies
+      // The margin allows for I/O that takes longer than last time.
+      this.#secondRuns.set(attempt, 1.25 * delay + 0.05);
     }
     return this.#secondRuns.get(attempt);
   }
 
   /**
-   * Returns the seconds for which a handler may still be kept without the masters' advice. They count from its first wait,
-   * because a loop of short waits would otherwise never run the code before it again.
+   * Returns the seconds for which a handler may still be kept, unless the masters advise a longer time. The time counts
+   * from the handler's first wait. Otherwise a loop of short waits would keep the handler forever, and the code before
+   * the loop would never run again.
    */
   #timeLeft(attempt: Attempt, secondRun: boolean): number {
     const time = now();
@@ -201,7 +228,7 @@ export class Suspensions {
       this.limits.add(handler, claim, secondRun);
       this.sender.report(attempt, parked(attempt, { suspend }));
       if (this.#draining) {
-        handler.drop(); // a listener has stopped the worker
+        handler.drop(); // a listener of "suspended" has stopped the worker
       }
     });
   }
@@ -229,21 +256,25 @@ export class Suspensions {
 
   #settle(task: number, { fence, secondRun, isolate }: Unsettled): void {
     if (isolate?.usable === false && !secondRun) {
-      this.late({ task, fence, delay: 0 }); // the handler's I/O has ended with its thread or process
+      // The handler's thread or process has exited, which may have cut off its I/O.
+      this.late({ task, fence, delay: 0 });
       return;
     }
     this.#reports.add(task, fence, { settled: true });
-    this.#kept.get(task)?.drop(); // what it has fetched outside steps, such as a token, may expire during a longer wait
+    // A settled handler is dropped, because data that it has fetched outside steps, such as a token, may expire during
+    // a longer wait.
+    this.#kept.get(task)?.drop();
   }
 
-  /** Drops the handler of a task that has finished, and aborts its I/O. */
+  /** Drops the kept handler of a task that has finished, and aborts the handler's I/O. */
   #cancel(task: number): void {
     const handler = this.#kept.get(task);
     this.#forget(task);
-    setImmediate(() => handler?.attempt.stop("cancelled")); // after the drop, so that it can start nothing
+    // The stop follows the drop, so that the handler cannot start anything in reaction to the stop.
+    setImmediate(() => handler?.attempt.stop("cancelled"));
   }
 
-  /** Drops everything of a suspension that is over, without a report. */
+  /** Discards the state of a suspension that has ended, and drops its handler without a report to the masters. */
   #forget(task: number): void {
     const handler = this.#kept.get(task);
     this.#kept.delete(task);
@@ -256,22 +287,26 @@ export class Suspensions {
     if (this.#kept.size > 0) {
       this.#reports.check(this.#kept.keys());
     }
-    this.#replayPostponed(this.limits.freeHolds); // the last ones may have gone to other workers
+    // The second runs that were last requested may have gone to other workers, so their slots here are still free.
+    this.#replayPostponed(this.limits.freeHolds);
   }
 
-  /** Wakes a task whose handler was dropped. */
+  /** Asks the masters to run a task again, because its dropped handler was cut off. */
   #replay(task: number, fence: string): void {
     this.#reports.add(task, fence, { cut_off: true, resume: true });
   }
 
-  /** Wakes a task, and reports whether an assignment will follow. */
+  /** Asks the masters to wake a task for its kept handler. Returns true if an assignment will follow. */
   async #resume(task: number, fence: string): Promise<boolean> {
     const answer = await this.sender.record({ ask: "waits", task, fence, resume: true });
     return JSON.parse(answer).outcome === "STEP_RECORDED";
   }
 }
 
-/** Returns the fields of a suspension that gives its handler so many seconds. */
+/**
+ * Returns the fields of a suspension after which the masters give the handler `time` seconds, plus a grace period,
+ * before they replay it.
+ */
 function handlerFields(time: number, handler: Json): Json {
   return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };
 }

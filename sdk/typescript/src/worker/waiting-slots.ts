@@ -1,12 +1,19 @@
-/** The warning for a worker whose handlers all wait for other tasks, which may need one of its slots. */
+/**
+ * Warns about a possible deadlock: all of a worker's handlers wait for other tasks, which may need one of its slots.
+ */
 
 import type { Attempt } from "../handler/attempt.js";
 
-const WARN_AFTER = 10; // seconds
+/** How long all slots must have been waiting before the warning is logged. */
+const WARN_AFTER_SECONDS = 10;
 
-/** @internal Warns once each time that the same handlers have filled all slots with their waits for WARN_AFTER. */
+/**
+ * @internal Logs one warning whenever the same handlers have occupied all slots with their waits for
+ * WARN_AFTER_SECONDS.
+ */
 export class WaitingSlots {
-  #waiting = new Set<Attempt>(); // at the last check
+  /** The attempts that were waiting at the last check. */
+  #waiting = new Set<Attempt>();
   #warnAt = Infinity;
 
   constructor(
@@ -14,17 +21,17 @@ export class WaitingSlots {
     readonly log: (text: string) => void,
   ) {}
 
-  /** Looks at the attempts of all clusters. */
+  /** Checks the running attempts of all clusters, and logs the warning if it is due. */
   check(running: readonly Attempt[], now: number): void {
     const waiting = running.filter((attempt) => attempt.taskWaits > 0 && !attempt.assignment.broadcast);
     if (waiting.length !== this.#waiting.size || !waiting.every((attempt) => this.#waiting.has(attempt))) {
       this.#waiting = new Set(waiting);
-      this.#warnAt = now + WARN_AFTER;
+      this.#warnAt = now + WARN_AFTER_SECONDS;
     }
     if (waiting.length >= this.slots && now >= this.#warnAt) {
       this.#warnAt = Infinity;
       const remedy = "call them as child tasks, ask a workflow with two signals, or add more slots";
-      this.log(`warning: all ${this.slots} slots have been waiting for other tasks for ${WARN_AFTER} s, and those tasks cannot run here meanwhile: ${remedy}`);
+      this.log(`warning: all ${this.slots} slots have been waiting for other tasks for ${WARN_AFTER_SECONDS} s, and those tasks cannot run here meanwhile: ${remedy}`);
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Telling a stopped handler that still runs code from a hung one. */
+/** Detects hung handlers, which have been told to stop but neither return nor run any code. */
 
 import { now } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
@@ -6,19 +6,25 @@ import { seconds } from "../tasks/call.js";
 import { hasHooks } from "../workflow/promises.js";
 import { watchActivity } from "./activity.js";
 
-/** After so many seconds without activity, a handler counts as hung. Tests shorten it. */
+/**
+ * A stopped handler counts as hung after this time without activity. The object is mutable, so that tests can shorten
+ * the time.
+ */
 export const HUNG = { seconds: 10 };
 
-const LONGEST_TICK = 0.5; // seconds. While the event loop is blocked, no handler has had a chance to run
+/**
+ * The most idle time that one check adds. A longer gap means that the event loop was blocked, so no handler could run.
+ */
+const MAX_TICK_SECONDS = 0.5;
 
-/** Watches the handlers of one link that were told to stop. */
+/** Watches the handlers that were told to stop, for one worker in one cluster. */
 export class Watchdog {
   #lastCheck = now();
   #unhook: (() => void) | undefined;
 
-  /** Returns those of the running attempts whose handlers hang after a stop. Call it at each tick. */
+  /** Returns the running attempts whose handlers hang after a stop. Call it at each tick of the worker's clock. */
   check(running: readonly Attempt[]): Attempt[] {
-    const elapsed = Math.min(now() - this.#lastCheck, LONGEST_TICK);
+    const elapsed = Math.min(now() - this.#lastCheck, MAX_TICK_SECONDS);
     this.#lastCheck = now();
     const stopped = running.filter((attempt) => attempt.stopReason && !attempt.abandoned && attempt.awaitedCalls === 0);
     if (stopped.length === 0) {
@@ -26,12 +32,13 @@ export class Watchdog {
       return [];
     }
     if (hasHooks()) {
-      this.#unhook ??= watchActivity(); // it slows down every promise, so it is on only now
+      // The hooks slow down every promise, so they are enabled only while a stopped handler is running.
+      this.#unhook ??= watchActivity();
     }
     for (const attempt of stopped) {
       attempt.idleSeconds += Math.min(elapsed, now() - attempt.stoppedAt);
     }
-    return stopped.filter((attempt) => attempt.idleSeconds >= HUNG.seconds && now() >= attempt.stoppedAt + leastWait(attempt));
+    return stopped.filter((attempt) => attempt.idleSeconds >= HUNG.seconds && now() >= attempt.stoppedAt + graceSeconds(attempt));
   }
 
   /** Stops watching until the next check. */
@@ -42,10 +49,12 @@ export class Watchdog {
 }
 
 /**
- * Returns the seconds after a stop in which a handler does not count as hung. Without promise hooks, every handler seems
- * idle, so it gets as long again as it has run. A saga's step that cleans up after a cancellation has until the attempt's timeout.
+ * Returns the seconds after a stop during which a handler does not count as hung. The task's stop grace period takes
+ * precedence. Otherwise, a saga's step that cleans up after a cancellation has until the attempt's timeout. In a
+ * runtime without promise hooks every handler seems idle, so a handler there gets as much time as it had run before the
+ * stop.
  */
-function leastWait({ assignment, began, deadline, deferral, stoppedAt, stopReason }: Attempt): number {
+function graceSeconds({ assignment, began, deadline, deferral, stoppedAt, stopReason }: Attempt): number {
   const ofSagaStep = stopReason === "cancelled" && deferral?.steps ? Math.max(deadline - stoppedAt, 0) : 0;
   return seconds(assignment.stop_grace) || ofSagaStep || (hasHooks() ? 0 : stoppedAt - began);
 }

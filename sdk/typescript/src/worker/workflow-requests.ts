@@ -1,6 +1,7 @@
 /**
- * What a workflow asks the masters besides recording steps. These requests travel through Host.record like steps, so
- * they work from threads and processes. The `ask` of each is "level", "waits", "inputs" or "blob".
+ * Sends a workflow's requests to the masters, other than the recording of steps. These requests pass through
+ * `Host.record` like steps, so they also work from isolated threads and processes. The field `ask` of a request is
+ * "level", "waits", "inputs" or "blob".
  */
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
@@ -13,16 +14,25 @@ import type { CallOptions, RequestOptions } from "../transport/timeouts.js";
 import { isTooOld, STATUS_PATH, tooOld } from "../transport/version-check.js";
 import { GONE, type Identity } from "./identity.js";
 
-const RECHECK = 10; // seconds for which an optional feature is taken to be missing
-const PATIENCE = 3; // seconds for which a request for tasks waits for the feature level
-const FOLLOWER_PAUSE = 0.25; // seconds after a follower has reported a level that is too low
+/** How long a feature level that is too low is cached before it is requested again. */
+const LEVEL_CACHE_SECONDS = 10;
+/** How long a request for tasks waits for the feature level. */
+const LEVEL_TIMEOUT_SECONDS = 3;
+/** The delay before the next try, after a follower has reported a feature level that is too low. */
+const FOLLOWER_RETRY_SECONDS = 0.25;
 
-/** Sends requests until a master has answered, or the signal is aborted. */
+/**
+ * Sends a workflow's requests, and caches the cluster's feature level. A request is retried until a master responds or
+ * `signal` is aborted.
+ */
 export class Requests {
-  #level = 0; // of the cluster, when it was last asked for
-  #asked = -Infinity;
-  #refresh: Promise<void> | undefined; // the request of `allows` that is under way
-  #refused = -Infinity; // when such a request was last rejected
+  /** The highest feature level that a master has reported. */
+  #level = 0;
+  #levelReadAt = -Infinity;
+  /** The request for the feature level that `allows` or `allowsNow` has in flight. */
+  #refresh: Promise<void> | undefined;
+  /** The time at which a request for the feature level was last rejected. */
+  #rejectedAt = -Infinity;
 
   constructor(
     readonly me: Identity,
@@ -30,17 +40,18 @@ export class Requests {
   ) {}
 
   /**
-   * Waits until the cluster is known to have OLDEST_LEVEL, and throws Refused if the leader says that it has not. A
-   * follower's level may be outdated. After any other rejection it returns, and the request for tasks meets that error.
+   * Waits until the cluster is known to have at least OLDEST_LEVEL. Throws Refused if the leader reports a lower level.
+   * A follower's lower level is not trusted, because it may be outdated. If the status request is rejected for another
+   * reason, the method returns, and the following request for tasks gets the same error.
    */
   async requireOldestLevel(signal: AbortSignal): Promise<void> {
     const { me } = this;
     const began = now();
-    while (this.#level < OLDEST_LEVEL && now() >= this.#refused + RECHECK && !signal.aborted) {
+    while (this.#level < OLDEST_LEVEL && now() >= this.#rejectedAt + LEVEL_CACHE_SECONDS && !signal.aborted) {
       const { at } = me.masters;
       let status: Json;
       try {
-        status = await this.#readStatus({ patience: PATIENCE, signal });
+        status = await this.#readStatus({ patience: LEVEL_TIMEOUT_SECONDS, signal });
       } catch (e) {
         if (isTooOld(e)) {
           throw e;
@@ -48,7 +59,7 @@ export class Requests {
         if (e instanceof NoMaster) {
           me.silence(e);
         } else {
-          this.#refused = now();
+          this.#rejectedAt = now();
         }
         continue;
       }
@@ -59,19 +70,20 @@ export class Requests {
       if (status.serving) {
         throw tooOld(why);
       }
-      if (now() - began > PATIENCE) {
+      if (now() - began > LEVEL_TIMEOUT_SECONDS) {
         me.silence(new NoMaster(`no leader answers, and master ${status.name} reports that ${why}`));
       }
-      await pause(FOLLOWER_PAUSE, signal);
+      await pause(FOLLOWER_RETRY_SECONDS, signal);
       if (me.masters.at === at) {
-        me.masters.leave(at); // the client does not know the leader's address, but another address or route may lead there
+        // The client does not know the leader's address, but another address or route may lead to the leader.
+        me.masters.leave(at);
       }
     }
   }
 
   /**
-   * Reports whether the cluster is known to have a feature level, for a field that can be left out. It asks first if the
-   * last answer is too low and not recent.
+   * Reports whether the cluster is known to have a feature level. Use it to decide whether to send an optional field.
+   * It first asks a master if the cached level is too low and not recent.
    */
   async allows(level: number): Promise<boolean> {
     if (!this.allowsNow(level)) {
@@ -80,42 +92,49 @@ export class Requests {
     return this.#level >= level;
   }
 
-  /** Is `allows` for a caller that must not wait. It asks in the background, for later calls. */
+  /**
+   * Reports the same as `allows`, but from the cache, without waiting. A stale level is refreshed in the background for
+   * later calls.
+   */
   allowsNow(level: number): boolean {
-    if (this.#level < level && now() >= Math.max(this.#asked, this.#refused) + RECHECK) {
+    if (this.#level < level && now() >= Math.max(this.#levelReadAt, this.#rejectedAt) + LEVEL_CACHE_SECONDS) {
       this.#refresh ??= this.#refreshLevel();
     }
     return this.#level >= level;
   }
 
-  /** Reads the level once. It does not retry, because a request for tasks must not depend on the answer. */
+  /** Reads the feature level once. It does not retry, because a request for tasks must not depend on the response. */
   async #refreshLevel(): Promise<void> {
     try {
-      await this.#readStatus({ patience: PATIENCE });
+      await this.#readStatus({ patience: LEVEL_TIMEOUT_SECONDS });
     } catch (e) {
-      // Without a master, the caller's own request fails too, and its retry asks again.
+      // An outage is not recorded. The caller's own request fails too, and its retry asks for the level again.
       if (!(e instanceof NoMaster)) {
-        this.#refused = now();
+        this.#rejectedAt = now();
       }
     }
     this.#refresh = undefined;
   }
 
-  /** Returns a master's status, and notes its feature level. */
+  /** Returns a master's status, and caches its feature level. */
   async #readStatus(options: CallOptions = {}): Promise<Json> {
     const status = await this.me.masters.get(STATUS_PATH, { signal: this.signal, ...options });
     this.#level = Math.max(this.#level, status.feature_level ?? 0);
-    this.#asked = now();
+    this.#levelReadAt = now();
     return status;
   }
 
-  /** Returns the answer. For an error, it has `refused` and `permanent`. */
+  /**
+   * Sends a workflow's request, and returns the response. After an error, the response has the message in `refused`,
+   * and `permanent` is true if a retry cannot succeed.
+   */
   async send(request: Json): Promise<Json> {
     for (;;) {
       try {
         return await this.#ask(request);
       } catch (e) {
-        const passes = e instanceof Refused && (e.reason === "TOKEN_EXPIRED" || (!e.reason && e.status !== 413)); // no reason: a proxy's
+        // A rejection without a reason comes from a proxy, and is temporary unless the request is too large.
+        const passes = e instanceof Refused && (e.reason === "TOKEN_EXPIRED" || (!e.reason && e.status !== 413));
         if (passes && !this.signal.aborted) {
           await pause(0.5, this.signal);
           continue;
@@ -143,14 +162,14 @@ export class Requests {
     if (ask === "inputs" || ask === "blob") {
       return readInput(me.masters, request, { signal });
     }
-    if (this.#level < level && now() >= this.#asked + RECHECK) {
+    if (this.#level < level && now() >= this.#levelReadAt + LEVEL_CACHE_SECONDS) {
       await this.#readStatus();
     }
     return { level: this.#level };
   }
 }
 
-/** Answers the requests "inputs" and "blob". */
+/** Answers a workflow's "inputs" or "blob" request, by reading a page of the task's inputs or downloading a blob. */
 export function readInput(masters: Masters, { ask, task, children, token, blob, input }: Json, options: RequestOptions): Promise<Json> {
   if (ask === "blob") {
     return fill(masters, task, { result_blob: blob }, "result", options, input);
