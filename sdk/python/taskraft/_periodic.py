@@ -1,4 +1,4 @@
-"""Periodic tasks: cron schedules that are declared in code, and created by the workers."""
+"""Implements periodic tasks: cron schedules that are declared in code and created by the workers."""
 
 from __future__ import annotations
 
@@ -36,14 +36,43 @@ def periodic(
     end: Time | None = None,
     run_at_create: bool = False,
 ) -> Callable[[T], T]:
-    """Submits a task with kwargs at the times of a cron expression, such as "0 9 * * MON".
+    """Returns a decorator that submits a task on a cron schedule.
 
-    It goes above @taskraft.task or Django's @task, and can be repeated with different names. The
-    default name is the task's kind in lower case. Every worker that handles the task creates or
-    updates the schedule when it starts, and a schedule that leaves the code stops firing. The default
-    time zone is Django's TIME_ZONE, or UTC. By default, a run waits for the previous one. The schedule
-    fires at or after start, and before end. With run_at_create, its creation also submits the task.
-    See docs/guides/schedules.md for the policies.
+    Put the decorator above `@taskraft.task` or Django's `@task`. You can repeat it with different names. Every worker
+    that handles the task creates or updates the schedule when the worker starts. A schedule that you remove from the
+    code stops firing. See docs/guides/schedules.md for the policies.
+
+    Args:
+        cron: A cron expression, such as `"0 9 * * MON"`, or a `timedelta` for a fixed interval.
+        name: The name of the schedule. The default is the task's kind in lower case.
+        kwargs: The task's arguments by name. By default, there are none.
+        time_zone: The time zone of the expression. The default is Django's `TIME_ZONE`, or UTC.
+        misfire: Which missed fire times are made up for: the `"last"` (the default), `"all"`, or none (`"skip"`).
+        overlap: The policy for a fire time at which the previous run has not finished. By default, the new run waits
+            for the previous run.
+        jitter: The maximum random delay of a run, in seconds or as a `timedelta`. The default is 0.
+        start: If set, the schedule fires only at or after this time.
+        end: If set, the schedule fires only before this time.
+        run_at_create: If true, creating the schedule also submits the task. The default is false.
+
+    Raises:
+        TypeError: If the decorated object is not a task, or if `cron`, `start` or `end` has the wrong type.
+        ValueError: If the name is invalid, or another schedule has the same name.
+
+    Example:
+        ```python
+        import taskraft
+
+
+        @taskraft.periodic("0 9 * * MON", kwargs={"team": "sales"}, time_zone="Europe/Berlin")
+        @taskraft.task
+        def weekly_report(team: str) -> None:
+            print("reporting for", team)
+
+
+        # A worker creates the schedule when it starts. This call creates the schedule without a worker.
+        print(taskraft.apply_schedules_sync())
+        ```
     """
     expression = to_cron(cron)
     for option, time in (("start", start), ("end", end)):
@@ -83,9 +112,14 @@ def _describe(task: Any, kwargs: dict[str, Any]) -> tuple[str, Callable[[], Call
 
 
 def apply_schedules_sync(to: Client | None = None, *, app: str = "") -> list[str]:
-    """Creates or updates all declared schedules now, and returns their names.
+    """Creates or updates all schedules that `@taskraft.periodic` has declared, and returns their names.
 
-    Call it in a deployment if the workers' token lacks the role `submit`, with the workers' app.
+    Workers normally do this when they start. Call this function during a deployment if the workers' token does not have
+    the role `submit`.
+
+    Args:
+        to: The client to use. The default is `taskraft.client()`.
+        app: The application name that the workers use. By default, there is none.
     """
     to, app = to or client(), to_text(app or "", "app")
     for schedule in declared.values():
@@ -98,7 +132,10 @@ def apply_schedules_sync(to: Client | None = None, *, app: str = "") -> list[str
 
 @contextlib.contextmanager
 def not_applied() -> Iterator[None]:
-    """Keeps workers that start meanwhile from creating schedules, which would fire during a test, and from stopping any."""
+    """Hides the declared schedules from workers that start inside the `with` block.
+
+    Such workers neither create schedules, which would fire during a test, nor stop existing schedules.
+    """
     hidden = dict(declared)
     declared.clear()
     muted.append(hidden)

@@ -1,4 +1,4 @@
-"""The methods of Client that inspect and manage a cluster, in one file for each subject."""
+"""Defines the methods of `Client` that inspect and manage a cluster, in one module for each subject."""
 
 from .cluster import ClusterCalls
 from .events import EventCalls
@@ -9,4 +9,4 @@ from .workers import WorkerCalls
 
 
 class Management(TaskCalls, QueueCalls, ScheduleCalls, EventCalls, WorkerCalls, ClusterCalls):
-    """All of them."""
+    """Combines all groups of management methods into one base class for `Client`."""

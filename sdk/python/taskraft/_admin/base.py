@@ -1,4 +1,4 @@
-"""What the management methods need from Client."""
+"""Declares the members of `Client` that the management methods use."""
 
 from __future__ import annotations
 
@@ -6,9 +6,12 @@ from .._transport.masters import Masters
 
 
 class Calls:
-    """A part of Client. A timeout is for the whole call, or for each page of a list."""
+    """The base class of each group of management methods of `Client`.
+
+    A method's `timeout` applies to the whole call, or to each page of a list.
+    """
 
     @property
     def masters(self) -> Masters:
-        """The masters of the only cluster."""
+        """The connection to the masters of the client's only cluster."""
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Reading the event log."""
+"""Defines the methods that read the cluster's event log."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .base import Calls
 
 
 class EventCalls(Calls):
-    """The calls for events."""
+    """The methods of `Client` that read the event log."""
 
     async def events(
         self,
@@ -31,11 +31,24 @@ class EventCalls(Calls):
         types: Sequence[str] = (),
         timeout: Duration | None = None,
     ) -> AsyncIterator[Event]:
-        """Yields events in order, without gaps or duplicates, also across a failover.
+        """Yields the cluster's events in order, without gaps or duplicates, even across a failover.
 
-        since is "oldest", "now" or the cursor of an event. Without follow it stops at the events
-        that existed when it began. timeout is for the whole iteration. If events are gone, also
-        because the cluster was restored, it raises Refused with the reason COMPACTED.
+        By default, the events are not filtered.
+
+        Args:
+            since: Where to start: `"oldest"` (the default), `"now"`, or the cursor of an event.
+            follow: If true, keeps waiting for new events. By default, the iteration stops after the events that existed
+                when it started.
+            task: Selects the events of the task with this ID.
+            queue: Selects the events of this queue.
+            worker: Selects the events of the worker with this ID.
+            batch: Selects the events of the batch with this ID.
+            types: Selects the events of these types.
+            timeout: The time limit for the whole iteration, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+
+        Raises:
+            Refused: With the reason `COMPACTED`, if the requested events have been deleted or the cluster was restored.
         """
         if follow:
             may_block("async for … in events(…)", if_blocking=True)
@@ -51,7 +64,7 @@ class EventCalls(Calls):
             path = f"/v1/events?{query(since=since, min_index=present, page_size=1000)}&{which}"
             with until(end):
                 page = await masters.poll(lambda wait: f"{path}&wait={wait}", wait)  # noqa: B023 (called before the next page)
-            cluster = _same_cluster(cluster, page)
+            cluster = _check_same_cluster(cluster, page)
             for event in map(Event, page.get("events", ())):
                 if not follow and event.index > present:
                     return
@@ -63,8 +76,11 @@ class EventCalls(Calls):
     events_sync = blocking_iterator(events)
 
 
-def _same_cluster(before: str, page: dict[str, Any]) -> str:
-    """Returns the id of a page's cluster. A cursor means nothing in another cluster's log."""
+def _check_same_cluster(before: str, page: dict[str, Any]) -> str:
+    """Returns the cluster ID in a page of events, or raises Refused if the ID differs from the previous page's.
+
+    A cursor is meaningless in another cluster's log.
+    """
     cluster: str = page.get("position", {}).get("cluster_id", "")
     if before and cluster != before:
         detail = "the cluster was restored or replaced, and has different events"

@@ -1,4 +1,4 @@
-"""Inspecting and configuring queues."""
+"""Defines the methods that inspect and configure queues."""
 
 from __future__ import annotations
 
@@ -16,7 +16,13 @@ from .tasks import sweep_of
 
 
 class Rate(NamedTuple):
-    """A rate limit: so many attempts start in each period, and up to burst of them together."""
+    """A rate limit for the attempts of a queue, such as `Rate(100, period=60)`.
+
+    Attributes:
+        tokens: The number of attempts that may start in each period.
+        period: The length of a period, in seconds or as a `timedelta`. The default is 1 second.
+        burst: The number of attempts that may start at the same time. The default is 1.
+    """
 
     tokens: int
     period: Duration = 1.0
@@ -24,10 +30,13 @@ class Rate(NamedTuple):
 
 
 class QueueOptions(TypedDict, total=False):
-    """Changes to records.QueueSettings, which documents them. None restores a default."""
+    """The queue settings that `Client.update_queue` can change.
+
+    `records.QueueSettings` documents each setting. `None` restores a setting's default.
+    """
 
     priority: int | None
-    task_timeout: Duration | None  # the setting `timeout`, because that names the call's own
+    task_timeout: Duration | None  # sets the queue's `timeout`; the keyword `timeout` limits the update call itself
     max_attempts: int | None
     backoff: tuple[Duration, Duration] | None
     retain: Duration | None
@@ -57,7 +66,7 @@ class QueueOptions(TypedDict, total=False):
     key_limits: Mapping[str, int] | None
 
 
-def _setting(name: str, value: Any) -> Any:
+def _encode_setting(name: str, value: Any) -> Any:
     if name in ("timeout", "retain", "retain_dead", "idempotency_window", "stop_grace", "ageing"):
         return duration(value, name)
     if name == "backoff":
@@ -73,14 +82,25 @@ def _setting(name: str, value: Any) -> Any:
 
 
 class QueueCalls(Calls):
-    """The calls for queues."""
+    """The methods of `Client` that inspect and configure queues."""
 
     def queues(self, *, timeout: Duration | None = None) -> AsyncIterator[QueueRecord]:
-        """Yields the queues with their counters."""
+        """Yields every queue with its counters.
+
+        Args:
+            timeout: The time limit for each page of the list, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+        """
         return listed(self.masters, "/v1/queues", "queues", QueueRecord, timeout)
 
     async def queue(self, name: str, *, timeout: Duration | None = None) -> QueueRecord:
-        """Returns a queue's counters and settings."""
+        """Returns a queue's counters and settings.
+
+        Args:
+            name: The name of the queue.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+        """
         return QueueRecord(await self.masters.read(f"/v1/queues/{segment(name)}", timeout=timeout))
 
     async def kinds(
@@ -90,10 +110,14 @@ class QueueCalls(Calls):
         window: Duration | None = None,
         timeout: Duration | None = None,
     ) -> KindReport:
-        """Returns the run time, rate, failures and latency of each kind, the most run time first.
+        """Returns the run time, rate, failures and latency of each task kind, sorted by descending run time.
 
-        Without `queue`, it includes all queues that you may watch. `window` is how far back to
-        look, from a minute to an hour, which is the default.
+        Args:
+            queue: The queue to report on. By default, the report covers all queues that your token may watch.
+            window: How far back the report reaches, in seconds or as a `timedelta`, from a minute to an hour. The
+                default is an hour.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
         """
         fields = query(
             queue=None if queue is None else to_text(queue, "queue"),
@@ -110,17 +134,29 @@ class QueueCalls(Calls):
         timeout: Duration | None = None,
         **settings: Unpack[QueueOptions],
     ) -> QueueRecord:
-        """Changes the settings that are given, and creates the queue if it does not exist.
+        """Changes the specified settings of a queue, and creates the queue if it does not exist.
 
-        The result has the number of dead letters that this deletes. `dry_run` only counts them.
-        If finished tasks are now kept for a shorter time, a warning is logged.
+        The method logs a warning if the change shortens the retention of finished tasks.
+
+        Args:
+            name: The name of the queue.
+            dry_run: If true, only counts the dead letters that the change would delete. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **settings: The settings to change, which `QueueOptions` lists. `None` restores a setting's default.
+
+        Returns:
+            The queue, with the number of dead letters that the change deletes.
+
+        Raises:
+            TypeError: If a setting is unknown, or if no setting is passed.
         """
         if unknown := settings.keys() - QueueOptions.__annotations__.keys():
             raise TypeError(f"there is no queue setting {min(unknown)!r}")
         if not settings:
             raise TypeError("want at least one setting; the tasks' time limit is task_timeout")
         given = {key.removeprefix("task_"): value for key, value in settings.items()}
-        body = {key: _setting(key, value) for key, value in given.items() if value is not None}
+        body = {key: _encode_setting(key, value) for key, value in given.items() if value is not None}
         mask = query(update_mask=",".join(sorted(given)), validate_only=dry_run)
         answer = await self.masters.write(
             "PATCH", f"/v1/queues/{segment(name)}?{mask}", body, timeout=timeout
@@ -129,7 +165,15 @@ class QueueCalls(Calls):
         return QueueRecord(answer)
 
     async def pause_queue(self, name: str, *, until: Time | None = None, timeout: Duration | None = None) -> QueueRecord:
-        """Stops assigning a queue's tasks, until the given time or until it is resumed. Running tasks continue."""
+        """Stops assigning a queue's tasks to workers, and returns the queue. Running tasks continue.
+
+        Args:
+            name: The name of the queue.
+            until: The time at which the queue resumes automatically. By default, the queue stays paused until you
+                resume it.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+        """
         path = f"/v1/queues/{segment(name)}:pause"
         body = {} if until is None else {"until": rfc3339(until, "until")}
         return QueueRecord(await self.masters.write("POST", path, body, timeout=timeout))
@@ -137,7 +181,14 @@ class QueueCalls(Calls):
     async def resume_queue(
         self, name: str, *, dry_run: bool = False, timeout: Duration | None = None
     ) -> QueueRecord:
-        """Resumes a paused queue, and ends the holds of handlers. `dry_run` only counts the dead letters that this deletes."""
+        """Resumes a paused queue, releases the holds that handlers have put on it, and returns the queue.
+
+        Args:
+            name: The name of the queue.
+            dry_run: If true, only counts the dead letters that resuming would delete. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+        """
         path = f"/v1/queues/{segment(name)}:resume"
         body = {"validate_only": True} if dry_run else {}
         return QueueRecord(await self.masters.write("POST", path, body, timeout=timeout))
@@ -150,7 +201,18 @@ class QueueCalls(Calls):
         dry_run: bool = False,
         timeout: Duration | None = None,
     ) -> SweepRecord:
-        """Cancels a queue's waiting tasks, and optionally its running ones, as cancel_all does."""
+        """Cancels a queue's waiting tasks in a bulk operation, like `cancel_all`.
+
+        Args:
+            name: The name of the queue.
+            running: If true, also cancels the running tasks. The default is false.
+            dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Returns:
+            A record with the number of tasks that `matched`, and the `id` to pass to `wait_sweep`.
+        """
         path = f"/v1/queues/{segment(name)}:purge"
         body = {"running": running, "validate_only": dry_run}
         return sweep_of(await self.masters.write("POST", path, body, timeout=timeout))
@@ -158,7 +220,17 @@ class QueueCalls(Calls):
     async def delete_queue(
         self, name: str, *, records: bool = False, timeout: Duration | None = None
     ) -> int:
-        """Deletes a queue without unfinished tasks. Returns how many task records it deleted."""
+        """Deletes a queue, and returns the number of task records that were deleted with it.
+
+        Args:
+            name: The name of the queue.
+            records: If true, also deletes the records of the queue's finished tasks. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            Refused: If the queue has unfinished tasks.
+        """
         answer = await self.masters.write(
             "DELETE", f"/v1/queues/{segment(name)}?{query(records=records)}", timeout=timeout
         )

@@ -1,4 +1,4 @@
-"""Finding, updating, cancelling and retrying tasks, dead letters and batches."""
+"""Defines the methods that find, update, cancel and retry tasks, dead letters and batches."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ R = TypeVar("R")
 
 
 class TaskFilter(TypedDict, total=False):
-    """Conditions that a task must all meet. See docs/guides/search.md."""
+    """Conditions that select tasks. A task must meet all of the conditions. See docs/guides/search.md."""
 
     state: str | Sequence[str]
     queue: str
@@ -44,26 +44,29 @@ class TaskFilter(TypedDict, total=False):
     waits_for: str
     scheduled_for: str  # why a task is SCHEDULED: delay, retry, snooze, parents or workflow
     error: str  # the id of a DeadGroup; with scheduled_for="retry" it selects retrying tasks
-    since: datetime.datetime | datetime.timedelta | str  # a duration, such as "2h", is that long ago
+    since: datetime.datetime | datetime.timedelta | str  # a duration, such as "2h", means that long before now
     until: datetime.datetime | datetime.timedelta | str
-    text: str  # in the payload, the result, an error or a key
-    unique: str  # the unique key, also of finished tasks
-    archived: bool  # True: only archived tasks; False: none of them
+    text: str  # text to search for in the payload, the result, an error or a key
+    unique: str  # a unique key; also matches finished tasks
+    archived: bool  # True selects only archived tasks, and False excludes archived tasks
 
 
 class FilterAndChanges(TaskFilter, Changes, total=False):
-    """Which tasks a bulk update or retry is for, and what it changes."""
+    """The keyword arguments of a bulk update or retry: the conditions that select tasks, and the changes to make."""
 
 
 class _Omitted(str):
-    """The default of a filter, which differs from an empty string that the caller has passed."""
+    """The type of a filter's default value, which tells an omitted filter from an empty string that was passed."""
 
 
 _OMITTED: str = _Omitted()
 
 
-def _require(name: str, value: object) -> None:
-    """Rejects an empty filter. Ignoring it could cancel or retry more tasks than were meant."""
+def _reject_empty(name: str, value: object) -> None:
+    """Raises ValueError for a filter that was passed but is empty.
+
+    Ignoring such a filter could cancel or retry more tasks than the caller intended.
+    """
     if value is not _OMITTED and not simplify(value):
         raise ValueError(f"filter {name} is {value!r}: leave it out to match all tasks")
 
@@ -71,8 +74,8 @@ def _require(name: str, value: object) -> None:
 def _bulk_expression(filter: str, fields: TaskFilter) -> str:
     if filter is not _OMITTED:
         filter = simplify(filter)
-    _require("expression", filter.strip() if filter and isinstance(filter, str) else filter)
-    return _expression(filter, fields)
+    _reject_empty("expression", filter.strip() if filter and isinstance(filter, str) else filter)
+    return _build_expression(filter, fields)
 
 
 def _bulk_request(filter: str, given: FilterAndChanges, dry_run: bool) -> tuple[str, dict[str, Any]]:
@@ -82,8 +85,11 @@ def _bulk_request(filter: str, given: FilterAndChanges, dry_run: bool) -> tuple[
     return _bulk_expression(filter, fields), {"changes": to_changes(changes), "validate_only": dry_run}
 
 
-def _expression(filter: str, fields: TaskFilter) -> str:
-    """Returns a filter expression. Every value is quoted, so none can add a term."""
+def _build_expression(filter: str, fields: TaskFilter) -> str:
+    """Combines a filter expression and keyword filters into one expression.
+
+    Every value is quoted, so that no value can inject a term.
+    """
     terms = [to_text(filter, "filter")] if filter else []
     given: dict[str, Any] = dict(fields)
     for name, value in given.items():
@@ -92,13 +98,13 @@ def _expression(filter: str, fields: TaskFilter) -> str:
         value = simplify(value)
         if name == "archived" and isinstance(value, bool):
             value = str(value).lower()
-        _require(name, value)
+        _reject_empty(name, value)
         if name == "labels":
             if not hasattr(value, "values") or None in value.values():
                 raise ValueError(f"filter labels is {value!r}: want a value for each label")
-            terms += [f"{_label(key)}={_quoted(text)}" for key, text in to_labels(value, "filter labels").items()]
+            terms += [f"{_format_label(key)}={_quoted(text)}" for key, text in to_labels(value, "filter labels").items()]
         elif name in ("since", "until"):
-            terms.append(f"time{'>=' if name == 'since' else '<'}{_quoted(_time(name, value))}")
+            terms.append(f"time{'>=' if name == 'since' else '<'}{_quoted(_format_time(name, value))}")
         elif name == "state" and not isinstance(value, str):
             value = to_list(value, "filter state")
             if not all(value) or not value:
@@ -106,11 +112,11 @@ def _expression(filter: str, fields: TaskFilter) -> str:
             states = ",".join(to_text(state, "filter state") for state in value)
             terms.append(f"state={_quoted(states)}")
         else:
-            terms.append(f"{name}={_quoted(_text(name, value))}")
+            terms.append(f"{name}={_quoted(_format_value(name, value))}")
     return " ".join(terms)
 
 
-def _time(name: str, value: object) -> str:
+def _format_time(name: str, value: object) -> str:
     if isinstance(value, str) and not value.strip().isdigit():  # digits may be meant as a year or a Unix time
         value = datetime.timedelta(seconds=to_seconds(value, f"filter {name}"))
     if isinstance(value, datetime.timedelta):
@@ -120,9 +126,13 @@ def _time(name: str, value: object) -> str:
     return rfc3339(value)
 
 
-def _text(name: str, value: object) -> str:
-    """Returns a filter's value. The text of any other object would silently match nothing."""
-    if name == "kind":  # of a task of this SDK or of django.tasks
+def _format_value(name: str, value: object) -> str:
+    """Returns a filter's value as text.
+
+    Raises TypeError for any value but a string or an ID, because the text of an arbitrary object would silently match
+    nothing.
+    """
+    if name == "kind":  # the value may be a task definition of this SDK or of django.tasks
         value = getattr(value, "kind", getattr(value, "module_path", value))
     value = to_scalar(value)
     if not isinstance(value, (str, int)):
@@ -130,7 +140,7 @@ def _text(name: str, value: object) -> str:
     return str(value)
 
 
-def _label(key: str) -> str:
+def _format_label(key: str) -> str:
     plain = key.replace("_", "").replace("-", "").replace(".", "").isalnum() and key.isascii()
     return f"label.{key if plain else _quoted(key)}"
 
@@ -142,8 +152,8 @@ def _quoted(value: object) -> str:
 def _dead_filter(queue: str, kind: str, group: str) -> dict[str, str]:
     given = {"queue": queue, "kind": kind, "group": group}
     for name, value in given.items():
-        _require(name, value)
-    return {name: _text(name, value) for name, value in given.items() if value}
+        _reject_empty(name, value)
+    return {name: _format_value(name, value) for name, value in given.items() if value}
 
 
 def _dead_query(queue: str, kind: str, group: str) -> str:
@@ -151,7 +161,7 @@ def _dead_query(queue: str, kind: str, group: str) -> str:
 
 
 class TaskCalls(Calls):
-    """The calls for tasks."""
+    """The methods of `Client` that find tasks and act on many tasks at a time."""
 
     @overload
     def task(self, id: int | str) -> Submitted[Any]: ...
@@ -160,17 +170,31 @@ class TaskCalls(Calls):
     def task(self, id: int | str, of: TaskDefinition[R]) -> Submitted[R]: ...
 
     def task(self, id: int | str, of: TaskDefinition[Any] | None = None) -> Submitted[Any]:
-        """Returns the task with this id, without a request.
+        """Returns a handle for an existing task, without sending a request.
 
-        of is its decorated function, which decodes the result. Otherwise the result is plain JSON.
+        Args:
+            id: The ID of the task.
+            of: The task's decorated function, whose return annotation decodes the result. By default, the result is
+                plain JSON.
         """
         check_definition(of, "of")
         return Submitted(self.masters, to_integer(id, "id"), of.result_reader() if of else None)
 
     async def find(self, unique_key: str, *, queue: str = "", kind: str = "", timeout: Duration | None = None) -> TaskRecord:
-        """Returns the unfinished task that holds a unique key, or raises Refused.
+        """Returns the record of the unfinished task that holds a unique key.
 
-        A key belongs to its queue and kind. If several use it, name one, or the reason is KEY_AMBIGUOUS.
+        A unique key is scoped to a queue and a kind. If several queues or kinds use the same key, pass `queue` or
+        `kind`.
+
+        Args:
+            unique_key: The task's unique key.
+            queue: The queue to search. By default, all queues are searched.
+            kind: The kind to search. By default, all kinds are searched.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            Refused: If no task holds the key, or, with the reason `KEY_AMBIGUOUS`, if several tasks hold it.
         """
         key = to_text(unique_key, "unique_key")
 
@@ -190,7 +214,23 @@ class TaskCalls(Calls):
         request_id: str = "",
         timeout: Duration | None = None,
     ) -> Submitted[Any]:
-        """Signals the task that find returns, and returns it: see Submitted.signal."""
+        """Sends a signal to the unfinished task that holds a unique key, and returns a handle for that task.
+
+        The task is looked up as in `find`, and the signal is delivered as in `Submitted.signal`.
+
+        Args:
+            unique_key: The task's unique key.
+            name: The name of the signal.
+            value: The value that the signal carries. The default is `None`.
+            queue: The queue to search. By default, all queues are searched.
+            kind: The kind to search. By default, all kinds are searched.
+            request_id: An optional idempotency key, which prevents a duplicate delivery.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            Refused: If no task holds the key, or if several tasks hold it.
+        """
         key, scope = to_text(unique_key, "unique_key"), KeyScope.of(queue, kind)
         recipient = Recipient(self.masters, None, 0, key, scope=scope)
         with timeouts.timeout(timeout):
@@ -207,11 +247,16 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[TaskFilter],
     ) -> AsyncIterator[TaskRecord]:
-        """Yields the tasks that match, newest first, including archived ones.
+        """Yields the tasks that match a filter, newest first, including archived tasks.
 
-        They have their payloads and results only with full.
+        Args:
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            full: If true, the records include their payloads and results. The default is false.
+            timeout: The time limit for each page of the list, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+            **fields: Conditions that a task must meet. `TaskFilter` lists them.
         """
-        expression = _expression(filter, fields)
+        expression = _build_expression(filter, fields)
         fill = functools.partial(blobs.fill_task, self.masters) if full else None
         return listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, fill, filter=expression, full=full)
 
@@ -224,9 +269,21 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[TaskFilter],
     ) -> tuple[list[TaskRecord], str]:
-        """Returns one page of tasks, and the token of the next page, or "" after the last."""
+        """Returns one page of the tasks that match a filter.
+
+        Args:
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            size: The maximum number of tasks in the page. The default is 100.
+            token: The token that was returned with the previous page. By default, the first page is returned.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **fields: Conditions that a task must meet. `TaskFilter` lists them.
+
+        Returns:
+            The tasks, and the token of the next page. The token is `""` after the last page.
+        """
         token = to_text(token or "", "token")
-        which = query(filter=_expression(filter, fields), page_size=size, page_token=token, consistency="LINEARIZABLE")
+        which = query(filter=_build_expression(filter, fields), page_size=size, page_token=token, consistency="LINEARIZABLE")
         page = await self.masters.read(f"/v1/tasks?{which}", timeout=timeout)
         return [TaskRecord(t) for t in page.get("tasks", ())], page.get("next_page_token", "")
 
@@ -239,8 +296,17 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[TaskFilter],
     ) -> AsyncIterator[OutputLine]:
-        """Yields the lines of stored output that contain a text, from the tasks that match, newest first."""
-        expression = _expression(filter, fields)
+        """Searches the stored output of the matching tasks, newest first, and yields the lines that contain a text.
+
+        Args:
+            contains: The text to search for.
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            ignore_case: If true, the search is case-insensitive. The default is false.
+            timeout: The time limit for each page of the list, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+            **fields: Conditions that a task must meet. `TaskFilter` lists them.
+        """
+        expression = _build_expression(filter, fields)
         search: dict[str, Any] = {"text": contains, "ignore_case": ignore_case}
         return listed(self.masters, "/v1/output:search", "lines", read_line, timeout, filter=expression, **search)
 
@@ -253,9 +319,21 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[TaskFilter],
     ) -> SweepRecord:
-        """Cancels the unfinished tasks that match. None of them starts afterwards.
+        """Cancels the unfinished tasks that match a filter. No matching task starts after this call.
 
-        The record has the number that `matched`, and the `id` for wait_sweep. dry_run only counts.
+        Args:
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            reason: An optional explanation, which is recorded with the cancellation.
+            dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **fields: Conditions that a task must meet. `TaskFilter` lists them.
+
+        Returns:
+            A record with the number of tasks that `matched`, and the `id` to pass to `wait_sweep`.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
         """
         body = {"reason": reason, "validate_only": dry_run}
         return await self._start_sweep("/v1/tasks:cancel", _bulk_expression(filter, fields), body, timeout)
@@ -269,7 +347,24 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[TaskFilter],
     ) -> SweepRecord:
-        """Kills the unfinished tasks that match, so that no saga compensates, and returns as cancel_all. Needs feature level 8."""
+        """Kills the unfinished tasks that match a filter. Unlike a cancellation, a kill runs no saga compensations.
+
+        This method needs feature level 8.
+
+        Args:
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            reason: An optional explanation, which is recorded with the kill.
+            dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **fields: Conditions that a task must meet. `TaskFilter` lists them.
+
+        Returns:
+            A record with the number of tasks that `matched`, and the `id` to pass to `wait_sweep`.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
+        """
         body = {"reason": reason, "validate_only": dry_run, "kill": True}
         return await self._start_sweep("/v1/tasks:cancel", _bulk_expression(filter, fields), body, timeout)
 
@@ -281,7 +376,21 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[FilterAndChanges],
     ) -> SweepRecord:
-        """Changes the waiting tasks that match, as Submitted.update does, and returns as cancel_all."""
+        """Changes the options of the waiting tasks that match a filter, as `Submitted.update` does for one task.
+
+        Args:
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **fields: The conditions that a task must meet (see `TaskFilter`), and the changes to make (see `Changes`).
+
+        Returns:
+            A record with the number of tasks that `matched`, and the `id` to pass to `wait_sweep`.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
+        """
         expression, body = _bulk_request(filter, fields, dry_run)
         return await self._start_sweep("/v1/tasks:update", expression, body, timeout)
 
@@ -294,10 +403,24 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[FilterAndChanges],
     ) -> SweepRecord:
-        """Retries the tasks that match, with any changes, and returns as cancel_all.
+        """Retries the tasks that match a filter, optionally with changed options.
 
-        Without a state in the filter, only DEAD tasks match. It skips a task that has expired, or whose
-        unique key a later task has had. dependents is as in Submitted.retry.
+        If the filter names no state, only `DEAD` tasks match. A task is skipped if it has expired, or if a later task
+        has used its unique key.
+
+        Args:
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            dependents: Whether to retry the tasks' dependents too, as in `Submitted.retry`. The default is true.
+            dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **fields: The conditions that a task must meet (see `TaskFilter`), and the changes to make (see `Changes`).
+
+        Returns:
+            A record with the number of tasks that `matched`, and the `id` to pass to `wait_sweep`.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
         """
         expression, body = _bulk_request(filter, fields, dry_run)
         return await self._start_sweep("/v1/tasks:retry", expression, {**body, "dependents": dependents}, timeout)
@@ -311,9 +434,21 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[FilterAndChanges],
     ) -> Preview:
-        """Returns what cancel_all, kill_all, retry_all or update_all would do now, also to related tasks, and changes nothing.
+        """Reports how a bulk operation would affect the matching tasks and their related tasks, and changes nothing.
 
-        To act only on the counted tasks, pass the record's `filter` to that method.
+        To act only on the counted tasks, pass the result's `filter` to `cancel_all`, `kill_all`, `retry_all` or
+        `update_all`.
+
+        Args:
+            action: The bulk operation to preview.
+            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            dependents: Whether a retry includes the tasks' dependents. The default is true.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+            **fields: The conditions that a task must meet (see `TaskFilter`), and the changes to make (see `Changes`).
+
+        Raises:
+            ValueError: If `action` is unknown, or if a filter is passed but is empty or `None`.
         """
         if action not in ("cancel", "kill", "retry", "update"):
             raise ValueError(f"action: got {action!r}, want cancel, kill, retry or update")
@@ -325,11 +460,26 @@ class TaskCalls(Calls):
         return sweep_of(await self.masters.write("POST", path, {**body, "filter": expression}, timeout=timeout))
 
     async def sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
-        """Returns the progress of cancel_all, kill_all, update_all, retry_all or purge_queue."""
+        """Returns the progress of a bulk operation.
+
+        Args:
+            id: The `id` in the result of `cancel_all`, `kill_all`, `update_all`, `retry_all` or `purge_queue`.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+        """
         return SweepRecord(await self.masters.read(f"/v1/sweeps/{to_integer(id, 'id')}", timeout=timeout))
 
     async def wait_sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
-        """Waits until a bulk operation has reached every task that matched."""
+        """Waits until a bulk operation has processed every matching task, and returns the operation's final record.
+
+        Args:
+            id: The `id` in the result of a bulk operation, such as `cancel_all`.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            CallTimeout: If the operation does not finish within `timeout`.
+        """
         seconds = 0.01
         with timeouts.timeout(timeout):
             while (sweep := await self.sweep(id)).finish_time is None:
@@ -344,14 +494,35 @@ class TaskCalls(Calls):
         group: str = _OMITTED,
         timeout: Duration | None = None,
     ) -> AsyncIterator[TaskRecord]:
-        """Yields the tasks in the dead-letter queue, newest first. group is a DeadGroup's id."""
+        """Yields the tasks in the dead-letter queue, newest first. By default, the tasks are not filtered.
+
+        Args:
+            queue: Selects the tasks of this queue.
+            kind: Selects the tasks of this kind.
+            group: Selects the tasks of the `DeadGroup` with this ID.
+            timeout: The time limit for each page of the list, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
+        """
         path = f"/v1/dead?{_dead_query(queue, kind, group)}"
         return listed(self.masters, path, "tasks", TaskRecord, timeout)
 
     def dead_groups(
         self, *, queue: str = _OMITTED, kind: str = _OMITTED, timeout: Duration | None = None
     ) -> AsyncIterator[DeadGroup]:
-        """Yields the dead-letter queue grouped by queue, kind and error."""
+        """Yields the dead letters in groups that share a queue, a kind and an error.
+
+        Args:
+            queue: Selects the groups of this queue. By default, all queues are included.
+            kind: Selects the groups of this kind. By default, all kinds are included.
+            timeout: The time limit for each page of the list, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
+        """
         path = f"/v1/dead/groups?{_dead_query(queue, kind, _OMITTED)}"
         return listed(self.masters, path, "groups", DeadGroup, timeout)
 
@@ -365,35 +536,67 @@ class TaskCalls(Calls):
         dry_run: bool = False,
         timeout: Duration | None = None,
     ) -> int:
-        """Retries the DEAD tasks that match, and returns their number. dry_run only counts.
+        """Retries the `DEAD` tasks that match, and returns their number. Without a filter, all `DEAD` tasks match.
 
-        Without a filter it retries all of them. A filter that is empty or None raises ValueError.
+        Args:
+            queue: Selects the tasks of this queue.
+            kind: Selects the tasks of this kind.
+            group: Selects the tasks of the `DeadGroup` with this ID.
+            dependents: Whether to retry the tasks' dependents too, as in `Submitted.retry`. The default is true.
+            dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            ValueError: If a filter is passed but is empty or `None`.
         """
         body = {"filter": _dead_filter(queue, kind, group), "dependents": bool(dependents), "validate_only": dry_run}
         answer = await self.masters.write("POST", "/v1/dead:retry", body, timeout=timeout)
         return int(answer.get("count", 0))
 
     def batches(self, *, timeout: Duration | None = None) -> AsyncIterator[BatchRecord]:
-        """Yields the batches, newest first."""
+        """Yields every batch, newest first.
+
+        Args:
+            timeout: The time limit for each page of the list, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+        """
         return listed(self.masters, "/v1/batches", "batches", BatchRecord, timeout)
 
     async def get_batch(self, id: int, *, timeout: Duration | None = None) -> Batch[Any]:
-        """Returns the batch with this id. Its results are plain JSON."""
+        """Returns a handle for an existing batch. The handle returns the tasks' results as plain JSON.
+
+        Args:
+            id: The ID of the batch.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+        """
         record = BatchRecord(await self.masters.read(f"/v1/batches/{to_integer(id, 'id')}", timeout=timeout))
         calls: list[Call[Any]] = [Call("", b"")] * record.total
         return Batch(self.masters, record.id, record.first_task, calls, "oldest")
 
     def get_broadcast(self, id: int) -> Broadcast[Any]:
-        """Returns the broadcast with this id, without a request. Its answers are plain JSON."""
+        """Returns a handle for an existing broadcast, without sending a request.
+
+        The handle returns the workers' answers as plain JSON.
+
+        Args:
+            id: The ID of the broadcast.
+        """
         return Broadcast(self.masters, to_integer(id, "id"), None)
 
     async def forget_requests(
         self, *request_ids: str, timeout: Duration | None = None
     ) -> datetime.datetime:
-        """Frees up to 1,000 idempotency keys early, and returns the masters' time.
+        """Releases idempotency keys before they expire, and returns the masters' current time.
 
-        Free a key only once that time has passed the `until` of its submit_many. Otherwise a
-        delayed submit could create a duplicate.
+        Release a key only after the masters' time has passed the `until` of the `submit_many` call that used the key.
+        Otherwise a delayed submit could create a duplicate task.
+
+        Args:
+            *request_ids: Up to 1,000 idempotency keys.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
         """
         body = {"request_ids": request_ids}
         answer = await self.masters.write("POST", "/v1/requests:forget", body, timeout=timeout)
@@ -420,6 +623,6 @@ class TaskCalls(Calls):
 
 
 def sweep_of(answer: dict[str, Any]) -> SweepRecord:
-    """Returns the bulk operation that a call has started, and logs the masters' warnings about it."""
+    """Returns the record of the bulk operation that a response describes, and logs the response's warnings."""
     log_warnings(answer)
     return SweepRecord(id=answer.get("sweep", "0"), matched=answer.get("count", "0"))

@@ -1,1 +1,1 @@
-"""The Client, the decorator that defines tasks, and the routing of queues to clusters."""
+"""Contains the `Client`, the decorator that defines tasks, and the routing of queues to clusters."""

@@ -1,4 +1,7 @@
-"""submit_many in several requests. Positions count from the start of the caller's list."""
+"""Splits a large `submit_many` call into several requests.
+
+A task's position is its index in the caller's whole list.
+"""
 
 from __future__ import annotations
 
@@ -12,22 +15,25 @@ from .._transport.masters import encode
 from .._transport.submit_batcher import MAX_BYTES, MAX_TASKS
 from ..errors import CallTimeout, NoMaster, Refused, TaskraftError
 
-_ID_BYTES = 20  # of an id that replaces a position
+_ID_BYTES = 20  # the maximum size of a task ID that replaces a position in `after_items`
 
 
 @dataclass(slots=True)
 class Part:
-    """The tasks of one request."""
+    """The tasks that are sent in one request."""
 
-    first: int  # the position of its first task
+    first: int  # the position of this request's first task in the caller's list
     calls: list[Call[Any]] = field(default_factory=list)
-    specs: list[bytes] = field(default_factory=list)  # of calls
+    specs: list[bytes] = field(default_factory=list)  # the encoded JSON of each call
 
     def request(self, earlier: Sequence[int]) -> list[bytes]:
-        """Returns the tasks, with those of earlier requests named by their ids."""
+        """Returns the encoded tasks of this request.
+
+        A dependency on a task of an earlier request is replaced by that task's ID, which `earlier` holds by position.
+        """
         first, specs = self.first, list(self.specs)
         for i, call in enumerate(self.calls):
-            if first and (items := _items(call)):
+            if first and (items := _dependency_positions(call)):
                 spec = call.spec()
                 ids = [str(earlier[item]) for item in items if item < first]
                 spec["after"] = [*spec.get("after", ()), *ids]
@@ -37,7 +43,10 @@ class Part:
 
 
 def divide(calls: Sequence[Call[Any]]) -> list[Part]:
-    """Divides calls into requests that can be sent one after the other, or raises ValueError."""
+    """Splits calls into requests that can be sent in sequence.
+
+    Raises ValueError if a call depends on a position that is out of range or belongs to a later request.
+    """
     parts: list[Part] = []
     size = 0
     for i, call in enumerate(calls):
@@ -45,32 +54,32 @@ def divide(calls: Sequence[Call[Any]]) -> list[Part]:
         if (
             not parts
             or len(parts[-1].specs) == MAX_TASKS
-            or size + len(spec) + _growth(call, parts[-1]) > MAX_BYTES
+            or size + len(spec) + _extra_id_bytes(call, parts[-1]) > MAX_BYTES
         ):
             parts.append(Part(i))
             size = 0
         parts[-1].calls.append(call)
         parts[-1].specs.append(spec)
-        size += len(spec) + _growth(call, parts[-1]) + 1
+        size += len(spec) + _extra_id_bytes(call, parts[-1]) + 1
     if len(parts) > 1:  # the masters check a single request themselves
         for part in parts:
             _check_positions(calls, part)
     return parts
 
 
-def _items(call: Call[Any]) -> Sequence[int]:
+def _dependency_positions(call: Call[Any]) -> Sequence[int]:
     return call.options.get("after_items") or ()
 
 
-def _growth(call: Call[Any], part: Part) -> int:
-    items = _items(call) if part.first else ()
+def _extra_id_bytes(call: Call[Any], part: Part) -> int:
+    items = _dependency_positions(call) if part.first else ()
     return _ID_BYTES * sum(item < part.first for item in items) if items else 0
 
 
 def _check_positions(calls: Sequence[Call[Any]], part: Part) -> None:
     end = part.first + len(part.specs)
     for i in range(part.first, end):
-        for item in _items(calls[i]):
+        for item in _dependency_positions(calls[i]):
             if not 0 <= item < len(calls):
                 raise ValueError(
                     f"tasks[{i}].after_items: got {item}, want a position below {len(calls)}"
@@ -83,7 +92,11 @@ def _check_positions(calls: Sequence[Call[Any]], part: Part) -> None:
 
 
 def note_partial(error: TaskraftError, submitted: Sequence[Any]) -> None:
-    """Makes the error of a request that of the whole call, of which submitted are stored."""
+    """Rewrites the error of one request, so that it describes the whole `submit_many` call.
+
+    `submitted` holds the tasks that earlier requests have stored. The positions in the error are shifted by the number
+    of those tasks.
+    """
     if not (count := len(submitted)):
         return
 

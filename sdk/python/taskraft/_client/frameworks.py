@@ -1,4 +1,4 @@
-"""What the SDK does for an application that uses Django, SQLAlchemy or Sentry, without being told."""
+"""Detects whether the application uses Django, SQLAlchemy or Sentry, and integrates with them automatically."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import Any
 
 
 def import_module(name: str) -> None:
-    """Imports a module with tasks, and sets Django up if the module needs that.
+    """Imports a module that defines tasks, and sets Django up if the import needs Django's app registry.
 
-    The module comes first, because it may prepare the environment and call django.setup() itself.
+    The import is tried first, because the module may prepare the environment and call django.setup() itself.
     """
     try:
         importlib.import_module(name)
@@ -44,7 +44,7 @@ def django_settings() -> Any:
 
 
 def django_commits() -> Any:
-    """Returns the module taskraft.django.commit, or None if the application cannot have a transaction of Django."""
+    """Returns the module taskraft.django.commit, or None if Django's database layer is not in use."""
     if "django.db" not in sys.modules or not sys.modules["django.conf"].settings.configured:
         return None
     return importlib.import_module("taskraft.django.commit")

@@ -1,4 +1,4 @@
-"""Runs the generators of middleware around a submit or a handler."""
+"""Runs middleware around a submit or a handler. Each middleware method is a generator that yields once."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from .._tasks.submitted import Submitted
 
 Layer = Callable[[Any], Any]  # a bound method of a middleware
 
-# The overridden methods, by the name of the plain method and by whether they may await.
-# Those of observers are under "observe" instead of "handle".
+# The methods that the installed middleware overrides. The key is the name of the synchronous method, and whether the
+# methods in the entry may await. An observer's methods are stored under "observe" instead of "handle".
 layers: dict[tuple[str, bool], tuple[Layer, ...]] = {
     (name, awaits): () for name in ("submit", "handle", "observe") for awaits in (False, True)
 }
 
 
 class Chain:
-    """The middleware around one submit or one attempt.
+    """Runs the middleware around one submit or one attempt.
 
-    enter and leave suspend only in asynchronous middleware, and never raise: value and error hold
-    the outcome so far.
+    `enter` and `leave` suspend only inside asynchronous middleware. They never raise: the attributes `value` and
+    `error` hold the outcome so far.
     """
 
     def __init__(self, around: Sequence[Layer], subject: Any) -> None:
@@ -36,7 +36,7 @@ class Chain:
         self._entered: list[Any] = []
 
     async def enter(self) -> bool:
-        """Runs each middleware up to its yield. False: one has returned or raised instead."""
+        """Runs each middleware up to its yield. Returns False if a middleware returns or raises instead of yielding."""
         for layer in self._around:
             try:
                 steps = layer(self.subject)
@@ -76,7 +76,10 @@ class Chain:
 
 
 def _passed_through(thrown: BaseException, raised: BaseException) -> bool:
-    """Reports whether a generator has let an exception pass. Python wraps some (PEP 479)."""
+    """Reports whether a generator has re-raised the exception that was thrown into it.
+
+    Python wraps StopIteration and StopAsyncIteration in a RuntimeError (PEP 479).
+    """
     if isinstance(thrown, (StopIteration, StopAsyncIteration)) and type(raised) is RuntimeError:
         return raised.__cause__ is thrown
     return raised is thrown
@@ -86,7 +89,7 @@ async def around_submit[R](
     calls: Sequence[Call[R]],
     send: Callable[[Sequence[Call[R]]], Coroutine[Any, Any, list[Submitted[R]]]],
 ) -> list[Submitted[R]]:
-    """Has send submit calls together, each of them inside its own run of the middleware."""
+    """Runs the submit middleware separately around each call, and passes all the calls to `send` together."""
     around = layers["submit", not is_blocking()]
     if not around:
         return await send(calls)
@@ -97,14 +100,14 @@ async def around_submit[R](
         # Separate contexts keep the span of one call from becoming the parent of the next.
         chain, context = Chain(around, call), contextvars.copy_context()
         chains.append((chain, context))
-        if await _within(context, chain.enter()):
+        if await _await_in_context(context, chain.enter()):
             going.append(chain)
         elif (failure := chain.error) is not None:
             break
     if failure is None and (going or not calls):
         try:
             sending = send([chain.subject for chain in going])
-            tasks = await (_within(chains[0][1], sending) if len(chains) == 1 else sending)
+            tasks = await (_await_in_context(chains[0][1], sending) if len(chains) == 1 else sending)
             for chain, task in zip(going, tasks, strict=True):
                 chain.value = task
         except BaseException as e:
@@ -112,7 +115,7 @@ async def around_submit[R](
     for chain in going:
         chain.error = failure
     for chain, context in chains:
-        await _within(context, chain.leave())
+        await _await_in_context(context, chain.leave())
     for chain, _ in chains:
         if chain.error is not None:
             raise chain.error
@@ -122,7 +125,7 @@ async def around_submit[R](
 
 
 @types.coroutine
-def _within[R](
+def _await_in_context[R](
     context: contextvars.Context, coroutine: Coroutine[Any, Any, R]
 ) -> Generator[Any, Any, R]:
     """Awaits a coroutine in another context, without the cost of an asyncio task."""

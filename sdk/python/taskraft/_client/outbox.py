@@ -1,4 +1,7 @@
-"""The table of the transactional outbox, as outbox/dialect.go defines it, for any database library."""
+"""Creates the transactional outbox table and adds tasks to it, independently of the database library.
+
+The table matches the definition in outbox/dialect.go.
+"""
 
 from __future__ import annotations
 
@@ -51,21 +54,21 @@ DATABASES = tuple(_COLUMNS)
 
 
 def schema(database: str) -> str:
-    """Returns the statement that creates the table in one of DATABASES."""
+    """Returns the SQL statement that creates the outbox table. `database` must be one of DATABASES."""
     if database not in DATABASES:
         raise ValueError(f"the outbox supports {', '.join(DATABASES)}, and not {database}")
     return _TABLE.format(*_COLUMNS[database])
 
 
 def check_call(call: Call[Any]) -> None:
-    """Finds mistakes now, while the transaction can still roll back."""
+    """Validates a call immediately, so that a mistake raises while the transaction can still roll back."""
     if not isinstance(call, Call):
         raise TypeError(f"got {type(call).__name__}, want a call, such as send.call(to, text)")
     call.spec()
 
 
 def submit_row(call: Call[Any], insert: Callable[[str], object]) -> None:
-    """Runs the middleware around a call, and passes the task's JSON to insert, which adds the row."""
+    """Runs the submit middleware around a call, and passes the task's JSON to `insert`, which must add the row."""
 
     async def send(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:
         size_limits.check_size(len(calls[0].payload), calls[0].content_type)
@@ -81,7 +84,10 @@ def submit_row(call: Call[Any], insert: Callable[[str], object]) -> None:
 
 
 class _InOutbox(Submitted[Any]):
-    """What middleware gets for a task that is only a row so far. Its id is 0."""
+    """The placeholder that middleware receives for a task that exists only as an outbox row.
+
+    The placeholder's ID is 0.
+    """
 
     def __init__(self) -> None:
         self.id, self.existing, self.replaced = 0, False, False

@@ -1,4 +1,4 @@
-"""Running more tasks than fit in memory, a limited number at a time."""
+"""Implements `Client.run_all`, which runs more tasks than fit in memory by limiting how many are in flight."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def run_all[R](
         raise ValueError(f"in_flight: got {in_flight}, want at least 1")
     masters, limit, places = client.masters, deadline(timeout), enumerate(to_iterator(calls, "calls"))
     watch, polling = Watch(masters), False
-    running: dict[int, list[tuple[int, Submitted[R]]]] = {}  # a unique key can repeat an id
+    running: dict[int, list[tuple[int, Submitted[R]]]] = {}  # by task ID; calls with the same unique key share an ID
     count = 0
     try:
         while True:
@@ -76,7 +76,11 @@ async def run_all[R](
 
 
 async def _submit[R](client: Submitter, calls: Sequence[Call[R]]) -> Sequence[Submitted[R] | Refused]:
-    """Gives each call its own verdict. Only what fits into one atomic request is sent together."""
+    """Submits calls, and returns the submitted task or the rejection for each call.
+
+    Calls are sent together only if they fit into one atomic request. A request that is too large, or that one of its
+    tasks may have caused to be rejected, is split in half.
+    """
     if len(calls) == 1:
         try:
             return [await client.submit(calls[0])]

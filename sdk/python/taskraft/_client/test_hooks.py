@@ -1,4 +1,4 @@
-"""What runs the tasks of a test while the application has no worker of its own."""
+"""Declares the interface of the test fixture that runs tasks while the application has no worker of its own."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from typing import Protocol
 
 
 class StandIn(Protocol):
-    """A test fixture. The handlers of an application's worker need the application's event loop."""
+    """A test fixture that runs handlers until the application starts its own worker.
+
+    The fixture must yield to that worker, because the worker's handlers need the application's event loop.
+    """
 
     def make_way(self, kinds: Collection[str], loop: asyncio.AbstractEventLoop) -> None:
-        """Notes that a worker on this event loop is about to handle these kinds."""
+        """Notifies the fixture that an application's worker is about to handle `kinds` on `loop`."""
 
     def take_over(self, kinds: Collection[str]) -> None:
-        """Notes that this worker has stopped."""
+        """Notifies the fixture that the application's worker for `kinds` has stopped."""

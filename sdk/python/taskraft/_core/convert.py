@@ -1,7 +1,7 @@
-"""Converts what applications pass as options, names and keys to the types of the API's JSON.
+"""Converts the options, names and keys that applications pass to the types of the API's JSON.
 
-Each function that can fail takes the name of the parameter, and its error begins with that name.
-Payloads and results follow their annotations instead: see values/.
+Each function that can fail takes the name of the parameter, and starts its error message with that name. Payloads and
+results are converted by their annotations instead: see the package _values.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def unwrap(value: Any) -> Any:
 
 
 def simplify(value: Any) -> Any:
-    """Does what unwrap does, and also returns the value of an enum member and the characters of a subclass of str."""
+    """Converts a value like `unwrap`, and also converts an enum member to its value and a str subclass to a plain str."""
     if type(value) in _JSON_SCALARS:
         return value
     if isinstance(value, enum.Enum):
@@ -64,7 +64,7 @@ def simplify(value: Any) -> Any:
 
 
 def to_scalar(value: Any) -> Any:
-    """Returns the text or number that a value stands for, or the simplified value if it stands for neither."""
+    """Converts a value like `simplify`, and also converts a date or a textual type, such as a UUID, to text."""
     value = simplify(value)
     if isinstance(value, _TEXTUAL):
         return str(value)
@@ -74,7 +74,7 @@ def to_scalar(value: Any) -> Any:
 
 
 def to_text(value: Any, name: str) -> str:
-    """Returns a name or a key as text. A number becomes the text that the masters read it as."""
+    """Converts a name or a key to text. A number becomes the same text that the masters would convert it to."""
     value = to_scalar(value)
     if isinstance(value, (int, float)):
         return json.dumps(to_json(value, name))
@@ -88,15 +88,16 @@ def to_text(value: Any, name: str) -> str:
 
 
 def to_step_name(value: Any, name: str = "name") -> str:
-    """Returns the name of a step, a signal or a published value.
+    """Converts the name of a step, a signal or a published value to text.
 
-    A string enum stays as it is: step keys and the names of a fan-out contain its format(), and running workflows have recorded those.
+    A string enum is returned unchanged. Step keys and fan-out names contain the enum's format(), and running workflows
+    have already recorded those keys and names.
     """
     return value if issubclass(type(value), str) else to_text(value, name)  # isinstance is also true for a proxy
 
 
 def to_function(value: Any, name: str) -> Any:
-    """Returns a value that can be called, or raises TypeError."""
+    """Returns `value` if it is callable, and raises TypeError otherwise."""
     if not callable(value):
         raise TypeError(f"{name}: got {type(value).__name__}, want a function")
     return value
@@ -127,7 +128,7 @@ def to_integer(value: Any, name: str) -> int:
 
 
 def to_json(value: Any, name: str) -> Any:
-    """Returns a value that consists of JSON's types only. The masters check its type and its range."""
+    """Converts a value to JSON's types, recursively. The masters validate the value's type and range."""
     value = to_scalar(value)
     if isinstance(value, float) and not math.isfinite(value):
         raise ValueError(f"{name}: got {value}, want a finite number")
@@ -169,10 +170,10 @@ def to_dict(value: Any, name: str) -> dict[Any, Any]:
 
 
 def to_label(value: Any) -> str:
-    """Returns the text of a label's value, which can be any object.
+    """Converts a label's value, which can be any object, to text.
 
-    Idempotency keys cover labels, so this text must not change between versions. The exception is a member of a string enum:
-    it equals its value, but str() returns "Class.NAME". See enum_labels.py.
+    Idempotency keys cover labels, so this text must not change between SDK versions. The exception is a member of a
+    string enum, which is converted to its value although str() returns "Class.NAME". See enum_labels.py.
     """
     if isinstance(value, str) and type(value).__str__ is enum.Enum.__str__:
         return str.__str__(value)
@@ -180,13 +181,13 @@ def to_label(value: Any) -> str:
 
 
 def to_labels(value: Any, name: str) -> dict[Any, str]:
-    """Returns the labels of a task, or the labels that the task requires."""
+    """Converts a task's labels, or the worker labels that a task requires, to a dict of text."""
     items = value.items() if hasattr(value, "items") else to_dict(value, name).items()
     return {_key(key, name): to_text(to_label(item), name) for key, item in items}
 
 
 def to_worker_labels(value: Any, name: str) -> dict[Any, Any]:
-    """Returns the labels of a worker or of a broadcast. An object gets the text that it has in a task's `require`."""
+    """Converts the labels of a worker or a broadcast to JSON. An object is converted to the same text as in a task's `require`."""
     labels = to_dict(value or {}, name)
     for key, item in labels.items():
         if item is not None and not isinstance(item, (str, int, float)):
@@ -196,7 +197,7 @@ def to_worker_labels(value: Any, name: str) -> dict[Any, Any]:
 
 
 def to_time_zone(value: Any) -> str:
-    """Returns the IANA name of a time zone of zoneinfo or pytz, or of UTC. None is UTC."""
+    """Returns the IANA name of a zoneinfo or pytz time zone. None and datetime.UTC become "UTC"."""
     if value is None or value is datetime.UTC:
         return "UTC"
     if not isinstance(value, datetime.tzinfo):

@@ -1,4 +1,4 @@
-"""Durations and times, as callers give them and as the API's JSON has them."""
+"""Converts durations and times between the forms that callers pass and the form of the API's JSON."""
 
 from __future__ import annotations
 
@@ -14,14 +14,16 @@ from typing import Any
 
 from .convert import simplify
 
-Duration = float | datetime.timedelta | str  # a number is seconds, and text is such as "90s" or "1h 30m"
+Duration = float | datetime.timedelta | str  # a number of seconds, a timedelta, or text such as "90s" or "1h 30m"
 Time = datetime.datetime
 RetryDelay = Duration | Time | None  # text may also be the HTTP date of a Retry-After header
 
-_OVERDUE_DELAY = 1.0  # seconds. A provider whose clock is behind must not get a flood of requests
+# The delay in seconds that replaces a negative delay, so that a provider whose clock is behind is not flooded with
+# requests.
+_OVERDUE_DELAY = 1.0
 _LONGEST_DELAY = 364 * 86400  # seconds
 
-# The spellings that masters accept, in lower case, and their seconds.
+# The length in seconds of each unit that the masters accept, by its lower-case spelling.
 _UNITS = {
     name: length
     for names, length in (
@@ -38,14 +40,14 @@ _UNITS = {
 }
 _NUMBER = re.compile(r"[0-9]+(?:\.[0-9]+)?|\.[0-9]+")
 _TERM = re.compile(rf"({_NUMBER.pattern})\s*([A-Za-zµμ]+)\s*")
-_WANTED = 'seconds or a timedelta, or text such as "90s" and "1h30m"'
+_DURATION_HINT = 'seconds or a timedelta, or text such as "90s" and "1h30m"'
 
 
 def duration(value: Duration, option: str = "duration") -> str:
-    """Writes a duration as the API's JSON has it."""
+    """Formats a duration for the API's JSON, such as "1.5s". An error message starts with `option`."""
     number = to_seconds(value, option)
     if not math.isfinite(number):
-        raise ValueError(f"{option}: got {number}, want {_WANTED}")
+        raise ValueError(f"{option}: got {number}, want {_DURATION_HINT}")
     exact = value if isinstance(value, decimal.Decimal) else number  # a float lacks the nanoseconds of a long duration
     return f"{exact:.9f}".rstrip("0").rstrip(".") + "s"
 
@@ -61,8 +63,8 @@ def to_cron(value: Any) -> str:
 
 
 def to_seconds(value: Duration, option: str = "duration") -> float:
-    """Returns a duration in seconds. The error for anything else begins with option."""
-    if type(value) is float:  # every step reports its duration
+    """Converts a duration to seconds. If `value` is not a duration, the error message starts with `option`."""
+    if type(value) is float:  # a fast path, because every step reports its duration
         return value
     value = simplify(value)
     if isinstance(value, datetime.timedelta):
@@ -70,12 +72,12 @@ def to_seconds(value: Duration, option: str = "duration") -> float:
     if isinstance(value, str):
         parsed = parse(value)
         if parsed is None:
-            raise ValueError(f"{option}: got {value!r}, want {_WANTED}")
+            raise ValueError(f"{option}: got {value!r}, want {_DURATION_HINT}")
         return parsed
     if hasattr(value, "__float__"):
         with contextlib.suppress(TypeError, ValueError, OverflowError):
             return float(value)
-    raise TypeError(f"{option}: got the {type(value).__name__} {value} as a duration, want {_WANTED}")
+    raise TypeError(f"{option}: got the {type(value).__name__} {value} as a duration, want {_DURATION_HINT}")
 
 
 def parse(text: str) -> float | None:
@@ -142,18 +144,21 @@ def backoff_seconds(value: tuple[Duration, Duration]) -> tuple[float, float]:
 
 
 def backoff(value: tuple[Duration, Duration]) -> dict[str, str]:
-    """Writes a backoff as the API's JSON has it."""
+    """Formats a backoff for the API's JSON."""
     base, most = backoff_seconds(value)
     return {"base": duration(base, "backoff"), "max": duration(most, "backoff")}
 
 
 def seconds(text: str) -> float:
-    """Reads a duration of an answer."""
+    """Parses a duration in an API response, such as "1.5s", and returns its seconds."""
     return float(text.rstrip("s") or 0)
 
 
 def rfc3339(value: Time, option: str = "time") -> str:
-    """Writes a time; one without a zone is local. The error for anything else begins with option."""
+    """Formats a datetime as RFC 3339. A datetime without a zone is taken as local time.
+
+    If `value` is not a datetime, the error message starts with `option`.
+    """
     if not isinstance(value, datetime.datetime):
         raise TypeError(
             f"{option}: got the {type(value).__name__} {value!r} as a time, want a datetime, "

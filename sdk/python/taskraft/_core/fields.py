@@ -1,4 +1,4 @@
-"""Typed attributes on the JSON objects of the API."""
+"""Adds typed attributes to the JSON objects of the API."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Any, NoReturn, overload
 
 
 class Record(dict[str, Any]):
-    """An object of the API. Its attributes are typed, and have a value even if the JSON omits it.
+    """An object that the API has returned. Its attributes are typed, and have a value even if the JSON omits the field.
 
-    It is also the dict that the JSON gave, with any fields that this version does not know.
+    A record is also a dict of the original JSON, including any fields that this SDK version does not know.
     """
 
     __slots__ = ()
@@ -21,7 +21,10 @@ class Record(dict[str, Any]):
 
 
 class Field[T]:
-    """One attribute of a Record, converted when it is read. zero is the JSON of a missing one."""
+    """A descriptor for one attribute of a Record.
+
+    `read` converts the JSON value on each access, and `zero` is the JSON value to use if the field is missing.
+    """
 
     def __init__(self, read: Callable[[Any], T], zero: Any) -> None:
         self._read, self._zero = read, zero
@@ -62,7 +65,7 @@ def mapping[T](read: Callable[[Any], T]) -> Field[dict[str, T]]:
 
 
 def unchanged(value: Any) -> Any:
-    """Reads the name of an enum value, which a newer master may have added."""
+    """Returns a value unchanged. Enum fields use this reader, because a newer master may send unknown names."""
     return value
 
 

@@ -1,4 +1,7 @@
-"""The places where a call waits. Only these differ between asyncio and blocking callers."""
+"""Implements the waits of a call: for a socket, a sleep and a DNS lookup.
+
+These functions are the only code that differs between asyncio and blocking callers.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +17,16 @@ from typing import Any
 
 from .sync_bridge import is_blocking
 
-_THREAD_PERIOD = 0.25  # seconds that a thread waits in place of an event loop
+_THREAD_POLL_SECONDS = 0.25  # seconds that a thread waits in place of an event loop
 
 
 async def ready(
     sock: socket.socket, write: bool, seconds: float, before_close: set[Callable[[], None]]
 ) -> bool:
-    """Waits until a socket can be read or written. False: the time is up.
+    """Waits until a socket is readable, or writable if `write` is true. Returns False if the wait times out.
 
-    While an event loop watches the descriptor, before_close has the function that stops it.
+    While an event loop watches the descriptor, `before_close` holds a function that stops the watch. Call that function
+    before closing the socket.
     """
     fd = sock.fileno()
     if fd < 0:
@@ -34,7 +38,7 @@ async def ready(
     try:
         (loop.add_writer if write else loop.add_reader)(fd, settle, woken, True)
     except NotImplementedError:  # the default loop of Windows cannot watch sockets
-        return await loop.run_in_executor(None, _poll, fd, write, min(seconds, _THREAD_PERIOD))
+        return await loop.run_in_executor(None, _poll, fd, write, min(seconds, _THREAD_POLL_SECONDS))
     timer = loop.call_later(seconds, settle, woken, False)
 
     def unwatch() -> None:
@@ -53,7 +57,7 @@ async def ready(
 
 
 def settle(future: asyncio.Future[Any], value: Any) -> None:
-    """Gives a future its result, or its exception, unless it has one or is cancelled."""
+    """Completes a future with a result or an exception, unless the future is already done or cancelled."""
     if not future.done():
         future.set_exception(value) if isinstance(value, Exception) else future.set_result(value)
 
@@ -69,7 +73,7 @@ def _poll(fd: int, write: bool, seconds: float) -> bool:
 
 
 async def pause(seconds: float, unless: threading.Event | None = None) -> None:
-    """Sleeps. Another thread can end a blocking sleep with an event."""
+    """Sleeps for `seconds`. Another thread can interrupt a blocking sleep by setting the event `unless`."""
     if not is_blocking():
         await asyncio.sleep(seconds)
     elif unless is not None:

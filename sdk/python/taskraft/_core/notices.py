@@ -1,4 +1,4 @@
-"""Warnings about calls that have succeeded, but may not do what their callers mean."""
+"""Logs warnings about calls that have succeeded, but may not do what their callers intend."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 log = logging.getLogger("taskraft")
 
-MAX_REMEMBERED = 1000  # texts
+MAX_REMEMBERED = 1000  # the number of distinct warnings that warn_once remembers
 
 _logged: set[str] = set()
 

@@ -1,4 +1,4 @@
-"""State that belongs to one process, and must not be shared with its forks."""
+"""Holds state that belongs to one process, and must not be shared with forked children."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Callable
 
-_forks = 0  # that the fork hook has seen in this process and its ancestors
+_forks = 0  # the number of forks that the fork hook has counted in this process and its ancestors
 
 
 def _count_fork() -> None:
@@ -19,18 +19,18 @@ if hasattr(os, "register_at_fork"):
 
 
 def this_process() -> tuple[int, int]:
-    """Returns a value that changes with every fork.
+    """Returns an identifier of the current process, which changes with every fork.
 
-    The pid is what counts: uWSGI and other servers fork in C and run no Python hooks. The hook
-    only adds the case of a child that gets the pid of an ancestor.
+    The identifier relies mainly on the pid, because uWSGI and other servers fork in C and run no Python hooks. The fork
+    count only covers a child that reuses the pid of an ancestor.
     """
     return os.getpid(), _forks
 
 
 def interpreter() -> str:
-    """Returns the Python that runs this program, or "" if there is none to start.
+    """Returns the path of the Python interpreter that runs this program, or "" if no interpreter can be started.
 
-    In uWSGI, and in other programs that embed Python, sys.executable is that program.
+    In uWSGI and other programs that embed Python, sys.executable is the embedding program.
     """
     name = f"python{sys.version_info.major}.{sys.version_info.minor}"
     for path in (sys.executable or "", os.path.join(sys.exec_prefix, "bin", name)):
@@ -40,10 +40,10 @@ def interpreter() -> str:
 
 
 class PerProcess[T]:
-    """A value that each process creates for itself, such as locks, threads and connections.
+    """A value that each process creates for itself, such as a lock, a thread or a connection.
 
-    It uses no lock, because a child may have inherited that lock in a locked state. inherit
-    gets the new value of a child and the value of its parent.
+    The class uses no lock, because a forked child could inherit the lock in a locked state. In a child, the optional
+    function `inherit` is called with the child's new value and the parent's value.
     """
 
     def __init__(self, create: Callable[[], T], inherit: Callable[[T, T], None] | None = None) -> None:

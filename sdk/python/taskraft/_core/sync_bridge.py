@@ -1,8 +1,8 @@
-"""One implementation for asyncio and for blocking callers.
+"""Lets asyncio callers and blocking callers share one implementation.
 
-Every operation is written once, as a coroutine. Its blocking twin runs that coroutine without an
-event loop. The few places that wait (a socket, a pause) ask is_blocking() and block instead of
-suspending, so the coroutine finishes in its first step.
+Every operation is written once, as a coroutine. The operation's blocking twin, such as `submit_sync`, runs that
+coroutine without an event loop. The few functions that wait, for a socket or a sleep, check is_blocking() and block
+instead of suspending. The coroutine therefore finishes in its first step.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any
 
-# A context variable, because greenlets share a thread. The list is emptied when the blocking call
-# returns, so an asyncio task that has inherited it does not block.
+# Holds a non-empty list during a blocking call. This is a context variable because greenlets share a thread. The list
+# is emptied when the blocking call returns, so an asyncio task that has inherited the list does not block.
 _blocking: contextvars.ContextVar[list[bool] | None] = contextvars.ContextVar(
     "taskraft_blocking", default=None
 )
@@ -47,14 +47,14 @@ def finish[R](coroutine: Coroutine[Any, Any, R]) -> R:
 
 
 def blocking[**P, R](method: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, R]:
-    """Returns the blocking twin of an `async def` method. It follows overrides in subclasses."""
+    """Returns the blocking twin of an `async def` method. The twin respects overrides in subclasses."""
     name = method.__name__
 
     def twin(*args: P.args, **kwargs: P.kwargs) -> R:
         result: R = block(getattr(args[0], name)(*args[1:], **kwargs))
         return result
 
-    return _named_after(method, twin)
+    return _name_twin(method, twin)
 
 
 def blocking_iterator[**P, R](method: Callable[P, AsyncIterator[R]]) -> Callable[P, Iterator[R]]:
@@ -64,7 +64,7 @@ def blocking_iterator[**P, R](method: Callable[P, AsyncIterator[R]]) -> Callable
     def twin(*args: P.args, **kwargs: P.kwargs) -> Iterator[R]:
         yield from iterate(getattr(args[0], name)(*args[1:], **kwargs))
 
-    return _named_after(method, twin)
+    return _name_twin(method, twin)
 
 
 def iterate[R](generator: AsyncIterator[R]) -> Iterator[R]:
@@ -81,7 +81,7 @@ def iterate[R](generator: AsyncIterator[R]) -> Iterator[R]:
         block(items.aclose())
 
 
-def _named_after[**P, R](function: Callable[..., Any], twin: Callable[P, R]) -> Callable[P, R]:
+def _name_twin[**P, R](function: Callable[..., Any], twin: Callable[P, R]) -> Callable[P, R]:
     functools.update_wrapper(twin, function)
     twin.__name__ += "_sync"
     twin.__qualname__ += "_sync"

@@ -1,4 +1,4 @@
-"""The encodings of the text files that users give to the SDK, such as tokens, keys and cluster maps."""
+"""Decodes the text files that users give to the SDK, such as tokens, keys and cluster maps."""
 
 from __future__ import annotations
 

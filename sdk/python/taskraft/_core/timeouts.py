@@ -1,4 +1,4 @@
-"""Time limits for calls to the masters."""
+"""Sets time limits for calls to the masters."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from .durations import Duration, to_seconds
 
-# The deadline and the length of each enclosing block. They are lifted when the block ends, so an
-# asyncio task that was created inside the block does not keep them.
+# The deadline and the length in seconds of each enclosing timeout block. A block resets both to infinity when it exits,
+# so an asyncio task that was created inside the block is no longer limited.
 _limits: contextvars.ContextVar[tuple[list[float], ...]] = contextvars.ContextVar(
     "taskraft_timeouts", default=()
 )
@@ -43,7 +43,7 @@ def timeout(seconds: Duration | None) -> contextlib.AbstractContextManager[None]
 
 @contextlib.contextmanager
 def until(end: float) -> Iterator[None]:
-    """Limits the calls in a block to a monotonic time. The block must not yield."""
+    """Sets the monotonic time `end` as the deadline for the calls in a `with` block. The block must not yield."""
     limit = [end, end - time.monotonic()]
     before = _limits.set((*_limits.get(), limit))
     try:
@@ -59,13 +59,16 @@ def lift_all() -> None:
 
 
 def enclosing_timeout() -> float | None:
-    """Returns the whole length of the shortest enclosing block in seconds, for a call that is made after the block."""
+    """Returns the full length in seconds of the shortest enclosing timeout block, or None outside any block.
+
+    A call that is deferred until after the block uses this length as its timeout.
+    """
     shortest = min((limit[1] for limit in _limits.get()), default=math.inf)
     return None if shortest == math.inf else shortest
 
 
 def deadline(seconds: Duration | None = None) -> float:
-    """Returns the monotonic time by which a call with this timeout must finish here."""
+    """Returns the earliest of now plus `seconds` and all enclosing deadlines, as a monotonic time."""
     end = math.inf
     if seconds is not None:
         try:

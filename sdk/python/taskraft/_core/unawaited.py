@@ -1,6 +1,6 @@
-"""Submits that nobody awaits, which are sent as their blocking twins would send them.
+"""Sends a submit that the caller never awaits, by calling the submit's blocking twin.
 
-Python would drop such a coroutine. It must still stay lazy while the caller holds it, because the
+Python would silently drop such a coroutine. The coroutine must still stay lazy while the caller holds it, because the
 caller may pass it to asyncio.run, gather, wait_for or create_task.
 """
 
@@ -23,8 +23,8 @@ R = TypeVar("R")
 
 _POP_TOP = dis.opmap["POP_TOP"]
 _GET_AWAITABLE = dis.opmap["GET_AWAITABLE"]
-_CACHE = bytes([dis.opmap["CACHE"]])  # follows a call
-_LOOKAHEAD_BYTES = 32  # of bytecode, which is more than the caches of any instruction
+_CACHE = bytes([dis.opmap["CACHE"]])  # the filler opcode that follows a call instruction
+_LOOKAHEAD_BYTES = 32  # how much bytecode to inspect; more than the inline caches of any instruction
 
 
 def sent_if_unawaited[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
@@ -36,7 +36,7 @@ def sent_if_unawaited[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> 
         following = _next_instruction(sys._getframe().f_back)
         if following == _GET_AWAITABLE:  # the usual case, which needs no wrapper
             return method(self, *args, **kwargs)
-        if following == _POP_TOP:  # then a failure can still reach the caller
+        if following == _POP_TOP:  # the result is discarded, so send now, while a failure can still reach the caller
             return _Submit(_returning(getattr(self, twin)(*args, **kwargs)), lambda: None)
         return _Submit(method(self, *args, **kwargs), lambda: getattr(self, twin)(*args, **kwargs))
 
@@ -45,7 +45,7 @@ def sent_if_unawaited[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> 
 
 
 def discards_result(caller: types.FrameType | None) -> bool:
-    """Reports whether the call that a frame is making is a statement of its own."""
+    """Reports whether the frame `caller` discards the result of the call that it is making."""
     return _next_instruction(caller) == _POP_TOP
 
 
@@ -95,7 +95,7 @@ class _Submit(Coroutine[Any, Any, R]):
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
-        """Satisfies inspect.iscoroutine, which libraries such as AnyIO ask."""
+        """Makes inspect.iscoroutine return True for this wrapper, because libraries such as AnyIO check that."""
         return types.CoroutineType
 
     def __getattr__(self, name: str) -> Any:

@@ -1,1 +1,1 @@
-"""The public functions that a handler calls: steps, waits, sagas, published values, and the worker's lifecycle hooks."""
+"""Defines the public functions for handlers: steps, waits, sagas, published values, and lifecycle hooks."""

@@ -1,4 +1,4 @@
-"""Several waits at once: a fan-out, a race and a durable timeout, also for `def` handlers."""
+"""Combines concurrent waits in a workflow: a fan-out, a race and a durable timeout, also for `def` handlers."""
 
 from __future__ import annotations
 
@@ -58,12 +58,51 @@ async def fan_out(
     cancel_signal: str = "",
     return_exceptions: bool = False,
 ) -> list[Any]:
-    """Runs child tasks, at most limit at once, and returns their results in order. 0 is no limit.
+    """Runs child tasks concurrently from a handler, and returns their results in the order of `calls`.
 
-    The handler is woken only when all have finished. If some did not succeed, it raises TaskDead or
-    TaskCancelled for the first, or with return_exceptions puts these in the place of the results.
-    The calls are named name/0, name/1 and so on. A replay may pass them in another order: each input
-    gets its own result. Call.step describes inherit and cancel_signal.
+    The handler resumes only when all children have finished. A replay may pass the calls in another order, and each
+    input still gets its own result.
+
+    Args:
+        name: The name of the fan-out in the workflow's history. The calls are named `name/0`, `name/1` and so on.
+        calls: The calls to run as child tasks.
+        limit: The maximum number of children that run at a time. The default, 0, sets no limit.
+        inherit: Whether the children inherit from this task, as in `Call.step`. The default is true.
+        cancel_signal: An optional signal name, with the same meaning as in `Call.step`.
+        return_exceptions: If true, the error of an unsuccessful child replaces its result instead of being raised. The
+            default is false.
+
+    Raises:
+        TaskDead: If the first unsuccessful child is `DEAD`.
+        TaskCancelled: If the first unsuccessful child is `CANCELLED`.
+        ValueError: If `limit` is negative or not a whole number.
+
+    Example:
+        ```python
+        import asyncio
+
+        import taskraft
+        import taskraft.testing
+
+
+        @taskraft.task
+        def square(n: int) -> int:
+            return n * n
+
+
+        @taskraft.task
+        async def sum_of_squares(count: int) -> int:
+            return sum(await taskraft.fan_out("squares", [square.call(n) for n in range(count)], limit=2))
+
+
+        async def main() -> None:
+            with taskraft.testing.inline():
+                task = await sum_of_squares.submit(4)
+                print(await task.result())  # 14
+
+
+        asyncio.run(main())
+        ```
     """
     return await _fan_out(name, to_calls(calls, "calls"), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=False)
 
@@ -95,7 +134,7 @@ def fan_out_sync(
     cancel_signal: str = "",
     return_exceptions: bool = False,
 ) -> list[Any]:
-    """Runs child tasks as fan_out does, in a handler that is a plain function."""
+    """Runs child tasks and returns their results, in a `def` handler. See `fan_out` for the arguments and errors."""
     may_block("await fan_out(…)")
     return finish(_fan_out(name, to_calls(calls, "calls"), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=True))
 
@@ -122,10 +161,19 @@ async def _fan_out(
 
 @must_be_awaited
 async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
-    """Returns the index and the result of the wait that ends first, and cancels the others.
+    """Waits for the first of several waits to finish, and cancels the others.
 
-    A replay chooses the same wait. A cancelled call cancels its child task, and a cancelled signal
-    wait leaves the signal for a later one. A cancelled saga compensates before this returns.
+    A replay chooses the same winner. Cancelling a call cancels its child task. Cancelling a signal wait leaves the
+    signal for a later wait. A cancelled saga runs its compensations before this function returns.
+
+    Args:
+        *waits: Async calls that are not awaited yet, such as `taskraft.sleep("reminder", 60)`.
+
+    Returns:
+        The index of the first wait to finish, and that wait's result. If that wait fails, its error is raised.
+
+    Raises:
+        TypeError: If an argument is not awaitable.
     """
     _check_awaitable(waits, "waits")
     racers = [Racer() for _ in waits]
@@ -137,7 +185,8 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
         steps = current()
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         first = next((i, task.result()) for i, task in enumerate(tasks) if task.done())
-        for racer, task in zip(racers, tasks, strict=True):  # not after an error, with which the attempt may be retried
+        # skipped after an error, because the attempt may then be retried
+        for racer, task in zip(racers, tasks, strict=True):
             racer.has_lost = not task.done()
         if steps.has_sagas and not inside.get():
             await steps.sagas.lose_race(idle.cancelled_with(tasks, _racing))
@@ -146,7 +195,7 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-    if steps.park:  # a loser has got Parked while it compensated
+    if steps.park:  # the task was parked while a losing branch ran its compensations
         raise Parked(steps.park)
     return first
 
@@ -161,9 +210,16 @@ def _start_racer[R](racer: Racer, wait: Awaitable[R]) -> asyncio.Future[R]:
 
 @must_be_awaited
 async def wait_for[R](name: str, wait: Awaitable[R], timeout: Duration) -> R:
-    """Is asyncio.wait_for with a durable timer, the sleep with this name.
+    """Returns the result of a wait, with a durable timeout. This is the workflow equivalent of `asyncio.wait_for`.
 
-    After the timeout it cancels the wait and raises WaitTimeout, a TimeoutError.
+    Args:
+        name: The name of the sleep that records the timer in the workflow's history.
+        wait: An async call that is not awaited yet.
+        timeout: The time limit, in seconds or as a `timedelta`.
+
+    Raises:
+        WaitTimeout: If the timeout expires first. The wait is then cancelled. `WaitTimeout` is a `TimeoutError`.
+        TypeError: If `wait` is not awaitable.
     """
     _check_awaitable([wait], "wait")
     first: tuple[int, Any] = await wait_any(wait, durable_timer(name, timeout, "timeout", blocking=False))
@@ -175,7 +231,16 @@ async def wait_for[R](name: str, wait: Awaitable[R], timeout: Duration) -> R:
 
 @must_be_awaited
 async def wait_all[R](*waits: Awaitable[R]) -> list[R]:
-    """Is asyncio.gather as a coroutine, which a `def` handler can pass to wait_for_sync."""
+    """Runs several waits concurrently, and returns their results in order.
+
+    This function is `asyncio.gather` in the form of a coroutine, so a `def` handler can pass it to `wait_for_sync`.
+
+    Args:
+        *waits: Async calls that are not awaited yet.
+
+    Raises:
+        TypeError: If an argument is not awaitable.
+    """
     _check_awaitable(waits, "waits")
     return await asyncio.gather(*waits)
 
@@ -187,24 +252,34 @@ def _check_awaitable(waits: Iterable[object], name: str) -> None:
 
 
 def wait_all_sync[R](*waits: Awaitable[R]) -> list[R]:
-    """Returns the results of several waits, in a handler that is a plain function.
+    """Runs several waits concurrently in a `def` handler, and returns their results in order.
 
-    Pass the async forms without awaiting them: wait_all_sync(pack.step("a"), sleep("b", 60)).
+    Args:
+        *waits: Async calls that are not awaited, as in `wait_all_sync(pack.step("a"), sleep("b", 60))`.
+
+    Raises:
+        TypeError: If an argument is not awaitable.
     """
-    return _on_own_loop(wait_all(*waits), "asyncio.gather")
+    return _run_on_own_loop(wait_all(*waits), "asyncio.gather")
 
 
 def wait_any_sync[R](*waits: Awaitable[R]) -> tuple[int, R]:
-    """Waits as wait_any does, in a handler that is a plain function. See wait_all_sync."""
-    return _on_own_loop(wait_any(*waits), "wait_any")
+    """Returns the index and the result of the first wait to finish, in a `def` handler.
+
+    Pass async calls without awaiting them. See `wait_any` for the details.
+    """
+    return _run_on_own_loop(wait_any(*waits), "wait_any")
 
 
 def wait_for_sync[R](name: str, wait: Awaitable[R], timeout: Duration) -> R:
-    """Waits as wait_for does, in a handler that is a plain function. See wait_all_sync."""
-    return _on_own_loop(wait_for(name, wait, timeout), "wait_for")
+    """Returns the result of a wait with a durable timeout, in a `def` handler.
+
+    Pass an async call without awaiting it. See `wait_for` for the arguments and errors.
+    """
+    return _run_on_own_loop(wait_for(name, wait, timeout), "wait_for")
 
 
-def _on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
+def _run_on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
     may_block(f"await {instead}(…)")
 
     async def main() -> R:
@@ -229,7 +304,10 @@ def _on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
 
 
 async def _await_compensable_results(steps: Steps, error: Exception) -> None:
-    """Lets the other branches get their results and add their compensations, before error fails the saga around the loop."""
+    """Waits until the other branches have received their pending results and registered their compensations.
+
+    Call this function before `error` fails the saga that encloses the event loop.
+    """
     block = block_of.get()
     if block is None or inside.get() or steps.park or final_in(error) is None:
         return
@@ -242,10 +320,10 @@ async def _await_compensable_results(steps: Steps, error: Exception) -> None:
 
 
 async def _await_repeats(steps: Steps) -> None:
-    """Keeps asyncio.run from cancelling a cut-off step that a saga has to run again, but that is not running yet.
+    """Waits until the sagas have rerun their cut-off (interrupted) steps, which asyncio.run would otherwise cancel.
 
-    A cancelled branch needs a few turns of the event loop to start that step, and a cancelled task's
-    step may be in a backoff.
+    Such a step may not be running yet. A cancelled branch needs a few iterations of the event loop to start the step,
+    and a cancelled task's step may be in a backoff.
     """
     if steps.has_sagas and not steps.park and not inside.get():
         steps.replay().orphan_branches()
@@ -253,7 +331,7 @@ async def _await_repeats(steps: Steps) -> None:
 
 
 async def _end_branches(steps: Steps) -> None:
-    """Keeps asyncio.run from cancelling the sagas of other branches without their compensations."""
+    """Finishes the sagas of other branches, which asyncio.run would otherwise cancel without their compensations."""
     if not steps.has_sagas or steps.park or inside.get():
         return
     await (steps.replay().drain() if steps.attempt.stopping else steps.sagas.end_branches())

@@ -1,4 +1,4 @@
-"""Functions that run when a worker starts and stops, and when a pool process starts."""
+"""Registers the hooks that run when a worker starts or stops, and when a pool process starts."""
 
 from __future__ import annotations
 
@@ -15,37 +15,67 @@ process_start: list[Callable[..., Any]] = []
 
 
 def on_worker_start[F: Callable[..., Any]](function: F) -> F:
-    """Has every worker call function(worker) before it takes its first task.
+    """Registers a hook that every worker calls before it takes its first task. Use this function as a decorator.
 
-    An `async def` runs on the event loop of the handlers. If a hook raises, the worker does not
-    start.
+    If the hook raises, the worker does not start.
+
+    Args:
+        function: The hook, which receives the `Worker`. An `async def` hook runs on the handlers' event loop.
+
+    Returns:
+        `function`, unchanged.
+
+    Raises:
+        TypeError: If `function` cannot be called with one argument.
     """
-    return _add(worker_start, function, "worker")
+    return _register_hook(worker_start, function, "worker")
 
 
 def on_worker_stop[F: Callable[..., Any]](function: F) -> F:
-    """Has every worker call function(worker) after its last handler has finished.
+    """Registers a hook that every worker calls after its last handler has finished. Use this function as a decorator.
 
-    An `async def` runs on the event loop of the handlers. The hook that was added last runs first.
-    An exception is logged.
+    Hooks run in the reverse order of their registration. An exception from a hook is logged.
+
+    Args:
+        function: The hook, which receives the `Worker`. An `async def` hook runs on the handlers' event loop.
+
+    Returns:
+        `function`, unchanged.
+
+    Raises:
+        TypeError: If `function` cannot be called with one argument.
     """
-    return _add(worker_stop, function, "worker")
+    return _register_hook(worker_stop, function, "worker")
 
 
 def on_process_start[F: Callable[..., Any]](function: F) -> F:
-    """Has every pool process call function() before it runs a handler with process=True."""
+    """Registers a hook that every pool process calls before it runs handlers with `process=True`.
+
+    Args:
+        function: The hook, which takes no arguments.
+
+    Returns:
+        `function`, unchanged, so that you can use `on_process_start` as a decorator.
+
+    Raises:
+        TypeError: If `function` is an `async def`, or requires arguments.
+    """
     if inspect.iscoroutinefunction(function):
         raise TypeError(f"{function.__qualname__}: a pool process has no event loop: want a `def`")
-    return _add(process_start, function)
+    return _register_hook(process_start, function)
 
 
 def remove_hook(function: Callable[..., Any]) -> None:
-    """Undoes on_worker_start, on_worker_stop and on_process_start for a function."""
+    """Unregisters a hook. Does nothing if the function is not registered.
+
+    Args:
+        function: A function that was passed to `on_worker_start`, `on_worker_stop` or `on_process_start`.
+    """
     for hooks in (worker_start, worker_stop, process_start):
         hooks[:] = [hook for hook in hooks if hook != function]
 
 
-def _add[F: Callable[..., Any]](hooks: list[Callable[..., Any]], function: F, *arguments: str) -> F:
+def _register_hook[F: Callable[..., Any]](hooks: list[Callable[..., Any]], function: F, *arguments: str) -> F:
     to_function(function, "function")
     try:
         signature(function).bind(*arguments)

@@ -1,4 +1,4 @@
-"""Reading the tasks that came before the running one."""
+"""Lets a handler read its input tasks: its dependencies, or the tasks whose callback it is."""
 
 from __future__ import annotations
 
@@ -22,10 +22,17 @@ if TYPE_CHECKING:
 
 
 class Input[R]:
-    """A task that came before the running one.
+    """A task that preceded the running task, such as a dependency. `taskraft.inputs` yields these objects.
 
-    unavailable is "deleted" or "forbidden" if the task cannot be read, and only id is known then.
-    error is that of its last attempt, and reason is why it is DEAD or CANCELLED.
+    Attributes:
+        id: The ID of the task.
+        unavailable: `"deleted"` or `"forbidden"` if the task cannot be read, in which case only `id` is known.
+            Otherwise `""`.
+        state: The state of the task, such as `"SUCCEEDED"`.
+        queue: The name of the task's queue.
+        kind: The kind of the task.
+        error: The error of the task's last attempt.
+        reason: The reason why the task is `DEAD` or `CANCELLED`.
     """
 
     def __init__(self, record: Json, task: Task[Any, R] | None, keys: Sealing | None) -> None:
@@ -42,11 +49,21 @@ class Input[R]:
         return f"<input task {self.id}, {self.unavailable or self.state}>"
 
     def payload(self) -> Any:
-        """Returns the payload as plain JSON values: for a Python task, its arguments by name."""
+        """Returns the task's payload as plain JSON values. For a Python task, the payload is its arguments by name.
+
+        Raises:
+            Permanent: If the task is unavailable, or its payload cannot be decoded.
+        """
         return self._decode("payload", "content_type", None)
 
     def result(self) -> R:
-        """Returns the result. Raises TaskDead or TaskCancelled if the task did not succeed."""
+        """Returns the task's result.
+
+        Raises:
+            TaskDead: If the task is `DEAD`.
+            TaskCancelled: If the task is `CANCELLED`.
+            Permanent: If the task is unavailable, or its result cannot be decoded.
+        """
         if self.state in ("DEAD", "CANCELLED"):
             raise (TaskDead if self.state == "DEAD" else TaskCancelled)(self._record)
         read = self._task._read_result if self._task else None
@@ -54,7 +71,10 @@ class Input[R]:
         return result
 
     async def _downloaded(self, blocking: bool) -> Input[R]:
-        """Returns a copy with its large values, so that a page does not keep them all in memory."""
+        """Returns a copy of this input with its large values downloaded.
+
+        The copy prevents a page of inputs from holding all of their large values in memory.
+        """
         record = dict(self._record)
         for field in ("payload", "result"):
             await fetch_blob(current(), record["id"], record, field, blocking)
@@ -81,14 +101,18 @@ def inputs[R](task: Task[Any, R]) -> AsyncIterator[Input[R]]: ...
 
 
 async def inputs(task: Task[Any, Any] | None = None) -> AsyncIterator[Input[Any]]:
-    """Yields the tasks that came before the running one, in the order of their ids.
+    """Yields the tasks that preceded the running task, in the order of their IDs. Call this function in a handler.
 
-    They are its dependencies, the task whose callback it is, or the tasks of the batch whose
-    callback it is. With a task, it yields only those of that kind, with typed results.
+    The inputs are the running task's dependencies. For a callback, they are the task, or the tasks of the batch, that
+    triggered the callback.
+
+    Args:
+        task: A task definition. If it is set, only inputs of that kind and unavailable inputs are yielded, and their
+            results are typed. By default, all inputs are yielded, with plain JSON results.
     """
     token = None
     while token != "":
-        page, token = await _page(task, token, blocking=False)
+        page, token = await _read_page(task, token, blocking=False)
         for one in page:
             yield await one._downloaded(blocking=False)
 
@@ -102,16 +126,16 @@ def inputs_sync[R](task: Task[Any, R]) -> Iterator[Input[R]]: ...
 
 
 def inputs_sync(task: Task[Any, Any] | None = None) -> Iterator[Input[Any]]:
-    """Yields what inputs does, in a handler that is a plain function."""
+    """Yields the tasks that preceded the running task, in a `def` handler. See `inputs` for the details."""
     may_block("async for … in inputs()")
     token = None
     while token != "":
-        page, token = finish(_page(task, token, blocking=True))
+        page, token = finish(_read_page(task, token, blocking=True))
         for one in page:
             yield finish(one._downloaded(blocking=True))
 
 
-async def _page(task: Task[Any, Any] | None, token: str | None, blocking: bool) -> tuple[list[Input[Any]], str]:
+async def _read_page(task: Task[Any, Any] | None, token: str | None, blocking: bool) -> tuple[list[Input[Any]], str]:
     check_definition(task, "task")
     steps = current()
     records, token = await list_inputs(steps, (), token or "", blocking)

@@ -1,4 +1,4 @@
-"""What a handler tells its callers while it runs: published values, and answers to requests."""
+"""Lets a running handler communicate with its callers, by publishing values and by answering requests."""
 
 from __future__ import annotations
 
@@ -22,57 +22,83 @@ R = TypeVar("R")
 
 @must_be_awaited
 async def publish(name: str, value: Any) -> None:
-    """Publishes a value, which replaces the one before it with this name. It returns when the value is recorded.
+    """Publishes a value from a handler or a step, and returns when the value is recorded.
 
-    Callers read it with Submitted.value, without a worker, also after the task has finished. A replay skips
-    earlier calls, but a failed attempt repeats those after its last step. You can publish inside a step.
+    Callers read the value with `Submitted.value`. Reading needs no worker, and still works after the task has finished.
+    A replay skips the earlier `publish` calls, but after a failed attempt, the calls that followed the last step are
+    repeated.
+
+    Args:
+        name: The name of the value. The new value replaces any earlier value with this name.
+        value: The value, which is sent as JSON.
     """
     await published.publish(current(), name, value, blocking=False)
 
 
 def publish_sync(name: str, value: Any) -> None:
-    """Publishes a value as publish does, in a handler or a step that is a plain function."""
+    """Publishes a value from a `def` handler or step, and returns when it is recorded.
+
+    See `publish` for the details.
+    """
     may_block("await publish(…)")
     finish(published.publish(current(), name, value, blocking=True))
 
 
 @dataclass(frozen=True)
 class Request(Signal[R]):
-    """A signal whose sender may wait for an answer. Only the first answer or rejection counts."""
+    """A signal whose sender may be waiting for an answer. `taskraft.next_request` returns these objects.
+
+    Only the first answer or rejection of a request takes effect.
+    """
 
     _reply: published.Reply = field(repr=False, compare=False)
 
     async def validate(self, check: Callable[[R], str | None | Awaitable[str | None]]) -> bool:
-        """Returns whether to carry out the request. check gets the value, and returns a reason for rejecting it, or None.
+        """Checks the request, and returns True if the handler should carry it out.
 
-        The verdict is recorded. A replay gets it without calling check, so new code can change the rules while
-        workflows are running. check must have no side effects, steps or waits, and its exception fails the attempt.
-        Call validate once, before you answer. An accepted request costs one step, and can still be rejected.
+        The verdict is recorded. A replay returns the recorded verdict without calling `check`, so new code can change
+        the rules while workflows are running. Call `validate` once, before you answer. An accepted request costs one
+        step, and you can still reject it afterwards.
+
+        Args:
+            check: A function that receives the request's value. It returns a reason to reject the request, or `None` to
+                accept it. The function must have no side effects, steps or waits. If it raises, the attempt fails.
         """
         return await self._reply.validate(functools.partial(to_function(check, "check"), self.value), blocking=False)
 
     def validate_sync(self, check: Callable[[R], str | None]) -> bool:
-        """Validates as validate does, in a handler that is a plain function."""
+        """Checks the request in a `def` handler, and returns True if it is accepted. See `validate` for the details."""
         may_block("await validate(…)")
         return finish(self._reply.validate(functools.partial(to_function(check, "check"), self.value), blocking=True))
 
     @must_be_awaited
     async def answer(self, value: Any = None) -> None:
-        """Makes the caller's ask return a value. It returns when that is recorded."""
+        """Answers the request, and returns when the answer is recorded.
+
+        Args:
+            value: The value that the caller's `ask` returns. The default is `None`.
+        """
         await self._reply.answer(value, blocking=False)
 
     def answer_sync(self, value: Any = None) -> None:
-        """Answers as answer does, in a handler that is a plain function."""
+        """Answers the request with `value` in a `def` handler, and returns when the answer is recorded."""
         may_block("await answer(…)")
         finish(self._reply.answer(value, blocking=True))
 
     @must_be_awaited
     async def reject(self, reason: str) -> None:
-        """Makes the caller's ask raise RequestRejected. The reason is not encrypted."""
+        """Rejects the request, so that the caller's `ask` raises `RequestRejected`.
+
+        Args:
+            reason: The explanation for the caller. The reason is not encrypted, even in an encrypted task.
+        """
         await self._reply.reject(reason, blocking=False)
 
     def reject_sync(self, reason: str) -> None:
-        """Rejects as reject does, in a handler that is a plain function."""
+        """Rejects the request in a `def` handler, so that the caller's `ask` raises `RequestRejected`.
+
+        The reason is not encrypted.
+        """
         may_block("await reject(…)")
         finish(self._reply.reject(reason, blocking=True))
 
@@ -91,9 +117,18 @@ async def next_request(name: str, want: object, /, *, timeout: Duration | None =
 
 @must_be_awaited
 async def next_request(name: str, want: Any = Any, /, *, timeout: Duration | None = None) -> Request[Any]:
-    """Waits as next_signal does, and returns a request that you can answer or reject.
+    """Waits in a handler for the next request with a name, and returns a `Request` that you can answer or reject.
 
-    Send requests with Submitted.ask. One that does not fit want is rejected and skipped.
+    Callers send requests with `Submitted.ask`. The wait is durable, like `next_signal`.
+
+    Args:
+        name: The name of the request.
+        want: The type to decode the request's value as. A request that does not fit the type is rejected and skipped.
+            By default, the value is plain JSON.
+        timeout: How long to wait, in seconds or as a `timedelta`. The default, `None`, waits indefinitely.
+
+    Raises:
+        WaitTimeout: If no request arrives within `timeout`.
     """
     return await _next_request(name, want, timeout, blocking=False)
 
@@ -111,7 +146,7 @@ def next_request_sync(name: str, want: object, /, *, timeout: Duration | None = 
 
 
 def next_request_sync(name: str, want: Any = Any, /, *, timeout: Duration | None = None) -> Request[Any]:
-    """Waits as next_request does, in a handler that is a plain function."""
+    """Waits for the next request with a name, in a `def` handler. See `next_request` for the arguments and errors."""
     may_block("await next_request(…)")
     return finish(_next_request(name, want, timeout, blocking=True))
 

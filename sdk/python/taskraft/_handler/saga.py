@@ -1,4 +1,9 @@
-"""Compensation: undoing earlier steps when a later one fails permanently."""
+"""Implements `Saga`, which undoes a workflow's earlier steps when a later step fails permanently.
+
+A compensation is a step that undoes an earlier step. Before a saga compensates, it records a marker: a history entry
+that holds the reason, so that a replay compensates at the same point. A branch is one of a handler's concurrent asyncio
+tasks.
+"""
 
 from __future__ import annotations
 
@@ -31,44 +36,84 @@ _CANCELLED = "the saga was cancelled"  # the reason in the marker of a saga that
 
 
 class Saga:
-    """Runs compensations in reverse order if its block fails permanently, and then raises Permanent.
+    """A block of a workflow that undoes its completed steps if the block fails permanently.
 
-        async with taskraft.Saga() as saga:
-            payment = await policy.step("charge", charge, order)
-            saga.on_failure("refund", refund, payment)
-            await ship.step("ship", order)
+    Use `async with Saga()` in an `async def` handler, and `with Saga()` in a `def` handler. After each step, register
+    its compensation with `on_failure`. If a final error leaves the block, the saga runs the compensations in reverse
+    order, and then raises `Permanent`.
 
-    Final errors are Permanent, StepFailed, TaskDead, TaskCancelled and WaitTimeout. Anything else
-    passes through: a suspension, a shutdown, or a failure that will be retried. If a compensation
-    fails, the attempt fails, even if the handler catches the error, and the next one continues with
-    that compensation. One that fails permanently does not keep the others from running, and the task
-    ends DEAD even if the handler catches the error. A `def` handler uses `with`.
+    The final errors are `Permanent`, `StepFailed`, `TaskDead`, `TaskCancelled` and `WaitTimeout`. Any other exception
+    passes through the block: a suspension, a shutdown, or a failure that will be retried.
 
-    Before the first compensation, the block's running steps and child tasks end, and its other waits are
-    cancelled. From then on it starts no other step or wait, even after a manual retry.
+    If a compensation fails, the attempt fails even if the handler catches the error, and the next attempt continues
+    with that compensation. If a compensation fails permanently, the other compensations still run, and the task becomes
+    `DEAD` even if the handler catches the error.
 
-    A saga also compensates if it loses a race, if the handler succeeds without completing its block,
-    and, from feature level 8, if its task is cancelled or passes its deadline. The block then ends
-    with asyncio.CancelledError.
+    Before the first compensation runs, the block's running steps and child tasks finish, and its other waits are
+    cancelled. From then on, the block starts no other step or wait, even after a manual retry.
+
+    A saga also compensates if it loses a race, or if the handler succeeds without completing the block. From feature
+    level 8, a saga also compensates if its task is cancelled or passes its deadline. In these cases, the block exits
+    with `asyncio.CancelledError`.
+
+    Example:
+        ```python
+        import asyncio
+
+        import taskraft
+        import taskraft.testing
+
+
+        def ship(order: str) -> None:
+            raise taskraft.Permanent(f"{order} is out of stock")
+
+
+        @taskraft.task
+        async def checkout(order: str) -> None:
+            async with taskraft.Saga() as saga:
+                await taskraft.step("charge", print, "charging", order)
+                saga.on_failure("refund", print, "refunding", order)
+                await taskraft.step("ship", ship, order)
+
+
+        async def main() -> None:
+            with taskraft.testing.inline():
+                try:
+                    task = await checkout.submit("order-7")
+                    await task.result()
+                except taskraft.TaskDead as error:
+                    print(error)
+
+
+        asyncio.run(main())
+        ```
     """
 
     def __init__(self) -> None:
         self._block = Block(block_of.get(), self._compensate_unfinished)
         self._blocking = False
         self._is_inside_step = False
-        self._is_marked = False  # by this run
+        self._is_marked = False  # whether this run of the handler has recorded the saga's marker
         self._caught: BaseException | None = None  # the retryable error that has left the block
 
     def on_failure(self, name: str, undo: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Adds a compensation, which runs as a step with this name. Its result is discarded.
+        """Registers a compensation, which runs as a step if the saga has to undo its work.
 
-        Raises Permanent if the attempt has used the name for a step or another compensation. The
-        compensation is then added under a numbered name, so that the failing saga still runs it.
+        Args:
+            name: The name of the compensation's step.
+            undo: The function that undoes an earlier step. Its result is discarded.
+            *args: The positional arguments for `undo`.
+            **kwargs: The keyword arguments for `undo`.
+
+        Raises:
+            Permanent: If the attempt has already used `name` for a step or another compensation. The compensation is
+                then registered under a numbered name, so that the failing saga still runs it.
+            TypeError: If `undo` is not callable, or is an `async def` in a `def` handler.
         """
         to_text(name, "name")  # rejects a lone surrogate
         name = to_step_name(name)
         undo = to_function(undo, "undo")
-        if self._blocking and inspect.iscoroutinefunction(undo):  # do not wait for a failure to find that out
+        if self._blocking and inspect.iscoroutinefunction(undo):  # report the mistake now, not when the saga fails
             raise TypeError(f"compensation {name!r} is async: it needs an async handler")
         steps, given = current(), name
         history = steps.history
@@ -81,7 +126,8 @@ class Saga:
             key = (RUN, marker_name(name, block.note), 0)
             if marker := history.find(key):
                 block.recorded, block.marker_position = json.loads(base64.b64decode(marker["result"])), history.positions[key]
-                block.stopped |= not history.follows_cancellation(key)  # which stops the block when the replay gets there
+                # a recorded cancellation stops the block later, when the replay reaches it
+                block.stopped |= not history.follows_cancellation(key)
         if uses > 1:
             raise Permanent(f"the name of compensation {given!r} is used twice in one attempt")
 
@@ -110,7 +156,7 @@ class Saga:
             block.context = contextvars.copy_context()
             block.owner = None if blocking else asyncio.current_task()
             block.earlier_cancels = 0 if block.owner is None else block.owner.cancelling()
-            _ = steps.history  # which creates sagas
+            _ = steps.history  # loading the history creates steps.sagas
             steps.sagas.enter(block, reports_to_masters)
         block_of.set(block)
         return self
@@ -152,16 +198,19 @@ class Saga:
         self._note_finished(steps)
 
     async def _check_timeouts(self, steps: Steps, blocking: bool) -> None:
-        """Stops the task with its saga open if a timeout has cancelled a step, whose effect the saga could not undo."""
+        """Stops the task and leaves its saga open if a timeout has cancelled a step.
+
+        The saga could not undo the effect of such a step.
+        """
         if self._block.recorded is None and (explained := steps.explain_timeout(self._block, "the end of its saga")):
             await steps.fail(explained, blocking)
 
     def _note_finished(self, steps: Steps) -> None:
-        if steps.undo_error is None:  # otherwise the next attempt has compensations left
+        if steps.undo_error is None:  # after a failed compensation, the next attempt still has compensations to run
             steps.sagas.note_finished(self._block)
 
     async def _receive_cancellation(self, steps: Steps, error: BaseException | None, blocking: bool) -> None:
-        """Raises the cancellation that has come while the block was open, if the block has ended without noticing it."""
+        """Raises a cancellation that arrived while the block was open, if the block has exited without observing it."""
         if error is None and not blocking:
             await idle.receive_cancellation()
         if not steps.sagas.awaits_cancellation or self._block.closed or steps.undo_error is not None:
@@ -169,10 +218,11 @@ class Saga:
         if error is None:
             was_open = steps.history.has_passed_cancellation or self._block.has_skipped_work or self._block.recorded is not None
         elif steps.sagas.find_failed_repeat() is not None:
-            was_open = False  # the attempt fails, and the next one calls that step again
+            was_open = False  # the attempt fails, and the next attempt reruns the step whose rerun has failed
         elif steps.sagas.has_got_cancelled_child:
-            was_open = isinstance(error, Exception)  # it may be the handler's reaction, and must not hide a failed compensation
-        else:  # every attempt may end with this error, and none would compensate
+            # the error may be the handler's reaction to the cancelled child, and must not hide a failed compensation
+            was_open = isinstance(error, Exception)
+        else:  # every attempt may fail with this error, so no attempt would ever compensate
             was_open = isinstance(error, Exception) and final_in(error) is None and steps.went_on() is None
         if was_open:
             await steps.sagas.meet_cancellation(blocking)
@@ -184,7 +234,10 @@ class Saga:
         return isinstance(error, asyncio.CancelledError) and block.recorded is None
 
     async def _leave_cancelled(self, steps: Steps, blocking: bool) -> None:
-        """Compensates now, unless the cause of the cancellation may be a retryable error."""
+        """Handles the exit of a cancelled block.
+
+        The block compensates immediately, unless a retryable error may have caused the cancellation.
+        """
         block, sagas = self._block, steps.sagas
         is_certain = block.is_cancelled or block.recorded is not None or sagas.has_met_cancellation
         if is_certain:
@@ -195,7 +248,11 @@ class Saga:
             await sagas.compensate(block, blocking)
 
     def _leave_unfinished(self, steps: Steps, note: Callable[[Block], None]) -> bool:
-        """Notes a block that has to compensate later. False: an earlier SDK has gone on from here without compensating."""
+        """Passes the block to `note`, which registers it to compensate later, and returns True.
+
+        If the history shows that an earlier SDK version continued from here without compensating, marks the block as
+        finished and returns False.
+        """
         is_due = steps.went_on() is None
         (note if is_due else steps.sagas.note_finished)(self._block)
         return is_due
@@ -203,10 +260,10 @@ class Saga:
     async def _compensate_unfinished(self, blocking: bool) -> None:
         """Runs the compensations of a block that has neither completed nor failed."""
         steps, block = current(), self._block
-        steps.attempt.check()  # the next attempt decides
+        steps.attempt.check()  # if this attempt is stopping, the next attempt decides whether to compensate
         if not blocking:
             await steps.sagas.cancel_inner(block)
-        if block.closed and not block.stopped:  # the saga around it runs them
+        if block.closed and not block.stopped:  # the enclosing saga runs this block's compensations
             return
         await self._check_timeouts(steps, blocking)
         before = block_of.set(block.outer)
@@ -241,9 +298,9 @@ class Saga:
                 for name in list(block.undos):
                     block.forget(name)
             return
-        steps.attempt.check()  # the next attempt decides
+        steps.attempt.check()  # if this attempt is stopping, the next attempt decides whether to compensate
         text = cut(str(final), MAX_ERROR)
-        # Of a step's own exception, a replay has only the text.
+        # A replay has only the text of an exception that a step has raised, so the errors are compared by text.
         from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
         with self._compensating(steps):
             work = self._compensate(steps, text, blocking)
@@ -256,12 +313,18 @@ class Saga:
             raise Permanent("\n".join([str(final if same else block.recorded), *failures.values()])) from error
 
     def _is_taken_over(self) -> bool:
-        """Reports whether an outer saga has begun to compensate before this block has ended, and so runs its compensations."""
+        """Reports whether an outer saga started to compensate before this block exited.
+
+        The outer saga then runs this block's compensations.
+        """
         block = self._block
         return bool(block.undos) and block.recorded is None and any(each.is_compensating for each in block.outwards())
 
     def _was_undone(self, steps: Steps) -> bool:
-        """Reports whether an outer saga has run one of this saga's compensations in an earlier attempt, and so has to run them all."""
+        """Reports whether an outer saga ran one of this saga's compensations in an earlier attempt.
+
+        The outer saga must then run all of this saga's compensations.
+        """
         return any(steps.history.has((RUN, name, 0)) or steps.history.has((FAILURE, name, 0)) for name in list(self._block.undos))
 
     async def _compensate(self, steps: Steps, text: str, blocking: bool) -> dict[str, str]:
@@ -269,7 +332,10 @@ class Saga:
         return await self._run_compensations(steps, blocking)
 
     async def _run_compensations(self, steps: Steps, blocking: bool) -> dict[str, str]:
-        """Runs the compensations, and describes by name those that have failed permanently."""
+        """Runs the compensations in reverse order.
+
+        Returns an error message for each compensation that has failed permanently, by name.
+        """
         failures = {}
         for name, undo in reversed(list(self._block.undos.items())):
             try:
@@ -286,7 +352,7 @@ class Saga:
         """Ends the other branches of a failed block, and records that the saga is compensating."""
         self._cancel_waits(steps, blocking)
         if not blocking and not inside.get():
-            if self._block.undos:  # then a marker lets a replay continue at the same point
+            if self._block.undos:  # the saga records a marker, so a replay can continue at the same point
                 await steps.replay().settle(self._block.marker_position)
             await self._await_results(steps)
         with steps.lock:
@@ -295,17 +361,22 @@ class Saga:
         await self._mark(steps, text, blocking)
 
     async def _stop_cancelled(self, steps: Steps, blocking: bool) -> None:
-        """Is _stop for a cancelled block. The handler goes on, so it must not let the results of other branches overtake it."""
+        """Stops the other branches of a cancelled block, and records that the saga is compensating.
+
+        Unlike `_stop`, this method does not let the replay settle first. The handler continues after a cancelled block,
+        so the results of other branches must not overtake it.
+        """
         self._cancel_waits(steps, blocking)
         if not blocking:
             await self._await_results(steps)
         with steps.lock:
             failures = steps.unrecorded.take_failures(self._block)
-        await _record_failures(steps, failures, blocking)  # a replay would otherwise take those steps for cut off
+        # otherwise a replay would treat the failed steps as cut off (interrupted)
+        await _record_failures(steps, failures, blocking)
         await self._mark(steps, _CANCELLED, blocking)
 
     async def _await_results(self, steps: Steps) -> None:
-        """Returns when the block's branches have got the results that are sure to come, and ends their waits."""
+        """Cancels the waits of the block's branches, and waits until the branches have received their pending results."""
         steps.replay().cancel_waits_in(self._block)
         await steps.replay().until(lambda: not self._block.pending_results)
 
@@ -314,7 +385,8 @@ class Saga:
         with steps.lock:
             for key in self._block.waits:
                 history.cancel(key, lets_finish=steps.sagas.reports_to_masters)
-            # Only a replay brings back the branch of a child that has succeeded unnoticed.
+            # A child may have succeeded before its branch saw the result. Only a replay restores that branch, so the
+            # handler must not stay in memory.
             steps.keepable &= not any(key[0] == CALL for key in history.cancels)
             if blocking and not inside.get():
                 steps.lock.wait_for(lambda: not steps.running)
@@ -323,7 +395,7 @@ class Saga:
 
     async def _mark(self, steps: Steps, text: str, blocking: bool) -> None:
         block = self._block
-        if not block.undos:  # a child that has succeeded unnoticed adds its compensation in the replay
+        if not block.undos:  # if a child has succeeded unobserved, the replay registers its compensation
             await waits.apply_cancels(steps, "saga", blocking)
         elif block.recorded is None and not self._is_marked:
             self._is_marked = True
@@ -335,7 +407,10 @@ class Saga:
 
 
 async def _await_compensations(steps: Steps, task: asyncio.Task[dict[str, str]]) -> dict[str, str]:
-    """Returns the failures of a saga's compensations. If its branch is cancelled meanwhile, they fail the task instead."""
+    """Waits for a saga's compensations, and returns their permanent failures.
+
+    If the saga's branch is cancelled during the wait, those failures fail the whole task instead.
+    """
     try:
         return await steps.replay().await_compensations(task)
     except asyncio.CancelledError:
@@ -345,17 +420,17 @@ async def _await_compensations(steps: Steps, task: asyncio.Task[dict[str, str]])
 
 
 def _error_of_cancelled_saga(steps: Steps, failures: dict[str, str]) -> Permanent:
-    """Returns the error that reports the failed compensations of a saga whose branch cannot get their errors."""
+    """Returns the error that reports a saga's failed compensations when the saga's branch has been cancelled."""
     for name in failures:
-        steps.history.permanent.pop(name, None)  # a manual retry runs it again
+        steps.history.permanent.pop(name, None)  # so that a manual retry runs the compensation again
     return Permanent("\n".join([*failures.values(), _CANCELLED]))
 
 
 async def _record_failures(steps: Steps, failures: dict[str, Json], blocking: bool) -> None:
-    """Records and removes the errors of steps without a policy, in a saga that is about to compensate.
+    """Records the errors of steps without a policy before a saga compensates, and removes them from `failures`.
 
-    Otherwise such a step could succeed in a later attempt, and the workflow would continue after it
-    was compensated.
+    Otherwise such a step could succeed in a later attempt, and the workflow would continue although it has been
+    compensated.
     """
     while failures:
         name, failure = failures.popitem()

@@ -1,1 +1,1 @@
-"""A task as its submitter sees it: the call with its options, and the handles for a submitted task, a batch and a broadcast."""
+"""Contains the submitter's view of a task: the call with its options, and handles for tasks, batches and broadcasts."""

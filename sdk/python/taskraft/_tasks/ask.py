@@ -1,4 +1,4 @@
-"""Reading the values that a task publishes, and asking it for an answer."""
+"""Lets a caller read the values that a task publishes, and send the task requests that it answers."""
 
 from __future__ import annotations
 
@@ -18,21 +18,28 @@ from .recipient import Json, Recipient
 
 V = TypeVar("V", default=Any)
 
-PLAIN: Any = Any  # as want: plain JSON values
+PLAIN: Any = Any  # the default of `want`, which returns plain JSON values
 
 _FINISHED = ("SUCCEEDED", "DEAD", "CANCELLED")
 
 
 class Askable:
-    """A task whose published values you can read, and that you can ask."""
+    """The base class of task handles that can read a task's published values and send it requests."""
 
     def _recipient(self) -> Recipient:
         raise NotImplementedError
 
     async def value(self, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None) -> V:
-        """Returns the latest value that the task has published under a name, as want.
+        """Returns the latest value that the task has published under a name.
 
-        With a timeout, it waits for the first one. Raises NoValue if there is none by then, or when the task has finished.
+        Args:
+            name: The name that the handler passed to `taskraft.publish`.
+            want: The type to decode the value as. By default, the value is plain JSON.
+            timeout: How long to wait for the first value, in seconds or as a `timedelta`. The default, `None`, does not
+                wait.
+
+        Raises:
+            NoValue: If no value has been published when the timeout expires or the task finishes.
         """
         recipient = self._recipient()
         end = None if timeout is None else _begin_waiting(timeout)
@@ -43,13 +50,22 @@ class Askable:
         return value
 
     def value_sync(self, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None) -> V:
-        """Returns the latest value, as value does."""
+        """Returns the latest value that the task has published under a name. This is the blocking form of `value`."""
         return block(self.value(name, want, timeout=timeout))
 
     async def watch_value(self, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None) -> AsyncIterator[V]:
-        """Yields the latest value of a name, and then each newer one, until the task has finished.
+        """Yields the latest value that is published under a name, and then each newer value, until the task finishes.
 
-        It skips the versions that are replaced while you are busy. timeout is for the whole iteration.
+        A value is skipped if the task replaces it while your loop is busy.
+
+        Args:
+            name: The name that the handler passed to `taskraft.publish`.
+            want: The type to decode the values as. By default, the values are plain JSON.
+            timeout: The time limit for the whole iteration, in seconds or as a `timedelta`. The default, `None`, sets
+                no limit of its own.
+
+        Raises:
+            CallTimeout: If the task does not finish within `timeout`.
         """
         recipient, end, version = self._recipient(), _begin_waiting(timeout), 0
         while True:
@@ -63,17 +79,30 @@ class Askable:
                 raise CallTimeout(f"task {recipient.id} has not finished{recipient.TOO_LATE}")
 
     def watch_value_sync(self, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None) -> Iterator[V]:
-        """Yields values, as watch_value does."""
+        """Yields the values that are published under a name. This is the blocking form of `watch_value`."""
         return iterate(self.watch_value(name, want, timeout=timeout))
 
     async def ask(
         self, name: str, value: Any = None, want: type[V] | UnionType = PLAIN, *,
         request_id: str | None = None, timeout: Duration | None = None,
     ) -> V:
-        """Sends a request, which the handler gets from next_request, and returns its answer as want.
+        """Sends a request to the task, and returns the handler's answer.
 
-        Raises RequestRejected, NoAnswer if the task finishes without answering, and AskTimeout. request_id is an
-        idempotency key: a repeated request is not delivered again, and gets the same answer.
+        The handler receives the request from `taskraft.next_request`.
+
+        Args:
+            name: The name of the request.
+            value: The value that the request carries. The default is `None`.
+            want: The type to decode the answer as. By default, the answer is plain JSON.
+            request_id: An idempotency key. A repeated request is not delivered again, and gets the same answer. By
+                default, a random key is used.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            RequestRejected: If the handler rejects the request.
+            NoAnswer: If the task finishes without answering.
+            AskTimeout: If no answer arrives in time. Repeat the request with the `request_id` in the error.
         """
         question = Question(self._recipient(), name, value, request_id, timeout)
         await question.send()
@@ -84,12 +113,15 @@ class Askable:
         self, name: str, value: Any = None, want: type[V] | UnionType = PLAIN, *,
         request_id: str | None = None, timeout: Duration | None = None,
     ) -> V:
-        """Sends a request and returns its answer, as ask does."""
+        """Sends a request to the task, and returns the handler's answer. This is the blocking form of `ask`."""
         return block(self.ask(name, value, want, request_id=request_id, timeout=timeout))
 
 
 class KeyedTask(Askable):
-    """The task that holds a unique key at the time of each call. See Client.by_key."""
+    """A handle that addresses a task by its unique key. `Client.by_key` returns these objects.
+
+    Each method call addresses the task that holds the key at the time of the call.
+    """
 
     def __init__(self, find: Callable[[], Recipient]) -> None:
         self._find = find
@@ -99,7 +131,7 @@ class KeyedTask(Askable):
 
 
 class Question:
-    """One request, from its sending to its answer."""
+    """Tracks one `ask` request, from sending it to receiving its answer."""
 
     def __init__(self, recipient: Recipient, name: str, value: Any, request_id: str | None, timeout: Duration | None) -> None:
         self._recipient, self._name = recipient, name
@@ -110,16 +142,16 @@ class Question:
 
     async def send(self) -> Json:
         """Delivers the request, and returns the masters' response."""
-        with self._repeatable():
+        with self._raising_ask_timeout():
             await self._recipient.find_keys(self._end)
             request = self._recipient.encode(self._name, self._value, self._request_id)
             self._response = await self._recipient.ask_task(request, self._end)
         return self._response
 
     async def answer(self, want: Any) -> Any:
-        """Waits for the answer."""
+        """Waits for the answer, and returns it decoded as `want`."""
         recipient = self._recipient
-        with self._repeatable():
+        with self._raising_ask_timeout():
             while not self._response.get("value"):
                 if not recipient.waits_until(self._end):
                     raise CallTimeout(f"task {recipient.id} has not answered{recipient.TOO_LATE}")
@@ -128,8 +160,11 @@ class Question:
         return recipient.decode(self._response, want)
 
     @contextlib.contextmanager
-    def _repeatable(self) -> Iterator[None]:
-        """Tells the caller how to repeat a request that may have been delivered."""
+    def _raising_ask_timeout(self) -> Iterator[None]:
+        """Converts a timeout or an outage into AskTimeout, which tells the caller how to repeat the request safely.
+
+        NoMaster passes through if the request cannot have been delivered.
+        """
         try:
             yield
         except (CallTimeout, NoMaster) as e:
@@ -147,7 +182,10 @@ def _begin_waiting(timeout: Duration | None) -> float:
 
 
 async def _next_value(recipient: Recipient, name: str, end: float | None, after: int = 0) -> Json:
-    """Returns the first response that has a newer value, or else the last one."""
+    """Polls for a value that is newer than the version `after`, and returns the response that contains it.
+
+    If the task finishes or the deadline `end` passes first, returns the last response.
+    """
     gone = ""
     while True:
         response = await recipient.get_value(name, end, after)
@@ -155,6 +193,6 @@ async def _next_value(recipient: Recipient, name: str, end: float | None, after:
             await recipient.download(step)
             if blobs.absent(step, "result") in ("", gone):
                 return response
-            gone = step["result_blob"]  # a newer version has replaced it meanwhile
+            gone = step["result_blob"]  # a newer version may have replaced the blob during the download
         elif end is None or response.get("state") in _FINISHED or not recipient.waits_until(end):
             return response

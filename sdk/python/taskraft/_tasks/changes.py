@@ -1,4 +1,4 @@
-"""New options for tasks that exist."""
+"""Converts the option changes of an update or a retry to the API's JSON."""
 
 from __future__ import annotations
 
@@ -12,23 +12,24 @@ from .._core.durations import Duration, duration, rfc3339, to_seconds
 if TYPE_CHECKING:
     from .call import Call
 
-_KEYWORDS = {"queue": "to_queue", "timeout": "task_timeout"}  # where they differ from the options
+# the keywords of Changes that differ from their option's name
+_KEYWORDS = {"queue": "to_queue", "timeout": "task_timeout"}
 
 
 class Changes(TypedDict, total=False):
-    """What an update or a retry changes. See docs/guides/updating.md."""
+    """The options that an update or a retry can change in an existing task. See docs/guides/updating.md."""
 
-    to_queue: str  # moves the task, which keeps its id and its other options
+    to_queue: str  # the queue to move the task to; the task keeps its ID and its other options
     priority: int
-    delay: Duration  # from now; 0 runs the task now
+    delay: Duration  # the time from now until the task starts; 0 runs the task now
     run_at: datetime.datetime
-    keep_start: bool  # only in a retry: False runs the task now, although its start time is still ahead
-    task_timeout: Duration  # the option `timeout`, because that names the call's own
-    max_attempts: int  # including those that have failed; the task keeps at least one more
+    keep_start: bool  # only for a retry: False runs the task now, even if its start time is in the future
+    task_timeout: Duration  # sets the task's `timeout`; the keyword `timeout` limits the update call itself
+    max_attempts: int  # includes the failed attempts; the task always keeps at least one more attempt
 
 
 def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns changes as the API's JSON has them. None counts as not given."""
+    """Converts keyword arguments to changes in the API's JSON. A value of None is ignored."""
     changes: dict[str, Any] = {}
     for name, value in given.items():
         if name not in Changes.__annotations__:
@@ -53,7 +54,7 @@ def option_of(keyword: str) -> str:
 
 
 def with_options_of(call: Call[Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Adds the options that the caller gave a call to the changes of a retry, which take precedence."""
+    """Merges the options that the caller set on `call` with the changes of a retry. The changes take precedence."""
     own = {name: value for name, value in given.items() if value is not None}
     names_start = "delay" in own or "run_at" in own or "keep_start" in own
     options: dict[str, Any] = {}

@@ -1,4 +1,4 @@
-"""The parts of Task and Submitted that lower layers use."""
+"""Declares the members of Task and Submitted that lower layers use."""
 
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar

@@ -1,4 +1,4 @@
-"""Following one task: its state, progress and live output."""
+"""Streams the changes of one task: its state, progress and live output."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from .output import Output, read_chunk
 
 @dataclass(frozen=True)
 class Update:
-    """What has changed in a task."""
+    """A change in a task that you follow. `Submitted.follow` yields these objects."""
 
-    task: TaskRecord | None  # without its payload; None: it has not changed
+    task: TaskRecord | None  # the task's record without its payload, or None if the record has not changed
     output: list[Output]
     progress: Progress | None
-    done: bool  # the task has finished, and this is the last update
+    done: bool  # True if the task has finished, which makes this update the last
 
 
 async def follow(

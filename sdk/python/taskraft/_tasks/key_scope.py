@@ -1,4 +1,4 @@
-"""The queue and the kind that narrow a look-up by unique key."""
+"""Narrows a lookup by unique key to a queue and a kind."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ R = TypeVar("R")
 
 
 class KeyScope(NamedTuple):
-    """A unique key belongs to its queue and kind. An empty field matches all."""
+    """The queue and the kind in which a unique key is looked up. An empty field matches every queue or kind."""
 
     queue: str = ""
     kind: str = ""
@@ -27,7 +27,11 @@ class KeyScope(NamedTuple):
         return self.queue in ("", other.queue) and self.kind in ("", other.kind)
 
     async def send(self, request: Callable[[dict[str, str]], Awaitable[R]]) -> R:
-        """Calls request with the scope's fields, and again without them for masters whose keys are global."""
+        """Calls `request` with the scope's fields.
+
+        If the masters reject the fields as unknown, because their unique keys are global, calls `request` again without
+        the fields.
+        """
         fields = {name: value for name, value in self._asdict().items() if value}
         try:
             return await request(fields)

@@ -1,4 +1,7 @@
-"""The keys of the encrypted tasks that this process defines, for callers that name a task without its definition."""
+"""Stores the keys of the encrypted tasks that this process defines.
+
+Callers that address a task without its definition look the keys up by kind.
+"""
 
 from typing import Any, Protocol
 

@@ -1,4 +1,4 @@
-"""Reading the stored output of tasks."""
+"""Reads the stored output of tasks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,14 @@ from ..errors import OutputIncomplete
 
 @dataclass(frozen=True)
 class Output:
-    """A chunk of an attempt's output. It may end in the middle of a UTF-8 character."""
+    """A chunk of an attempt's output. A chunk may end in the middle of a UTF-8 character.
+
+    Attributes:
+        attempt: The number of the attempt that wrote the chunk.
+        data: The bytes of the chunk.
+        stderr: True for standard error, and false for standard output.
+        dropped: The number of bytes before this chunk that were lost or exceeded a limit.
+    """
 
     attempt: int
     data: bytes
@@ -25,7 +32,14 @@ class Output:
 
 @dataclass(frozen=True)
 class OutputLine:
-    """A line that a search has found, without its line break. A long one is cut around the match."""
+    """A line of output that `Client.search_output` has found.
+
+    Attributes:
+        task: The ID of the task that wrote the line.
+        attempt: The number of the attempt that wrote the line.
+        text: The line without its line break. A long line is truncated around the match.
+        stderr: True for standard error, and false for standard output.
+    """
 
     task: int
     attempt: int
@@ -40,7 +54,7 @@ def read_line(line: dict[str, Any]) -> OutputLine:
 
 
 def read_chunk(chunk: dict[str, Any], place: dict[str, Any]) -> Output:
-    """Converts a chunk of the API's JSON, and moves the fence and offset in place behind it."""
+    """Converts a chunk of the API's JSON, and advances the cursor `place` (a fence and an offset) past the chunk."""
     data, offset = base64.b64decode(chunk.get("data", "")), int(chunk.get("offset", 0))
     had = place["offset"] if place.get("fence") == chunk["fence"] else 0
     place.update(fence=chunk["fence"], offset=offset + len(data))

@@ -1,4 +1,7 @@
-"""Submitting large payloads. The call comes before the upload, so a rejection or a duplicate costs no transfer."""
+"""Submits large payloads as blobs.
+
+The submit request is sent before the upload, so a rejected or duplicate task costs no transfer.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ _MIN_BLOB_BYTES = 32 << 20  # the lowest limit that a cluster can have for all l
 
 
 async def refer[R](masters: Masters, calls: Sequence[Call[R]]) -> list[Call[R]]:
-    """Returns the calls, with a reference in each whose payload has to be a blob."""
+    """Returns the calls, with a blob reference added to each call whose payload is too large to send inline."""
     found = []
     for call in calls:
         if len(call.payload) > DEFAULT_SIZE and await blobs.is_needed(masters, "payload", len(call.payload), call.content_type):
@@ -26,7 +29,10 @@ async def refer[R](masters: Masters, calls: Sequence[Call[R]]) -> list[Call[R]]:
 
 
 async def _check_total(masters: Masters, total: int) -> None:
-    """Raises Refused if payloads can never be stored together. Uploading them would only take room from other tasks."""
+    """Raises Refused if `total` bytes of payloads exceed the cluster's limit for all blobs.
+
+    Uploading such payloads would only take space from other tasks.
+    """
     if total <= _MIN_BLOB_BYTES:
         return
     limit = int((await masters.read("/v1/cluster/status")).get("blobs", {}).get("limit", total))
@@ -45,7 +51,10 @@ async def upload(masters: Masters, calls: Sequence[Call[Any]]) -> bool:
 
 
 async def supply[R](masters: Masters, calls: Sequence[Call[Any]], send: Callable[[], Awaitable[R]]) -> R:
-    """Sends a request with these calls, and again after an upload whenever the masters lack a payload."""
+    """Calls `send` to submit the calls.
+
+    Whenever the masters report a missing blob, uploads the payloads and retries.
+    """
     while True:
         try:
             return await send()

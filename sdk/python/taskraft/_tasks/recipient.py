@@ -1,4 +1,7 @@
-"""The requests behind reading a task's published values and asking it. The test modes replace them."""
+"""Sends the API requests that read a task's published values and ask the task for an answer.
+
+The test modes replace these requests.
+"""
 
 from __future__ import annotations
 
@@ -28,16 +31,19 @@ from .key_scope import ANY_SCOPE, KeyScope
 
 Json = dict[str, Any]
 
-_FIRST_WAIT = 1.0  # seconds. A numbered call stays short, and a timeout can then name the task.
-_GRACE = 1.0  # seconds after a wait for the masters' response to arrive
+# The seconds that the AskTask request waits for an answer. The wait is short, so that the numbered (deduplicated) call
+# finishes quickly and a later timeout can name the task.
+_FIRST_WAIT_SECONDS = 1.0
+_GRACE_SECONDS = 1.0  # extra seconds after a wait's deadline in which the masters' response may still arrive
 
-_OWN_CLASSES: dict[str, type[Refused]] = {"REQUEST_REJECTED": RequestRejected, "NO_ANSWER": NoAnswer}
+_ERROR_CLASS_BY_REASON: dict[str, type[Refused]] = {"REQUEST_REJECTED": RequestRejected, "NO_ANSWER": NoAnswer}
 
 
 class Recipient:
-    """A task, by its id or else its unique key. An end is a monotonic time.
+    """The task that a signal, a request or a read is addressed to, by its ID or else by its unique key.
 
-    keys are those of a sealed task. A request submits start if no task holds the unique key.
+    `keys` are the encryption keys of a sealed task. `start` is a call that a request submits if no task holds the
+    unique key. In all methods, `end` is a deadline in monotonic time.
     """
 
     TOO_LATE = " within the timeout"
@@ -55,7 +61,10 @@ class Recipient:
         return time.monotonic() < end
 
     async def get_value(self, name: str, end: float | None, after: int = 0, request_id: str = "") -> Json:
-        """Calls GetValue once, and waits unless end is None. From then on it keeps to the task that it has found."""
+        """Calls GetValue once, and lets the master wait for a value unless `end` is None.
+
+        Later calls address the task that this call has found, by its ID.
+        """
         wait = 0.0 if end is None else _wait_time(end, LONG_WAIT)
         which = query(name=name, after=after, request_id=request_id)
 
@@ -67,20 +76,20 @@ class Recipient:
             return await self._masters.poll(lambda timeout: f"{path}&timeout={timeout}", wait, patience=_patience(end))
 
         try:
-            with _limited(end), waiting_for_task():
+            with _limit_to_deadline(end), waiting_for_task():
                 response = await self._scope.send(poll)
         except Refused as e:
-            raise _in_own_class(e) from None
+            raise _to_specific_error(e) from None
         self.id = int(response["id"])
         return response
 
     async def ask_task(self, request: Json, end: float) -> Json:
         """Calls AskTask, and returns its response in the form of GetValue."""
-        masters, wait = self._masters, _wait_time(end, _FIRST_WAIT)
+        masters, wait = self._masters, _wait_time(end, _FIRST_WAIT_SECONDS)
         body = {**request, "timeout": duration(wait)}
         options: Json = {"wait": wait, "patience": _patience(end)}
         try:
-            with _limited(end), waiting_for_task():
+            with _limit_to_deadline(end), waiting_for_task():
                 if self.id:
                     response = await masters.write("POST", f"/v1/tasks/{self.id}:ask", body, **options)
                 else:
@@ -91,22 +100,25 @@ class Recipient:
                     ask = functools.partial(self._scope.send, lambda scope: masters.write("POST", "/v1/tasks:ask", body | scope, **options))
                     response = await payloads.supply(masters, calls, ask)
         except Refused as e:
-            raise _in_own_class(e) from None
+            raise _to_specific_error(e) from None
         self.id = int(response["id"])
         return {**response, "value": response.get("answer")}
 
     async def download(self, step: Json) -> None:
-        """Fetches a large value, unless it is gone."""
+        """Downloads a large value into `step`, unless the blob has been deleted."""
         await blobs.fill(self._masters, self.id, step, "result")
 
     async def find_keys(self, end: float | None = None) -> None:
-        """Sets keys if this process defines the task's kind with keys. It is called before anything is sent to the task."""
+        """Sets `keys` if this process defines the task's kind with encryption keys.
+
+        Call this method before sending anything to the task.
+        """
         if self.keys is None and self.start is None and keyring.by_kind and self.is_anonymous:
-            with _limited(end):
+            with _limit_to_deadline(end):
                 self.keys = keyring.by_kind.get(self._scope.kind or await self._find_kind())
 
     async def _find_kind(self) -> str:
-        """GetValue comes first, because a record can be large."""
+        """Looks up the task's kind. GetValue is tried first, because the task's full record can be large."""
         try:
             return str((await copy.copy(self).get_value("kind", None)).get("kind", ""))
         except Refused as e:
@@ -124,11 +136,11 @@ class Recipient:
         return str(record["spec"].get("kind", ""))
 
     def encode(self, name: str, value: Any, request_id: str) -> Json:
-        """Returns the fields of a request."""
+        """Returns the JSON fields of an `ask` request, encrypted if the task has keys."""
         return check_inline({**_encode_signal(name, value, self.keys), "request_id": request_id}, "a request")
 
     def decode(self, response: Json, want: Any) -> Any:
-        """Returns the value or the answer in a response, as want."""
+        """Decodes the published value or the answer in a response as the type `want`."""
         step = response["value"]
         if blobs.absent(step, "result"):
             detail = f"{self._describe(step)} is gone: it was large, and retention has removed it"
@@ -140,7 +152,8 @@ class Recipient:
             data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
         elif content_type == SEALED:
             advice = "pass the task's definition, which has its keys, as of="
-            if request_id := step.get("request_id"):  # a new ID would have its effect a second time
+            # with a new request ID, the request would take effect a second time
+            if request_id := step.get("request_id"):
                 advice += f", and repeat it with request_id={request_id!r}"
             raise ValueError(f"{self._describe(step)} is encrypted: {advice}")
         return values.read_value(data, content_type, values.reader(want), encrypted=self.keys is not None)
@@ -152,20 +165,20 @@ class Recipient:
         return f"the value {step['name']!r} of task {self.id}"
 
 
-def _in_own_class(refusal: Refused) -> Refused:
-    """Returns a rejection as the subclass for its reason, if there is one."""
-    if own := _OWN_CLASSES.get(refusal.reason):
+def _to_specific_error(refusal: Refused) -> Refused:
+    """Converts a rejection to the subclass of Refused for its reason, if that reason has a subclass."""
+    if own := _ERROR_CLASS_BY_REASON.get(refusal.reason):
         return own(refusal.status, {"reason": refusal.reason, "detail": refusal.detail, "metadata": refusal.metadata})
     return refusal
 
 
 def keys_of(read: object) -> Sealing | None:
-    """Returns the keys with which the reader of a task's result opens it, if the task is sealed."""
+    """Returns the encryption keys of a task's result reader, or None if the task is not encrypted."""
     return getattr(read, "keys", None)
 
 
 def signal_body(name: str, value: Any, request_id: str, keys: Sealing | None = None) -> dict[str, str]:
-    """Returns the request that sends a signal. keys are those of an encrypted task."""
+    """Returns the body of the request that sends a signal. Pass `keys` for an encrypted task."""
     body = _encode_signal(name, value, keys)
     check_inline(body, "a signal")
     return {**body, "request_id": request_id} if request_id else body
@@ -182,10 +195,13 @@ def _wait_time(end: float, most: float) -> float:
     return round(min(max(end - time.monotonic(), 0.0), most), 3)
 
 
-def _limited(end: float | None) -> contextlib.AbstractContextManager[None]:
-    return timeouts.until(math.inf if end is None else end + _GRACE)
+def _limit_to_deadline(end: float | None) -> contextlib.AbstractContextManager[None]:
+    return timeouts.until(math.inf if end is None else end + _GRACE_SECONDS)
 
 
 def _patience(end: float | None) -> float | None:
-    """A caller that has a timeout outlasts any outage within it."""
+    """Returns how long to search for a master: indefinitely if the caller has a deadline, or None for the default.
+
+    A caller with a deadline thus survives any outage that ends before the deadline.
+    """
     return None if end is None or end == math.inf else math.inf

@@ -1,4 +1,4 @@
-"""The definition of a cron schedule, as the masters get it."""
+"""Builds the API's definition of a cron schedule, and sends it to the masters."""
 
 from __future__ import annotations
 

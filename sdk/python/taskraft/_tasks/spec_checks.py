@@ -1,4 +1,4 @@
-"""What a master checks in a submitted task, for test modes and for submits that wait for a commit."""
+"""Repeats a master's validation of a submitted task, for test modes and for submits that wait for a commit."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ _NOT_IN_CALLBACKS = ("request_id", "unique_key", "after", "after_items", "on_suc
 
 
 def check_spec(spec: dict[str, Any], max_payload: int, is_callback: bool = False) -> None:
-    """Raises Refused for a task, as the API's JSON has it, that a master would reject."""
+    """Raises Refused if a master would reject the task. `spec` is the task in the API's JSON."""
     if found := list(_violations(spec, max_payload, is_callback)):
         fields = [{"field": name, "description": why} for name, why in found]
         raise Refused(400, {"reason": "INVALID_FIELD", "detail": ": ".join(found[0]), "fields": fields})
 
 
 def limit_before_start(spec: dict[str, Any]) -> str:
-    """Returns the option, expires_in or deadline, that ends a task before it can start, or ""."""
+    """Returns "expires_in" or "deadline" if that option would expire the task before its start time, and "" otherwise."""
     wait = _seconds_until(spec["run_at"]) if "run_at" in spec else seconds(spec.get("delay", ""))
     return next((name for name in ("expires_in", "deadline") if name in spec and seconds(spec[name]) <= wait), "")
 
@@ -55,7 +55,7 @@ def _seconds_until(time: str) -> float:
 
 def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> Iterator[tuple[str, str]]:
     for name, value in spec.items():
-        if want := _wanted(name, value):
+        if want := _unmet_requirement(name, value):
             yield name, f"got {value!r:.120}, want {want}"
     most = max_payload if is_callback else largest(spec["content_type"])
     if (size := decoded_size(spec["payload"])) > most:
@@ -73,8 +73,8 @@ def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> It
                 yield f"{name}[{i}].{field}", why
 
 
-def _wanted(name: str, value: Any) -> str:
-    """Returns what a field requires, or "" if the value is valid."""
+def _unmet_requirement(name: str, value: Any) -> str:
+    """Returns a description of the values that a field accepts, or "" if `value` is valid."""
     if name in _INTEGERS:
         least, most = _INTEGERS[name]
         number = int(value) if isinstance(value, str) and re.fullmatch(r"-?\d+", value) else value

@@ -55,10 +55,10 @@ _UNKNOWN: Any = object()
 
 
 def encode(value: Any, annotation: Any = _UNKNOWN, secrets: bool = False) -> bytes:
-    """Returns a value as JSON, or raises EncodeError.
+    """Encodes a value as JSON, or raises EncodeError.
 
-    annotation is what the value will be read with. Leave it out if only the receiver knows it.
-    secrets allows pydantic's secret types, for JSON that will be encrypted.
+    `annotation` is the type that the receiver decodes the value as. Omit it if only the receiver knows the type.
+    `secrets` allows pydantic's secret types, and is only for JSON that will be encrypted.
     """
     if annotation is _UNKNOWN:
         return plain.dumps(value, plain.for_any_receiver)
@@ -66,7 +66,7 @@ def encode(value: Any, annotation: Any = _UNKNOWN, secrets: bool = False) -> byt
 
 
 def encode_parameter(value: Any, name: str = "value") -> bytes:
-    """Returns a value for a receiver whose annotation is unknown. The error begins with the parameter's name."""
+    """Encodes a value for a receiver whose annotation is unknown. An error message starts with `name`."""
     try:
         return encode(value)
     except EncodeError as e:
@@ -74,9 +74,10 @@ def encode_parameter(value: Any, name: str = "value") -> bytes:
 
 
 def encode_step_result(value: Any, annotation: Any, secrets: bool) -> bytes:
-    """Returns a step's result as JSON, or raises EncodeError.
+    """Encodes a step's result as JSON, or raises EncodeError.
 
-    The step's work is done. So, as in a task's result, values that no annotation names are converted, such as a Decimal in a dict.
+    The step has already done its work, so encoding is lenient, as for a task's result. Values that no annotation names,
+    such as a Decimal in a dict, are converted instead of rejected.
     """
     try:
         return encode(value) if annotation is Any else encode(value, annotation, secrets)
@@ -99,7 +100,7 @@ def _is_plain(value: Any) -> bool:
 
 
 def decode(data: bytes, content_type: str) -> Any:
-    """Parses JSON. Data without a content type counts as JSON, because people type it."""
+    """Parses JSON. Data without a content type counts as JSON, because users type such payloads by hand."""
     if content_type not in ("", CONTENT_TYPE) and content_type.partition(";")[0].strip().lower() != CONTENT_TYPE:
         raise ValueError(f"content type {content_type[:128]!r}, want {CONTENT_TYPE}")
     return json.loads(data) if data else None
@@ -112,7 +113,10 @@ def reader(annotation: Any) -> Reader | None:
 
 
 def read_value(data: bytes, content_type: str, read: Reader | None, encrypted: bool) -> Any:
-    """Parses JSON and converts it, or raises ValueError. encrypted keeps the data out of that error."""
+    """Parses JSON and converts it with `read`, or raises ValueError.
+
+    If `encrypted` is true, the error does not quote the data.
+    """
     try:
         value = decode(data, content_type)
         return value if read is None else read(value)
@@ -132,10 +136,42 @@ def read_result(data: str, content_type: str, read: Reader | None) -> Any:
 
 
 def register_codec[T](cls: type[T], encode: Callable[[T], Any], decode: Callable[[Any], T]) -> None:
-    """Lets instances of a class be arguments and results, wherever an annotation names the class.
+    """Registers a conversion to and from JSON, so that instances of a class can be arguments and results.
 
-    encode returns a JSON value, and decode rebuilds the instance from it. Register the codec in
-    producers and workers, before the first task that uses it.
+    The codec applies wherever an annotation names the class. Register the codec in both producers and workers, before
+    the first task that uses it.
+
+    Args:
+        cls: The class.
+        encode: A function that converts an instance to a JSON value.
+        decode: A function that rebuilds the instance from the JSON value.
+
+    Raises:
+        TypeError: If `cls` is not hashable.
+
+    Example:
+        ```python
+        import taskraft
+
+
+        class Money:
+            def __init__(self, cents: int) -> None:
+                self.cents = cents
+
+            def __eq__(self, other: object) -> bool:
+                return isinstance(other, Money) and other.cents == self.cents
+
+
+        taskraft.register_codec(Money, lambda money: money.cents, Money)
+
+
+        @taskraft.task
+        def charge(amount: Money) -> None:
+            print(amount.cents)
+
+
+        charge.submit_sync(Money(250))
+        ```
     """
     if not isinstance(cls, Hashable):
         raise TypeError(f"cls: got {type(cls).__name__}, want a class")

@@ -1,4 +1,4 @@
-"""The arguments of a function as a payload, and its return value as a result."""
+"""Converts a function's arguments to and from a payload, and encodes its return value as a result."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ class UnknownArguments(Exception):
 
 
 class Signature(Shape):
-    """The parameters of a function, which travel by name as the fields of an object.
+    """The shape of a function's parameters, which are sent by name as the fields of a JSON object.
 
-    If the only parameter is positional-only, its value is the whole payload. **kwargs gets the fields that
-    no parameter names. Annotations are evaluated on first use, when the module has been imported completely.
+    If the only parameter is positional-only, its value is the whole payload. **kwargs receives the fields that match no
+    parameter. Annotations are evaluated on first use, when the function's module has been imported completely.
     """
 
     def __init__(self, function: Callable[..., Any]) -> None:
@@ -78,9 +78,9 @@ class Signature(Shape):
     def bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the arguments by name, or raises TypeError as a call would."""
         if not kwargs and len(args) == len(self._positional) == len(self._parameters):
-            return dict(zip(self._positional, args, strict=True))  # several times as fast
+            return dict(zip(self._positional, args, strict=True))  # several times as fast as Signature.bind
         bound = self._signature.bind(*args, **kwargs)
-        if self.whole:  # a payload cannot leave its only value out
+        if self.whole:  # the payload is this single value, so the value cannot be omitted
             bound.apply_defaults()
         rest: dict[str, Any] = bound.arguments.pop(self._rest, {})
         return {**bound.arguments, **rest}
@@ -90,7 +90,7 @@ class Signature(Shape):
         return next(iter(data.values())) if self.whole else data
 
     def encode_arguments(self, arguments: Mapping[str, Any], secrets: bool) -> bytes:
-        """Returns the payload for the result of bind, or raises EncodeError."""
+        """Encodes the arguments that `bind` has returned as a payload, or raises EncodeError."""
         how = _AS_ARGUMENT[secrets]
         try:
             return self.encode(arguments, how)
@@ -103,7 +103,7 @@ class Signature(Shape):
             raise
 
     def encode_result(self, value: Any, secrets: bool) -> bytes:
-        """Returns the result, or raises EncodeError if the caller would get another value."""
+        """Encodes the function's return value, or raises EncodeError if the caller would decode a different value."""
         try:
             return self.result.encode(value, Writing(secrets=secrets))
         except EncodeError as error:
@@ -120,9 +120,10 @@ class Signature(Shape):
             raise
 
     def _encode_loosely(self, value: Any, secrets: bool, error: EncodeError) -> bytes:
-        """Returns a result with values that no annotation names, such as a Decimal in a dict.
+        """Encodes a result that contains values that no annotation names, such as a Decimal in a dict.
 
-        The work is done, and the retry of a DEAD task would repeat it. error is why the annotation has rejected the result.
+        Encoding is lenient because the handler has done its work, which the retry of a DEAD task would repeat. `error`
+        is the reason why the annotation has rejected the result.
         """
         with contextlib.suppress(ValueError, OverflowError, RecursionError):
             return dumps(loosened(self.result.write(value, Writing(secrets=secrets, loose=True))))
@@ -136,10 +137,10 @@ class Signature(Shape):
         return dumps(data)
 
     def arguments(self, payload: Any, exact: bool, encrypted: bool = False) -> tuple[tuple[Any, ...], dict[str, Any]]:
-        """Returns the arguments for a decoded payload, or raises ValueError.
+        """Returns the positional and keyword arguments for a decoded payload, or raises ValueError.
 
-        With exact, every key is an argument, and an unknown key raises UnknownArguments.
-        encrypted keeps unknown keys, which may be data, out of that error and out of the log.
+        If `exact` is true, a key that matches no parameter raises UnknownArguments. If `encrypted` is true, unknown
+        keys appear neither in that error nor in the log, because keys may be confidential data.
         """
         shapes = self._shapes
         if self.whole or (len(shapes) == 1 and payload is not None and type(payload) is not dict):
@@ -156,13 +157,13 @@ class Signature(Shape):
         keys = {key: key for key in payload} if self._rest else match_keys(shapes, payload)
         if len(keys) < len(payload):
             unknown = ["(withheld, because the payload is encrypted)"] if encrypted else sorted(payload.keys() - keys.values())
-            self._unknown(unknown, exact)
+            self._report_unknown_keys(unknown, exact)
         found = read_fields(self._shapes_for(keys), payload, keys)
         if missing := self.required - found.keys():
             raise ValueError(f"the payload lacks {', '.join(n for n in shapes if n in missing)}")
         return (), found
 
-    def _unknown(self, keys: list[str], exact: bool) -> None:
+    def _report_unknown_keys(self, keys: list[str], exact: bool) -> None:
         name = self._function.__name__
         if exact:
             raise UnknownArguments(f"this worker's {name}() has no parameter {', '.join(keys)}")

@@ -1,4 +1,4 @@
-"""Types that travel as text, and the codecs that applications register."""
+"""Defines the codecs of the types that are sent as text, and stores the codecs that applications register."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def _read_duration(text: str) -> datetime.timedelta:
     return -value if sign else value
 
 
-# Types that are also sent without an annotation, and then arrive as text.
+# The types that can be sent without an annotation. Without an annotation, they arrive as text.
 PLAIN: dict[type, Codec] = {
     bytes: Codec(_write_bytes, _read_bytes),
     bytearray: Codec(_write_bytes, lambda text: bytearray(_read_bytes(text))),
@@ -68,7 +68,7 @@ PLAIN: dict[type, Codec] = {
     uuid.UUID: Codec(str, uuid.UUID),
 }
 
-# Types that a task's parameter or result must be annotated with.
+# The types that can be a task's argument or result only if an annotation names them.
 ANNOTATED: dict[type, Codec] = {
     datetime.time: Codec(
         datetime.time.isoformat, lambda text: datetime.time.fromisoformat(_iso(text))

@@ -1,4 +1,4 @@
-"""Shapes of collections."""
+"""Defines the shapes (JSON converters) of collections."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .plain import check_key, dumps, received
 from .shape import ANY, Shape, Writing, unexpected, within
 
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
-_VIEWS = (range, KeysView, ValuesView, ItemsView)  # no iterators: a union may write a value twice
+_VIEWS = (range, KeysView, ValuesView, ItemsView)  # excludes iterators, because a union may write a value twice
 
 
 def write_items(shapes: Iterable[Shape], items: Iterable[Any], how: Writing) -> list[Any]:
@@ -26,7 +26,10 @@ def write_items(shapes: Iterable[Shape], items: Iterable[Any], how: Writing) -> 
 
 
 class Items(Shape):
-    """A collection of any length whose items have one shape. It travels as an array."""
+    """The shape of a collection of any length whose items all have one shape.
+
+    The collection is sent as a JSON array.
+    """
 
     def __init__(self, cls: type, make: Callable[[Any], Any], item: Shape) -> None:
         self._cls, self._make, self._item = cls, make, item
@@ -90,7 +93,7 @@ class Tuple(Shape):
 
 
 class Entries(Shape):
-    """A mapping. It travels as an object, with the JSON text of keys that are not strings."""
+    """The shape of a mapping, which is sent as a JSON object. A key that is not a string is sent as its JSON text."""
 
     def __init__(self, make: Callable[[Any], Any], key: Shape, item: Shape) -> None:
         self._make, self._key, self._item = make, key, item

@@ -1,4 +1,4 @@
-"""Evaluates annotations, each by itself, so that one unknown name does not spoil the others."""
+"""Evaluates each annotation separately, so that one undefined name does not affect the other annotations."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Unresolved(type):
 
 
 def hints(owner: Any) -> dict[str, Any]:
-    """Returns the evaluated annotations of a function, or those that a class itself declares."""
+    """Returns the evaluated annotations of a function or a class. A class's inherited annotations are excluded."""
     if isinstance(owner, type):
         module = getattr(sys.modules.get(owner.__module__), "__dict__", {})
         # As in typing.get_type_hints, a field named date does not hide the module's date.
@@ -40,7 +40,7 @@ def hints(owner: Any) -> dict[str, Any]:
 
 
 def evaluate(annotation: Any, module: dict[str, Any], names: dict[str, Any]) -> Any:
-    """Evaluates the strings in an annotation, and adds the names that it had to look for."""
+    """Evaluates the strings in an annotation. Each missing name that has to be imported is added to `names`."""
     # In a class, qualifiers such as Final are allowed.
     holder = type("Holder", (), {"__annotations__": {"it": annotation}})
     while True:

@@ -1,4 +1,7 @@
-"""Finding a handler's intention, such as Snooze or Permanent, in the exception that it has raised."""
+"""Finds a handler's intention in the exception that the handler has raised.
+
+An intention is an exception, such as Snooze or Permanent, that tells the worker what to do with the task.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,10 @@ _HOLDS = ("", "key", "queue")  # the narrowest first
 
 
 def intention_in(error: BaseException | None) -> Intention | None:
-    """Returns the error if it is an intention, or else the strongest one among its members and causes, at any depth.
+    """Returns the error if it is an intention, or else the strongest intention among its group members and causes.
 
-    An implicit __context__ does not count, because the handler has dealt with that exception. Neither does
-    the cause of a TaskraftError, such as the exception of another task behind a TaskDead.
+    The search covers any depth. An implicit __context__ is ignored, because the handler has dealt with that exception.
+    The cause of a TaskraftError is ignored too, such as another task's exception behind a TaskDead.
     """
     found: list[Intention] = []
     seen: set[int] = set()

@@ -1,4 +1,4 @@
-"""The shape of pydantic's models and types. pydantic itself writes and reads them.
+"""Defines the shape of pydantic's models and types, which pydantic itself serializes and validates.
 
 This module is imported only for an annotation that comes from pydantic.
 """
@@ -21,7 +21,8 @@ from pydantic.fields import FieldInfo
 from .plain import has_secret, received
 from .shape import Shape, Writing
 
-# Since pydantic 2.11. Results, and payloads of earlier SDK versions, have names instead of aliases.
+# The validation options that accept both field names and aliases, which exist since pydantic 2.11. Results, and
+# payloads from earlier SDK versions, use field names instead of aliases.
 _BY_NAME: dict[str, Any] = (
     {"by_alias": True, "by_name": True}
     if "by_name" in inspect.signature(pydantic.TypeAdapter.validate_json).parameters
@@ -36,7 +37,7 @@ _BY_FIELD = {"by_alias": False, "round_trip": True}
 _FOR_ARGUMENTS: tuple[dict[str, Any], ...] = (_BY_ALIAS, _BY_FIELD)
 _FOR_RESULTS: tuple[dict[str, Any], ...] = ({}, _BY_ALIAS, _BY_FIELD)
 
-_SECRET = "a secret is sent only in an encrypted task (keys=), or by a field_serializer that reveals it"
+_SECRET_MESSAGE = "a secret is sent only in an encrypted task (keys=), or by a field_serializer that reveals it"
 
 _Field = tuple[type, str]  # a model and the name of one of its fields
 
@@ -50,11 +51,11 @@ class Model(Shape):
 
     def write(self, value: Any, how: Writing) -> Any:
         if not self.holds(value) and type(value) in (dict, list, str, int, float, bool):
-            data = received(value)  # the JSON form, in place of an instance
+            data = received(value)  # the caller has passed the JSON form instead of an instance
             self.read(data)
             return data
         errors = []
-        exclude = _unset(value, lambda _: how.argument)
+        exclude = _unset_fields(value, lambda _: how.argument)
         for options in _FOR_ARGUMENTS if how.argument else _FOR_RESULTS:
             try:
                 return self._dump(value, how, {**options, "exclude": exclude})
@@ -69,14 +70,14 @@ class Model(Shape):
         raise errors[0] if self.holds(value) else self.wrong_type(value)
 
     def _dump_fewer_defaults(self, value: Any, how: Writing, options: dict[str, Any]) -> Any:
-        """Leaves out the unset defaults that cannot be read back, such as secrets, and no others."""
+        """Dumps a value, and omits only those unset defaults that cannot be read back, such as secrets."""
         omitted: dict[_Field, bool] = {}
-        exclude = _unset(value, lambda field: omitted.setdefault(field, True))
+        exclude = _unset_fields(value, lambda field: omitted.setdefault(field, True))
         data = self._dump(value, how, {**options, "exclude": exclude})
         for field in omitted:
             omitted[field] = False
             try:
-                data = self._dump(value, how, {**options, "exclude": _unset(value, omitted.__getitem__)})
+                data = self._dump(value, how, {**options, "exclude": _unset_fields(value, omitted.__getitem__)})
             except ValueError:
                 omitted[field] = True
         return data
@@ -115,7 +116,9 @@ class Model(Shape):
 
 
 def _generic_class(cls: type) -> type:
-    """Returns Page for Page[int], whose instances are equal."""
+    """Returns a generic model's class without its type arguments, such as Page for Page[int]. Instances of the two
+    classes compare equal.
+    """
     return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
 
 
@@ -131,26 +134,26 @@ def _parts(value: Any) -> Iterator[tuple[Any, Any]]:
         yield from enumerate(value)
 
 
-def _unset(value: Any, omit: Callable[[_Field], bool]) -> dict[Any, Any] | None:
-    """Returns the fields to exclude, so that they are unset at the receiver too.
+def _unset_fields(value: Any, omit: Callable[[_Field], bool]) -> dict[Any, Any] | None:
+    """Returns the `exclude` option that omits a model's unset fields, so that they are unset at the receiver too.
 
-    omit decides for a field whose default is not None.
-    exclude_unset would also drop generated ids, changed default lists and the tags of unions.
+    `omit` decides whether to exclude a field whose default is not None. pydantic's exclude_unset is unsuitable, because
+    it would also drop generated IDs, modified default lists and the tags of unions.
     """
     if isinstance(value, pydantic.RootModel):
-        return _unset(value.root, omit)
+        return _unset_fields(value.root, omit)
     exclude: dict[Any, Any] = {}
     for key, part in _parts(value):
         # A caller in another language does not know the defaults, and reads a missing field as null.
         if _has_default(value, key, part) and (part is None or omit((type(value), key))):
             exclude[key] = True
-        elif type(part) not in (str, int, float) and (inner := _unset(part, omit)):
+        elif type(part) not in (str, int, float) and (inner := _unset_fields(part, omit)):
             exclude[key] = inner
     return exclude or None
 
 
 def _has_default(value: Any, key: Any, part: Any) -> bool:
-    """Reports whether a part of a value is a model's field that is unset and has its default."""
+    """Reports whether `key` names a field of the model `value` that is unset and still has its default."""
     unset = isinstance(value, pydantic.BaseModel) and key not in value.model_fields_set
     return unset and _is_default(type(value).model_fields[key], part)
 
@@ -178,7 +181,7 @@ def _reveal(data: Any, dumped: Any) -> Any:
 def _reject_masks(data: Any, dumped: Any, place: str = "") -> None:
     """Raises ValueError for the first secret of a Python dump that is masked in the JSON data."""
     if hasattr(dumped, "get_secret_value") and data != _reveal(data, dumped):
-        raise ValueError(place + _SECRET) from None
+        raise ValueError(place + _SECRET_MESSAGE) from None
     for (key, part), (_, other) in zip(_parts(data), _parts(dumped), strict=False):
         _reject_masks(part, other, f"{place}{key}: ")
 
@@ -188,11 +191,12 @@ def _compare(sent: Any, arrived: Any, place: str = "", untyped: bool = False) ->
     if sent == arrived:
         return
     if hasattr(sent, "get_secret_value") or untyped and has_secret(sent):
-        raise ValueError(place + _SECRET)
+        raise ValueError(place + _SECRET_MESSAGE)
     if untyped and pydantic_core.to_jsonable_python(sent) == pydantic_core.to_jsonable_python(arrived):
         return  # values without an annotation travel as plain JSON
     if isinstance(sent, datetime.datetime) and isinstance(arrived, datetime.datetime):
-        if sent.isoformat() == arrived.isoformat():  # never equal while daylight saving time changes
+        # the datetimes never compare equal during a daylight saving time change
+        if sent.isoformat() == arrived.isoformat():
             return
     if _generic_class(type(sent)) is not _generic_class(type(arrived)):
         raise ValueError(f"{place}{type(sent).__name__} would arrive as {type(arrived).__name__}")

@@ -1,4 +1,4 @@
-"""JSON for values without an annotation. They arrive as what json.loads returns."""
+"""Encodes values that have no annotation. The receiver gets such values as json.loads returns them."""
 
 from __future__ import annotations
 
@@ -13,16 +13,19 @@ from typing import Any
 from .._core.convert import unwrap
 from . import codecs
 
-MASK = "**********"  # what pydantic writes for a secret
+MASK = "**********"  # the text that pydantic writes in place of a secret
 _UNCHANGED = frozenset((str, int, float, bool, type(None)))
 
 
 class EncodeError(TypeError, ValueError):
-    """A value cannot be sent as JSON, or would not arrive equal. The message names its place."""
+    """Raised if a value cannot be sent as JSON, or would arrive as a different value.
+
+    The message names the offending argument, field or item.
+    """
 
 
 def _simplify(value: Any) -> Any:
-    """Returns the next simpler form of a value that JSON does not have."""
+    """Converts a value that JSON cannot represent to a simpler form, which may need further conversion."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
     if isinstance(value, datetime.datetime) and value.tzinfo is None:
@@ -78,26 +81,28 @@ def _encoder(simplify: Callable[[Any], Any]) -> json.JSONEncoder:
 
 
 _for_no_annotation = _encoder(_simplify)
-for_any_receiver = _encoder(_simplify_with_codecs)  # which may have an annotation
+for_any_receiver = _encoder(_simplify_with_codecs)  # for a receiver that may have an annotation, so codecs apply
 
 
 def dumps(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> bytes:
     """Returns a value as JSON, or raises EncodeError."""
     try:
-        return encoder.encode(unwrap(value) if isinstance(value, str) else value).encode()  # json takes a proxy for a str
+        # json would mistake a lazy string proxy for a real str
+        return encoder.encode(unwrap(value) if isinstance(value, str) else value).encode()
     except (TypeError, ValueError, RecursionError) as e:
         raise EncodeError(str(e)) from None
 
 
 def received(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> Any:
-    """Returns what json.loads returns at the receiver."""
+    """Returns a value as the receiver would get it, by encoding it as JSON and parsing the JSON again."""
     return json.loads(dumps(value, encoder))
 
 
 def check_arrives_equal(value: Any, remedy: str = "name its type in an annotation") -> None:
-    """Raises ValueError, with the path, for a part of a value that would arrive as another value.
+    """Raises ValueError if a part of a value would arrive as a different value. The error names the part's path.
 
-    A tuple may become a list, and a date or a UUID text. What has no form in JSON is left for dumps to reject.
+    A tuple may become a list, and a date or a UUID may become text. This function ignores values that JSON cannot
+    represent, because `dumps` rejects them.
     """
     if isinstance(value, (dict, frozendict)):
         for key, item in value.items():
@@ -133,7 +138,10 @@ def _is_converted(value: Any) -> bool:
 
 
 def loosened(value: Any) -> Any:
-    """Returns what received does, also for the types that need an annotation to arrive equal, as keys too."""
+    """Returns a value as plain JSON data, like `received`, but more leniently.
+
+    Types that normally need an annotation are converted too, even as dict keys.
+    """
     try:
         return received(_loosen(value))
     except (TypeError, ValueError, RecursionError) as e:

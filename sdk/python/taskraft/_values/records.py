@@ -1,4 +1,4 @@
-"""Shapes of classes with named fields: dataclasses, TypedDict and NamedTuple."""
+"""Defines the shapes (JSON converters) of classes with named fields: dataclasses, TypedDict and NamedTuple."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def write_fields(shapes: Fields, fields: Mapping[str, Any], how: Writing) -> dic
 
 
 def match_keys(names: Collection[str], data: Mapping[str, Any]) -> dict[str, str]:
-    """Returns the key of each name that the data has. Go writes MaxSize for max_size."""
+    """Maps each field name to its key in `data`.
+
+    Matching falls back to ignoring case and underscores, because Go writes MaxSize for max_size.
+    """
     found = {name: name for name in names if name in data}
     if len(found) < min(len(names), len(data)):
         others = {_fold(key): key for key in data if key not in found}
@@ -41,7 +44,7 @@ def _fold(name: str) -> str:
 
 
 def read_fields(shapes: Fields, data: Mapping[str, Any], keys: Mapping[str, str]) -> dict[str, Any]:
-    """Reads the fields that keys maps to keys of the data."""
+    """Reads fields from `data`. `keys` maps the name of each field to read to its key in `data`."""
     found = {}
     for name, key in keys.items():
         try:
@@ -52,7 +55,10 @@ def read_fields(shapes: Fields, data: Mapping[str, Any], keys: Mapping[str, str]
 
 
 class Record(Shape):
-    """A class whose fields get their shapes on first use, because they may refer to the class."""
+    """The base shape of classes with named fields.
+
+    The shapes of the fields are resolved on first use, because a field may refer to the class itself.
+    """
 
     def __init__(self, cls: type[Any], fields: Callable[[], Fields]) -> None:
         self._cls, self._find_fields, self.name = cls, fields, cls.__name__
@@ -65,13 +71,13 @@ class Record(Shape):
         return type(value) is self._cls
 
     def _has_tags(self, data: dict[str, Any]) -> bool:
-        """Reports whether the Literal fields fit, which tell the members of a union apart."""
+        """Reports whether `data` matches the class's Literal fields, which distinguish the members of a union."""
         tags = ((n, s) for n, s in self._fields.items() if isinstance(s, Choice) and n in data)
         return all(shape.fits(data[name]) for name, shape in tags)
 
 
 class Dataclass(Record):
-    """A dataclass, which travels as an object."""
+    """The shape of a dataclass, which is sent as a JSON object."""
 
     def __init__(self, cls: type[Any], fields: Callable[[], Fields]) -> None:
         super().__init__(cls, fields)
@@ -97,13 +103,13 @@ class Dataclass(Record):
 
     @functools.cached_property
     def _unknown_arguments(self) -> list[str]:
-        """What the constructor requires and an instance does not keep, such as an InitVar."""
+        """The names of the required constructor arguments that are not fields, such as an InitVar."""
         _, *parameters = signature(self._cls.__init__).parameters.values()
         named = (p for p in parameters if p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD))
         return [p.name for p in named if p.default is p.empty and p.name not in self._fields]
 
     def _write_dict(self, value: dict[str, Any]) -> Any:
-        """Accepts the JSON form in place of an instance, unless some of it would be dropped."""
+        """Accepts a dict in place of an instance, unless the dict has a key that the receiver would drop."""
         data = received(value)
         if unknown := data.keys() - match_keys(self._fields, data).values():
             raise ValueError(f"{self.name} has no field {min(unknown)}")
@@ -120,7 +126,7 @@ class Dataclass(Record):
         except TypeError as e:  # a field is missing
             raise ValueError(str(e)) from None
         for name, field in read_fields(self._fields, data, late).items():
-            # What the constructor has computed stays, unless the sender had changed it.
+            # Keep the value that the constructor has computed, unless the sender had changed the field.
             if not hasattr(value, name) or not self._is_form_of(value, name, data[late[name]]):
                 object.__setattr__(value, name, field)
         return value
@@ -136,7 +142,7 @@ class Dataclass(Record):
 
 
 class TypedDict(Record):
-    """A TypedDict. As at run time, keys may be missing, and unknown keys are kept."""
+    """The shape of a TypedDict. As in Python at run time, keys may be missing, and unknown keys are preserved."""
 
     def write(self, value: Any, how: Writing) -> Any:
         if not isinstance(value, dict) or not all(isinstance(key, str) for key in value):
@@ -156,7 +162,7 @@ class TypedDict(Record):
 
 
 class NamedTuple(Record):
-    """A named tuple, which travels as an array."""
+    """The shape of a named tuple, which is sent as a JSON array."""
 
     def write(self, value: Any, how: Writing) -> Any:
         if type(value) not in (self._cls, tuple, list) or len(value) != len(self._fields):

@@ -1,4 +1,4 @@
-"""Shapes of single values."""
+"""Defines the shapes (JSON converters) of single values."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _EXACT_NUMBERS = (decimal.Decimal, fractions.Fraction)
 
 
 class Scalar(Shape):
-    """str, int, bool or None."""
+    """The shape of str, int, bool or None."""
 
     def __init__(self, cls: type) -> None:
         self._cls = cls
@@ -54,7 +54,7 @@ NONE = Scalar(type(None))
 
 
 class Float(Scalar):
-    """float, which also accepts an int."""
+    """The shape of float, which also accepts an int."""
 
     def __init__(self) -> None:
         super().__init__(float)
@@ -79,7 +79,7 @@ class Float(Scalar):
 
 
 class Text(Shape):
-    """A type of the standard library that travels as a string."""
+    """The shape of a standard library type that is sent as a string, such as a UUID or a datetime."""
 
     def __init__(self, cls: type, codec: codecs.Codec) -> None:
         self._cls, self._codec, self.name = cls, codec, cls.__name__
