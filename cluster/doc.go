@@ -32,4 +32,30 @@
 // background goroutines. It then shuts down Raft, the engine, the port, the log and the directory.
 // A node that stops because of a disk failure leaves Raft blocked in its write, because returning
 // an error would make Raft panic. The process of such a node must exit.
+//
+// # Workarounds for hashicorp/raft
+//
+// Version 1.7.3 departs from the Raft protocol in places where tasks could be lost or a cluster
+// could stall. Read the tests of these cases before you change the library's version. The first
+// five workarounds are in consensus/transport.
+//
+//   - It lets a deposed leader store an entry under its successor's term, when heartbeats take the
+//     fast path. The transport sends heartbeats through the main loop.
+//   - It lets a follower commit entries that the request did not cover. The transport bounds the
+//     commit index.
+//   - It installs a late snapshot over a longer log, and deletes that log. The transport
+//     acknowledges a snapshot that adds nothing without installing it.
+//   - It reads a snapshot from the network in its main loop, without a timeout. The transport hands
+//     the snapshot over only when it is complete.
+//   - It cannot replace a deposed leader's entries that directly follow a snapshot. The transport
+//     makes the request continue from the snapshot.
+//   - It does not sync the directory entries of a snapshot's files. The node syncs them before the
+//     log is truncated.
+//   - It does not pass barrier entries to the state machine. When a member is added again, the node
+//     writes an entry that the state machine does see.
+//   - It can block forever while transferring leadership to a follower that accepts no entries,
+//     after which the leader rejects every entry. The node itself asks an up-to-date follower to
+//     stand for election.
+//   - It counts responses to earlier heartbeats in VerifyLeader. The node confirms leadership for
+//     linearizable reads with a call of its own.
 package cluster

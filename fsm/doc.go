@@ -61,8 +61,15 @@
 //
 // # Layers and subjects
 //
-// This package contains the rules. The data structures are in the packages below internal, which
-// ARCHITECTURE.md lists. The alias files re-export their names for callers.
+// This package contains the rules. The data structures are in the packages below internal, each of
+// which imports only packages further down. The alias files re-export their names for callers.
+//
+//	search                the index of tasks by state, kind, worker and label; filters
+//	logcodec              the encoding of entries, and the feature level of each field
+//	record                a task: its fields, workflow history, sizes, hash and encodings
+//	tokens                tokens, identity providers, and the tombstones of removed tokens
+//	packed                a copy-on-write store of blocks, which knows nothing of tasks
+//	base, index, ordered  hashing, time, sets of ids and B-trees
 //
 // The state of each subject, such as batchTable or sessionTable, is one type and one field of
 // Machine. That type has no access to the Machine, so a rule that spans subjects is a method of

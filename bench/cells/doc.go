@@ -6,6 +6,10 @@
 // not completed is bounded, so that both sides work at the same rate. Finally, the acknowledged
 // submits are compared with the confirmed completions.
 //
+// The cell latency measures the time until a submit is acknowledged. The cell kill kills the leader
+// three times, and measures the longest time without a completion. The cell backlog runs only on
+// request. It fills the queue first, and then keeps it at that length.
+//
 //	cell.go      the definitions of the loads
 //	run.go       one run from start to stop
 //	load.go      producers and consumers

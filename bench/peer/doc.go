@@ -6,6 +6,17 @@
 // loopback ports, and stops its processes by their ids. The producers and workers use the system's
 // own client library, inside the benchmark's process.
 //
+// registry.go has the settings of each system, and docs/bench/README.md explains those of Taskraft
+// and NATS. These are the reasons and the differences from the defaults for the other systems:
+//
+//   - asynq runs in one server or in four. Its TaskCheckInterval is 1 s by default. With everysec,
+//     a crash can lose a second.
+//   - River's FetchCooldown is 100 ms by default, and its MaxWorkers equals the slots. It commits
+//     completions in batches, so its one-at-a-time rate is low by design. Judge that load by the
+//     submit latency.
+//
+// The files are:
+//
 //	peer.go        the interface
 //	registry.go    the list of systems, with descriptions of their settings
 //	usage.go       CPU time, bytes written and memory, from /proc

@@ -30,6 +30,14 @@
 //	report.go           the table and scale.json
 //	chart.go            scale.svg
 //
+// The step large measures pages of tasks over gRPC and HTTP, and the latency that snapshots add to
+// submits, beside -queued tasks of 256 bytes. The step huge measures throughput, memory for each
+// task, and the time to replace a follower's disk, with five times -queued tasks of 1 KiB and TLS.
+// These commands measure memory, restarts and failovers with the same two backlogs, without TLS:
+//
+//	make bench-scale SCALEARGS='-only memory,restart -shapes bare -arrivals batched -payload 256'
+//	make bench-scale SCALEARGS='-only memory,restart -shapes bare -arrivals batched -queued 5000000'
+//
 // Each step starts and stops its own clusters, and -short makes all steps small. If a figure has a
 // target, the output shows whether the figure meets it.
 package main
