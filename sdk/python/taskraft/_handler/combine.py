@@ -67,8 +67,8 @@ async def fan_out(
         name: The name of the fan-out in the workflow's history. The calls are named `name/0`, `name/1` and so on.
         calls: The calls to run as child tasks.
         limit: The maximum number of children that run at a time. The default, 0, sets no limit.
-        inherit: Whether the children inherit from this task, as in `Call.step`. The default is true.
-        cancel_signal: An optional signal name, with the same meaning as in `Call.step`.
+        inherit: If true, the default, the children take this task's priority, labels and trace.
+        cancel_signal: If set, a child that has started receives a signal with this name instead of being cancelled.
         return_exceptions: If true, the error of an unsuccessful child replaces its result instead of being raised. The
             default is false.
 

@@ -121,7 +121,7 @@ class Text(Shape):
     def fits(self, data: Any) -> bool:
         if self._cls is datetime.datetime:
             return type(data) is str and len(data) > len("2026-01-31")
-        # Almost every string is a Path, so str wins against the types that need an annotation.
+        # Almost every string is a valid Path, so a union must prefer str to the types that need an annotation.
         return type(data) is str and self._cls in codecs.PLAIN
 
 
@@ -135,7 +135,7 @@ def _equal(arrived: Any, sent: Any) -> bool:
 
 
 class Custom(Shape):
-    """A class with a registered codec."""
+    """The shape of a class with a registered codec."""
 
     def __init__(self, cls: type, codec: codecs.Codec) -> None:
         self._cls, self._codec, self.name = cls, codec, cls.__name__
@@ -146,7 +146,7 @@ class Custom(Shape):
         data = received(self._codec.encode(value), for_any_receiver)
         if how.verify:
             arrived = self.read(data)
-            # Without a usable ==, as with arrays, the codec alone defines what the value is.
+            # If the class has no usable ==, as with arrays, the round trip cannot be checked and the codec is trusted.
             comparable = any("__eq__" in vars(cls) for cls in type(value).__mro__[:-1])
             if comparable and (arrived == value) is False:
                 raise ValueError(f"the codec of {self.name} does not decode to an equal value")
@@ -162,11 +162,11 @@ class Custom(Shape):
         return isinstance(value, self._cls)
 
     def fits(self, data: Any) -> bool:
-        return False  # unknown, so members with a known form come first
+        return False  # the codec's JSON form is unknown, so a union tries its other members first
 
 
 class Choice(Shape):
-    """A Literal."""
+    """The shape of a Literal."""
 
     def __init__(self, choices: tuple[Any, ...]) -> None:
         self.name = f"one of {choices}"
@@ -192,7 +192,7 @@ class Choice(Shape):
 
 
 class Member(Shape):
-    """An Enum, which travels as the value of its member."""
+    """The shape of an Enum. A member is sent as its value."""
 
     def __init__(self, cls: type[enum.Enum]) -> None:
         self._cls, self.name = cls, cls.__name__

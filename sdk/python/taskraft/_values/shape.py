@@ -1,4 +1,7 @@
-"""The base class of shapes, and the shapes of values that JSON carries unconverted."""
+"""Defines Shape, the base class of the converters between Python values and JSON. Each annotation has a shape.
+
+This module also defines the shapes of values that are sent unconverted.
+"""
 
 from __future__ import annotations
 
@@ -9,22 +12,22 @@ from .plain import EncodeError, check_arrives_equal, dumps, received
 
 
 class Writing(NamedTuple):
-    """The circumstances in which a value is written."""
+    """The options for writing a value as JSON."""
 
-    secrets: bool = False  # the JSON will be encrypted
-    argument: bool = False  # the receiver is the Python function with this annotation
-    verify: bool = True  # false while a value that was read back is written for comparison
-    loose: bool = False  # the work is done, so a number of another type, such as a Decimal, is converted
+    secrets: bool = False  # whether secrets may be written, because the JSON will be encrypted
+    argument: bool = False  # whether the value is an argument for the Python function that has this annotation
+    verify: bool = True  # whether to check the round trip; false while that check itself writes the value
+    loose: bool = False  # whether to convert other number types, such as a Decimal, because the work is already done
 
 
 class Shape:
-    """How the values of one annotation are written and read. The base class is that of Any."""
+    """Converts the values of one annotation to and from JSON. This base class is the shape of Any."""
 
     name = "Any"
 
     def write(self, value: Any, how: Writing) -> Any:
         """Returns data for plain.dumps. Raises ValueError if the value would not arrive equal."""
-        if how.argument:  # a result is converted instead, because its work is done
+        if how.argument:  # a result is converted without this check, because the handler's work is already done
             check_arrives_equal(value)
         return value
 
@@ -33,11 +36,11 @@ class Shape:
         return data
 
     def holds(self, value: Any) -> bool:
-        """Reports whether the value has this type. Unions choose the member to write with it."""
+        """Reports whether a value has this shape's type. A union writes a value with a member that holds it."""
         return True
 
     def fits(self, data: Any) -> bool:
-        """Reports whether write could have returned the data. Unions read with such members first."""
+        """Reports whether `write` could have produced `data`. A union first tries to read with the members that fit."""
         return True
 
     def encode(self, value: Any, how: Writing) -> bytes:
@@ -50,7 +53,10 @@ class Shape:
             raise EncodeError("the value contains itself, or is nested too deeply") from None
 
     def wrong_type(self, value: Any) -> ValueError:
-        """Returns the error for a value to write. It omits the value, which may be confidential."""
+        """Returns the error for writing a value of the wrong type.
+
+        The message omits the value, which may be confidential.
+        """
         got = "None" if value is None else type(value).__name__
         return ValueError(f"got {got}, want {self.name}")
 
@@ -59,7 +65,7 @@ ANY = Shape()
 
 
 class Opaque(Shape):
-    """An annotation without a JSON form. Only values that JSON preserves are sent."""
+    """The shape of an annotation that has no JSON form. Only values that survive JSON unchanged can be sent."""
 
     def __init__(self, name: str, advice: str) -> None:
         self.name, self._advice = name, advice
@@ -79,5 +85,5 @@ def unexpected(data: Any, want: str) -> ValueError:
 
 
 def within(place: object, error: ValueError) -> ValueError:
-    """Returns the error with the field or item in which it occurred."""
+    """Returns a new error whose message is prefixed with the field or item in which `error` occurred."""
     return ValueError(f"{place}: {error}")

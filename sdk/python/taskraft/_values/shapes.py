@@ -37,7 +37,7 @@ _MAPPINGS: dict[Any, abc.Callable[[Any], Any]] = {
     collections.Counter: collections.Counter,
     collections.defaultdict: functools.partial(collections.defaultdict, None),
 }
-# By name, because typing_extensions has its own objects for some of them.
+# The type qualifiers, which are compared by name because typing_extensions has its own objects for some of them.
 _QUALIFIERS = {"Annotated", "Final", "NotRequired", "ReadOnly", "Required"}
 
 
@@ -45,14 +45,17 @@ def shape_of(annotation: Any) -> Shape:
     """Returns the shape of an evaluated annotation."""
     try:
         hash(annotation)
-    except TypeError:  # metadata of Annotated
+    except TypeError:  # Annotated can have unhashable metadata
         return _choose(annotation)
     return _cached(annotation, repr(annotation))
 
 
 @functools.lru_cache(maxsize=1024)
 def _cached(annotation: Any, order: str) -> Shape:
-    """order keeps A | B and B | A apart, which are equal."""
+    """Returns the cached shape of an annotation.
+
+    `order` is part of the cache key, because A | B and B | A compare equal but need different shapes.
+    """
     return _choose(annotation)
 
 
@@ -60,7 +63,7 @@ forget_shapes = _cached.cache_clear
 
 
 def shape_with_default(annotation: Any, default: Any) -> Shape:
-    """Returns the shape of a parameter or a field. A default of None makes it optional."""
+    """Returns the shape of a parameter or a field. If the default is None, the shape also accepts None."""
     return optional(shape_of(annotation)) if default is None else shape_of(annotation)
 
 

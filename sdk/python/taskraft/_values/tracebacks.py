@@ -1,4 +1,4 @@
-"""An exception as the error of a task: with its causes, notes and group members, in 4 KiB."""
+"""Formats an exception as a task's error text of at most 4 KiB, including its causes, notes and group members."""
 
 from __future__ import annotations
 
@@ -10,19 +10,22 @@ from collections.abc import Iterator
 from ..errors import Permanent, TaskFailed, WaitTimeout
 from .intentions import intention_in, members
 
-MAX_ERROR = 4 << 10  # bytes that masters keep
-MAX_EXCEPTIONS = 16  # in one error
+MAX_ERROR = 4 << 10  # the number of bytes of an error text that the masters store
+MAX_EXCEPTIONS = 16  # the maximum number of exceptions in one error text
 
-_SDK = os.path.dirname(os.path.dirname(__file__)) + os.sep
+_SDK_DIRECTORY = os.path.dirname(os.path.dirname(__file__)) + os.sep
 _LIBRARY = re.compile(r'  File "(<|[^"]*(-packages[/\\]|/lib(64)?/python3|\\Lib\\))')
-_GAP = "\n    [frames omitted]"  # indented as a source line, so that masters read the frames around it as one stack
+# Replaces omitted frames. The text is indented like a source line, so that the masters parse the surrounding frames as
+# one stack.
+_GAP = "\n    [frames omitted]"
 
 
 def describe(error: BaseException, plain: bool = False, size: int = MAX_ERROR) -> str:
-    """Returns an exception and those behind it, each with its traceback, in size bytes.
+    """Formats an exception and its related exceptions, each with its traceback, in at most `size` bytes.
 
-    The first line is the exception itself, because dead letters are grouped by it. plain is for
-    Permanent and its like: their message stands alone, and only `raise … from` adds a cause.
+    The first line describes the exception itself, because dead letters are grouped by that line. Set `plain` for
+    Permanent and similar errors: their message appears without a type or traceback, and only `raise … from` adds a
+    cause.
     """
     found = []
     for one in _related(error, "", {id(error)}, plain):
@@ -34,10 +37,10 @@ def describe(error: BaseException, plain: bool = False, size: int = MAX_ERROR) -
     heads = [title + _summary(e, plain and e is error) for title, e in found]
     traces = ["" if plain and e is error else _frames(e) for _, e in found]
     room = size - len(tail) - 4 * len(found)
-    # Messages come first, but a huge one leaves room for the frames.
+    # Messages take priority, but a huge message must leave space for the frames.
     for_heads = room - min(sum(map(_size, traces)), room // 3)
-    heads = [cut(text, most) for text, most in zip(heads, _shares(heads, for_heads), strict=True)]
-    shares = _shares(traces, room - sum(map(_size, heads)))
+    heads = [cut(text, most) for text, most in zip(heads, _divide_budget(heads, for_heads), strict=True)]
+    shares = _divide_budget(traces, room - sum(map(_size, heads)))
     parts = []
     for head, trace, most in zip(heads, traces, shares, strict=True):
         parts += [head, _shortened(trace, most)]
@@ -50,14 +53,17 @@ def headline(error: BaseException) -> str:
 
 
 def final_in(error: BaseException) -> BaseException | None:
-    """Returns the error if retrying cannot help a workflow, or such a member of an exception group, or a permanent cause."""
+    """Returns the final error in `error`, which is an error that a workflow cannot fix by retrying, or None.
+
+    The final error is `error` itself, a member of an exception group, or a Permanent among the causes.
+    """
     if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
         return error
     return next(filter(None, map(final_in, members(error))), None) or permanent_in(error)
 
 
 def permanent_in(error: BaseException) -> Permanent | None:
-    """Returns the intention in an error if that is a Permanent."""
+    """Returns the Permanent in an error if that is the error's strongest intention, and None otherwise."""
     intention = intention_in(error)
     return intention if isinstance(intention, Permanent) else None
 
@@ -68,7 +74,7 @@ def is_permanent(error: BaseException) -> bool:
 
 
 def cut(text: str, most: int) -> str:
-    """Returns at most so many bytes of a text."""
+    """Truncates a text to at most `most` bytes of UTF-8."""
     return text.encode(errors="replace")[:most].decode(errors="ignore")
 
 
@@ -104,20 +110,23 @@ def text_of(value: object) -> str:
 
 
 def _frames(error: BaseException) -> str:
-    frames = [f for f in traceback.extract_tb(error.__traceback__) if not _ours(f.filename)]
+    frames = [f for f in traceback.extract_tb(error.__traceback__) if not _is_sdk_file(f.filename)]
     return "".join(traceback.format_list(frames)).rstrip()
 
 
-def _ours(file: str) -> bool:
-    return file.startswith(_SDK)
+def _is_sdk_file(file: str) -> bool:
+    return file.startswith(_SDK_DIRECTORY)
 
 
 def _size(text: str) -> int:
     return len(text.encode(errors="replace"))
 
 
-def _shares(texts: list[str], room: int) -> list[int]:
-    """Divides room evenly, and gives what short texts leave to the longer ones."""
+def _divide_budget(texts: list[str], room: int) -> list[int]:
+    """Returns a byte budget for each text.
+
+    `room` is divided evenly, and the bytes that short texts do not need go to the longer texts.
+    """
     sizes = [_size(text) for text in texts]
     for done, i in enumerate(sorted(range(len(texts)), key=sizes.__getitem__)):
         sizes[i] = min(sizes[i], room // (len(texts) - done))
@@ -126,9 +135,9 @@ def _shares(texts: list[str], room: int) -> list[int]:
 
 
 def _shortened(trace: str, most: int) -> str:
-    """Drops whole frames to fit a traceback into so many bytes.
+    """Drops whole frames until a traceback fits into `most` bytes.
 
-    The application's innermost frame goes last, because errors are grouped by it.
+    The application's innermost frame is dropped last, because errors are grouped by that frame.
     """
     if _size(trace) <= most:
         return trace

@@ -1,4 +1,4 @@
-"""Shapes that stand for other shapes: unions and type aliases."""
+"""Defines the shapes that delegate to other shapes: unions and type aliases."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .shape import ANY, Shape, Writing, unexpected
 
 
 class Union(Shape):
-    """A union. JSON does not name the member, so the reader must be able to infer it."""
+    """The shape of a union. The JSON does not name the member type, so the reader must be able to infer it."""
 
     def __init__(self, members: Sequence[Shape]) -> None:
         self._optional = NONE in members
@@ -48,7 +48,7 @@ class Union(Shape):
         return self._choose(data)[1]
 
     def _choose(self, data: Any) -> tuple[Shape, Any]:
-        """Returns the member that reads the data, and the value."""
+        """Returns the first member that can read `data`, and the value that this member has read."""
         if data is None and self._optional:
             return NONE, None
         members = self._members
@@ -77,7 +77,10 @@ def optional(shape: Shape) -> Shape:
 
 
 class Alias(Shape):
-    """The alias of a type statement. It is evaluated on first use, because it may be recursive."""
+    """The shape of an alias from a `type` statement.
+
+    The alias is evaluated on first use, because it may be recursive.
+    """
 
     def __init__(self, name: str, find: Callable[[], Shape]) -> None:
         self.name, self._find = name, find

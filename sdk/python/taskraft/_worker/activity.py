@@ -1,4 +1,4 @@
-"""Telling a handler that still runs code from a hung one, and ending the hung one when its call returns."""
+"""Detects whether a handler still runs code or is hung, and interrupts a hung handler when its blocking call returns."""
 
 from __future__ import annotations
 
@@ -17,13 +17,16 @@ from ..errors import Stopped
 from .awaited_subprocesses import AwaitedPrograms
 from .awaited_threads import AwaitedThreads, with_helpers
 
-HUNG = 10.0  # seconds without running any code
+HUNG = 10.0  # a handler counts as hung after this many seconds without running any code
 
 _interrupting = threading.Lock()  # keeps an interrupt from reaching a thread whose handler has ended
 
 
 class Activity:
-    """Watches one call of a handler. The handler's thread creates it, with its asyncio task if it has one."""
+    """Monitors one call of a handler.
+
+    Create this object on the handler's thread, and pass the handler's asyncio task if the handler is a coroutine.
+    """
 
     __slots__ = ("_idle", "_interrupted", "_running", "_state", "_task", "_thread", "_watched", "awaited", "programs", "reports")
 
@@ -35,12 +38,17 @@ class Activity:
         self._interrupted = False
         self._idle = 0.0
         self._state: object = None
-        self.awaited: AwaitedThreads | None = None  # set when a coroutine is cancelled
-        self.programs: AwaitedPrograms | None = None  # likewise
-        self.reports = 0  # of progress and output, which count as running code whichever thread makes them
+        self.awaited: AwaitedThreads | None = None  # the threads that the coroutine awaits; set when it is cancelled
+        # the subprocesses that the coroutine awaits; set when it is cancelled
+        self.programs: AwaitedPrograms | None = None
+        # The number of progress and output reports. A report counts as activity, whichever thread makes it.
+        self.reports = 0
 
     def watch_awaited(self, is_own: Callable[[Context], bool]) -> None:
-        """Counts the threads and programs that a coroutine awaits as part of it. Call it on the event loop, before cancelling it."""
+        """Starts to treat the threads and subprocesses that a coroutine awaits as part of the handler.
+
+        Call this method on the event loop, before cancelling the coroutine.
+        """
         if self._task is not None:
             self.awaited = AwaitedThreads(self._task, is_own)
             self.programs = AwaitedPrograms(self._task)
@@ -50,7 +58,7 @@ class Activity:
         self._running = False
         if self._watched:
             with _interrupting:
-                self._state = None  # its frames would keep the handler's variables alive
+                self._state = None  # the saved frames would keep the handler's variables alive
                 if self._interrupted:
                     _set_pending_exception(self._thread, None)
         self._task = None  # the task refers to the attempt, and so to this object
@@ -66,7 +74,7 @@ class Activity:
         return self._idle
 
     def traceback(self) -> TracebackType | None:
-        """Returns where the handler's thread is, or None for a coroutine that awaits no thread."""
+        """Returns the current stack of the handler's thread as a traceback, or None for a coroutine that awaits no thread."""
         threads = self._threads()
         frame = sys._current_frames().get(threads[0].ident or 0) if threads else None
         found = None
@@ -76,13 +84,13 @@ class Activity:
         return found
 
     def interrupt(self, why: str, process_exits: bool = False) -> None:
-        """Makes the handler's thread raise Stopped, once, when it next runs Python code.
+        """Makes the handler's thread raise Stopped, once, when the thread next runs Python code.
 
-        A thread that is running code may get the exception between any two instructions, and leak a
-        lock. So the caller interrupts only a hung handler, or one whose worker is shutting down.
+        A running thread may receive the exception between any two instructions, and leak a lock. The caller must
+        therefore interrupt a handler only if the handler is hung or its worker is shutting down.
 
-        Awaited threads are interrupted only if the process exits: the exception could arrive after the
-        job, and end a thread of the application's executor.
+        Awaited threads are interrupted only if `process_exits` is true. The exception could arrive after the thread's
+        job has finished, and kill a thread of the application's executor.
         """
 
         class Interrupted(Stopped):  # the interpreter takes a class, and instantiates it in the thread
@@ -101,13 +109,16 @@ class Activity:
                     _set_pending_exception(thread, Interrupted)
 
     def _threads(self) -> list[threading.Thread]:
-        """Returns the threads that are in the handler's code, followed by those that they wait for."""
+        """Returns the threads that run the handler's code, followed by the threads that they are waiting for."""
         if self._occupies_thread():
             return with_helpers([self._thread])
         return [] if self.awaited is None else with_helpers(self.awaited.running())
 
     def _occupies_thread(self) -> bool:
-        """Reports whether the thread is inside the handler. A coroutine is only if it blocks its event loop."""
+        """Reports whether the thread is currently inside the handler.
+
+        For a coroutine, that is true only while the coroutine blocks its event loop.
+        """
         task = self._task
         return self._running and (task is None or getattr(task.get_coro(), "cr_running", False))
 

@@ -1,4 +1,4 @@
-"""Ending the programs whose exit a cancelled `async def` handler awaited, which asyncio leaves running."""
+"""Terminates the subprocesses that a cancelled `async def` handler was awaiting, which asyncio leaves running."""
 
 from __future__ import annotations
 
@@ -13,19 +13,23 @@ from .._workflow.idle import _chain, _parts
 from .awaited_threads import POLL_INTERVAL
 from .process_tree import Tree
 
-KILL_GRACE = 3.0  # seconds, within the time that a shutdown gives a stopped handler
+# Seconds between SIGTERM and SIGKILL. This must fit into the time that a shutdown gives a stopped handler.
+KILL_GRACE = 3.0
 
 
 class AwaitedPrograms:
-    """The programs in whose wait or communicate a handler is. Create it before cancelling the handler's task."""
+    """The subprocesses whose `wait` or `communicate` a handler is awaiting.
+
+    Create this object before cancelling the handler's task.
+    """
 
     def __init__(self, task: asyncio.Task[Any]) -> None:
         self._trees = {process: Tree(process.pid) for process in _awaited_processes(task)}
         for tree in self._trees.values():
-            tree.members()  # before the handler's cleanup orphans any
+            tree.members()  # record the descendants before the handler's cleanup can orphan them
 
     async def end(self) -> None:
-        """Sends SIGTERM to the programs and their descendants, and kills those that outlast KILL_GRACE."""
+        """Sends SIGTERM to the subprocesses and their descendants, and kills any that still run after KILL_GRACE."""
         kill_at = time.monotonic() + KILL_GRACE
         for process, tree in self._trees.items():
             tree.terminate()
@@ -45,9 +49,9 @@ class AwaitedPrograms:
 
 
 def _awaited_processes(task: asyncio.Task[Any]) -> Iterator[Process]:
-    """Yields the processes that a task and the tasks that it awaits are waiting for, unless they are shielded."""
+    """Yields the subprocesses that an asyncio task awaits, directly or through other tasks, unless they are shielded."""
     tasks = [task]
-    for one in tasks:  # which grows
+    for one in tasks:  # the loop appends to this list
         for module, coroutine in _chain(one):
             if module == "asyncio.subprocess" and isinstance(process := coroutine.cr_frame.f_locals.get("self"), Process):
                 yield process

@@ -1,7 +1,7 @@
-"""Finding the threads that run jobs for a handler, which stopping the handler does not stop.
+"""Finds the threads that run jobs for a handler. Stopping the handler does not stop these threads.
 
-The event loop and its executors may be the application's, so nothing here hooks into them. Instead, this
-module reads the stacks of all threads, and only after a handler was told to stop.
+The event loop and its executors may belong to the application, so this module does not hook into them. Instead, it
+reads the stacks of all threads, and only after a handler was told to stop.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ POLL_INTERVAL = 0.05  # seconds
 
 
 class AwaitedThreads:
-    """The threads of one handler. Create it before cancelling the handler's task.
+    """The threads that run jobs for one handler. Create this object before cancelling the handler's task.
 
-    A thread's job completes an asyncio future, and belongs to the handler in whose context that future's
-    callbacks run. A cancelled future has no callbacks, so the futures are remembered.
+    Each job completes an asyncio future. A job belongs to the handler in whose context that future's callbacks run. A
+    cancelled future has no callbacks, so this object remembers the futures that it has seen.
     """
 
     def __init__(self, task: asyncio.Task[Any], is_own: Callable[[Context], bool]) -> None:
@@ -40,7 +40,7 @@ class AwaitedThreads:
             tasks += [future for future in futures if isinstance(future, asyncio.Task)]
 
     def running(self) -> list[threading.Thread]:
-        """Returns the threads that are in a job of the handler. Any thread may call it."""
+        """Returns the threads that are currently running a job of the handler. This method is thread-safe."""
         found = set()
         for ident, frame in sys._current_frames().items():
             for future in _futures_of_stack(frame):
@@ -60,7 +60,7 @@ def with_helpers(threads: list[threading.Thread]) -> list[threading.Thread]:
     """Returns these threads, followed by the threads that they are blocked on, directly or not."""
     frames = sys._current_frames()
     found = list(threads)
-    for thread in found:  # which grows
+    for thread in found:  # the loop appends to this list
         awaited = {id(target) for target in _blocking_objects(frames.get(thread.ident or 0)) if target is not None}
         if not awaited:
             continue
@@ -71,7 +71,10 @@ def with_helpers(threads: list[threading.Thread]) -> list[threading.Thread]:
 
 
 def _blocking_objects(frame: FrameType | None) -> Iterator[object]:
-    """Yields the threads, concurrent futures and event loops for which a thread's stack waits, inside its handler."""
+    """Yields the threads, concurrent futures and event loops that a stack is waiting for.
+
+    Only the frames inside the handler are inspected.
+    """
     while frame is not None:
         match frame.f_globals.get("__name__", ""), frame.f_code.co_name:
             case "taskraft._worker.handler", _:  # the worker's event loop also serves other handlers

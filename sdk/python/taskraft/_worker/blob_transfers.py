@@ -1,7 +1,8 @@
-"""The blobs of a worker's attempts: downloads before a handler runs, and uploads before a step or a report is sent.
+"""Transfers the blobs (large values) of a worker's attempts.
 
-Handlers see every value inline, in whichever thread or process they run. An attempt keeps its slot
-during its transfers, so the slots bound the memory.
+Blobs are downloaded before a handler runs, and uploaded before a step or a report is sent. Handlers therefore see every
+value inline, in whichever thread or process they run. An attempt keeps its slot during its transfers, so the number of
+slots bounds the memory.
 """
 
 from __future__ import annotations
@@ -37,20 +38,24 @@ log = logging.getLogger("taskraft")
 R = TypeVar("R")
 
 PATIENCE = 3.0  # seconds without a master, after which a transfer checks whether its attempt is over
-MAX_PAUSE = 2.0  # seconds between two tries
-DOWNLOADS = 4  # of one attempt at a time
+MAX_PAUSE = 2.0  # the maximum number of seconds between two tries of a transfer
+DOWNLOADS = 4  # the maximum number of concurrent downloads for one attempt
 
-_threads = Threads("taskraft-blob", sys.maxsize)  # an upload that waits for room must not hold up a download
+# The pool is unbounded, because an upload that waits for free space must not delay a download.
+_threads = Threads("taskraft-blob", sys.maxsize)
 
 
 class Transfers:
-    """The transfers of a worker in one cluster. send takes a report that has only small values."""
+    """Transfers the blobs of one worker in one cluster.
+
+    `send` is called with a report after its large values have been replaced by references.
+    """
 
     def __init__(self, masters: Masters, table: Table, recorder: Recorder, send: Callable[[Attempt, Report], None]) -> None:
         self._masters, self._table, self._recorder, self._send = masters, table, recorder, send
 
     def fetch(self, attempts: list[Attempt], begin: Callable[[list[Attempt]], None]) -> None:
-        """Begins each attempt when its assignment has all its values."""
+        """Downloads the blobs in the attempts' assignments, and calls `begin` for each attempt once it has all its values."""
         ready = []
         for attempt in attempts:
             if "payload_blob" in attempt.assignment or ("steps" in attempt.assignment and blobs.step_blobs(attempt.assignment)):
@@ -61,7 +66,7 @@ class Transfers:
 
     def _fetch(self, attempt: Attempt, begin: Callable[[list[Attempt]], None]) -> None:
         wanted = [(holder, "result") for holder in blobs.step_blobs(attempt.assignment)]
-        if not attempt.assignment.get("resumes"):  # a kept handler has its payload
+        if not attempt.assignment.get("resumes"):  # a kept handler, which has stayed in memory, already has its payload
             wanted.append((attempt.assignment, "payload"))
 
         def fill(places: list[tuple[Json, str]]) -> None:
@@ -85,14 +90,17 @@ class Transfers:
             begin([attempt])
 
     def record(self, attempt: Attempt, step: Json) -> Future[str]:
-        """Is Recorder.record for a step or a request that may have large values. A step needs Steps.lock."""
-        # The masters must get the steps in their order, so a step does not overtake an upload.
+        """Uploads the large values of a step or a request, and then passes it to Recorder.record.
+
+        For a step, the caller must hold Steps.lock.
+        """
+        # The masters must receive the steps in order, so a step waits for the upload of an earlier step.
         earlier = None if "ask" in step else attempt._uploading
         large = _is_large(step) if "ask" in step else "result_blob" in step
         if not large and (earlier is None or earlier.done()):
             return self._recorder.record(step)
         answer: Future[str] = Future()
-        answer.set_running_or_notify_cancel()  # a handler that stops does not take it back
+        answer.set_running_or_notify_cancel()  # a handler that stops cannot cancel the future
         job = functools.partial(self._record, attempt, step, answer)
         if "ask" not in step:
             attempt._uploading = answer
@@ -104,7 +112,7 @@ class Transfers:
 
     def _record(self, attempt: Attempt, step: Json, answer: Future[str]) -> None:
         try:
-            small = self._shrink(attempt, step)
+            small = self._replace_with_blobs(attempt, step)
         except Stopped:
             answer.set_result(json.dumps({"outcome": "STEP_VOID"}) if "ask" in step else "STEP_VOID")
         except Exception as e:
@@ -113,7 +121,7 @@ class Transfers:
             self._recorder.record(small).add_done_callback(lambda said: answer.set_result(said.result()))
 
     def finish(self, attempt: Attempt, report: Report) -> None:
-        """Sends a report when its large values are uploaded."""
+        """Uploads a report's large values, and then sends the report."""
         if (report.to != "completions" or "result" in report.body) and _is_large(report.body):
             _threads.run(functools.partial(self._finish, attempt, report))
         else:
@@ -121,14 +129,17 @@ class Transfers:
 
     def _finish(self, attempt: Attempt, report: Report) -> None:
         try:
-            report = Report(report.to, self._shrink(attempt, report.body))
+            report = Report(report.to, self._replace_with_blobs(attempt, report.body))
         except (Exception, Stopped) as e:
             note_outcome(attempt, report, "REJECTED")
             report = _failure(attempt, e, "upload a large value", permanent=isinstance(e, Permanent))
         self._send(attempt, report)
 
-    def _shrink(self, attempt: Attempt, message: Json) -> Json:
-        """Returns a copy with references. A later attempt may have to send the original again, with uploads of its own."""
+    def _replace_with_blobs(self, attempt: Attempt, message: Json) -> Json:
+        """Uploads a message's large values, and returns a copy of the message with references in their place.
+
+        The original is not modified, because a later attempt may have to send it again with its own uploads.
+        """
         small = copy.deepcopy(message)
         for holder, field in _values(small):
             if "result_blob" in holder or decoded_size(holder[field]) > DEFAULT_SIZE:
@@ -143,7 +154,10 @@ class Transfers:
         return small
 
     async def _upload(self, owner: Json, role: str, data: bytes, content_type: str) -> str:
-        """Returns the reference of a "payload", "result" or "step", or "" if it stays inline."""
+        """Uploads a value, and returns its blob reference, or "" if the value can stay inline.
+
+        `role` is "payload", "result" or "step".
+        """
         if role != "step" and not await blobs.is_needed(self._masters, role, len(data), content_type):
             return ""
         blob = blobs.reference(data)
@@ -151,7 +165,10 @@ class Transfers:
         return blob
 
     def _retry(self, attempt: Attempt, transfer: Callable[[], Coroutine[Any, Any, R]]) -> R:
-        """Outlasts outages, a proxy's errors and a full cluster. Raises Stopped when the attempt is over, and Permanent for a rejection."""
+        """Runs a transfer, and retries it during outages, proxy errors and while the cluster is full.
+
+        Raises Stopped if the attempt is over, and Permanent if the masters reject the transfer.
+        """
         pause = 0.0
         while True:
             try:
@@ -169,7 +186,7 @@ class Transfers:
 
 
 def _values(message: Json) -> list[tuple[Json, str]]:
-    """Returns the places of the values in a step, a report or a request that starts waits."""
+    """Returns the dict and the key of each value in a step, a report, or a request that starts waits."""
     if "result" in message:
         return [(message, "result")]
     if "restart" in message:

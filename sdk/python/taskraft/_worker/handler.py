@@ -1,7 +1,7 @@
-"""Running one handler: its arguments, the middleware around it, and the report of its end.
+"""Runs one handler: decodes its arguments, applies the middleware, and builds the report of its outcome.
 
-Threads, the event loop and pool processes all come through here, and nothing here raises: an
-attempt without a report would keep its slot forever.
+Handlers on threads, on the event loop and in pool processes all run through this module. Its entry points never raise,
+because an attempt without a report would occupy its slot forever.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from .report import Report, failed, raised, returned
 
 log = logging.getLogger("taskraft")
 
-_LARGE = DEFAULT_SIZE * 4 // 3  # in base64
+_LARGE_REPORT_BYTES = DEFAULT_SIZE * 4 // 3  # the length of DEFAULT_SIZE bytes in base64
 
 
 def run(task: Task[Any, Any], attempt: Attempt) -> Report:
-    """Runs a `def` handler. The caller provides a context of its own."""
+    """Runs a `def` handler, and returns its report. The caller must provide a separate contextvars context."""
     attempt.handler = task
     attempt.enter(task.keys)
     observers, around = layers["observe", False], layers["handle", False]
@@ -41,15 +41,15 @@ def run(task: Task[Any, Any], attempt: Attempt) -> Report:
     elif not around or finish(_enter(chain, attempt)):
         try:
             chain.value = _call(task, attempt)
-        except BaseException as e:  # SystemExit, too: it would end a thread and nothing else
+        except BaseException as e:  # includes SystemExit, which would only end this thread
             chain.value, chain.error = None, e
-        stop = _forfeit(attempt)
+        stop = _stop_error(attempt)
         _fail_with(chain, stop)
     if around:
         finish(chain.leave())
-        _fail_with(chain, stop)  # middleware may have caught it
+        _fail_with(chain, stop)  # middleware may have swallowed the Stopped error
     report = _completion(task, attempt, chain)
-    if report is not None and report.size > _LARGE:
+    if report is not None and report.size > _LARGE_REPORT_BYTES:
         _check_size(report, chain)
     if observers:
         outer.value, outer.error = chain.value, chain.error
@@ -58,7 +58,7 @@ def run(task: Task[Any, Any], attempt: Attempt) -> Report:
 
 
 async def run_async(task: Task[Any, Any], attempt: Attempt) -> Report:
-    """Runs an `async def` handler. The caller provides an asyncio task of its own."""
+    """Runs an `async def` handler, and returns its report. The caller must provide a separate asyncio task."""
     attempt.handler = task
     attempt.enter(task.keys)
     observers, around = layers["observe", True], layers["handle", True]
@@ -69,15 +69,15 @@ async def run_async(task: Task[Any, Any], attempt: Attempt) -> Report:
     elif not around or await _enter(chain, attempt):
         try:
             chain.value = await _call_async(task, attempt)
-        except BaseException as e:  # SystemExit, too: it would end the loop for all
+        except BaseException as e:  # includes SystemExit, which would stop the event loop for all handlers
             chain.value, chain.error = None, e
-        stop = _forfeit(attempt)
+        stop = _stop_error(attempt)
         _fail_with(chain, stop)
     if around:
         await chain.leave()
         _fail_with(chain, stop)
     report = _completion(task, attempt, chain)
-    if report is not None and report.size > _LARGE:
+    if report is not None and report.size > _LARGE_REPORT_BYTES:
         _check_size(report, chain)
     if observers:
         outer.value, outer.error = chain.value, chain.error
@@ -93,7 +93,10 @@ async def _enter(chain: Chain, attempt: Attempt) -> bool:
 
 
 def observe_failure(task: Task[Any, Any], attempt: Attempt, error: BaseException) -> None:
-    """Shows the observers an attempt whose own process could not. The caller provides a context."""
+    """Runs the observer middleware for a failed attempt whose pool process could not run it.
+
+    The caller must provide a separate contextvars context.
+    """
     attempt.handler = task
     attempt.enter(task.keys)
     chain = Chain(layers["observe", False], attempt)
@@ -102,9 +105,9 @@ def observe_failure(task: Task[Any, Any], attempt: Attempt, error: BaseException
     finish(chain.leave())
 
 
-def _forfeit(attempt: Attempt) -> Stopped | None:
-    """Returns why a handler that has just ended cannot complete its task, or None if it can."""
-    if not attempt._stopping and time.monotonic() >= attempt.deadline:  # the clock looks only now and then
+def _stop_error(attempt: Attempt) -> Stopped | None:
+    """Returns the Stopped error that prevents a finished handler from completing its task, or None if nothing does."""
+    if not attempt._stopping and time.monotonic() >= attempt.deadline:  # the worker checks deadlines only periodically
         attempt.on_stop(lambda: None)  # nothing is left to interrupt
         attempt.stop("timed_out")
     why = attempt._stopping
@@ -123,7 +126,7 @@ def _fail_with(chain: Chain, stop: Stopped | None) -> None:
 def _call(task: Task[Any, Any], attempt: Attempt) -> Any:
     activity = attempt._activity = Activity()
     try:
-        if attempt._abandoned:  # middleware has held it up
+        if attempt._abandoned:  # the attempt was abandoned while middleware delayed the handler
             raise Stopped(attempt._stopping)
         args, kwargs = read_arguments(task, attempt)
         return attempt.steps.run_sync(task.function, args, kwargs)
@@ -138,7 +141,7 @@ async def _call_async(task: Task[Any, Any], attempt: Attempt) -> Any:
         return await attempt.steps.run(task.function(*args, **kwargs))
     finally:
         activity.end()
-        if activity.programs is not None:  # the retry must not run beside these programs and threads
+        if activity.programs is not None:  # the retry must not overlap with these subprocesses and threads
             await activity.programs.end()
         if activity.awaited is not None:
             await activity.awaited.join()
@@ -147,7 +150,7 @@ async def _call_async(task: Task[Any, Any], attempt: Attempt) -> Any:
 def read_arguments(
     task: Task[Any, Any], attempt: Attempt
 ) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Returns the arguments in the payload. One that does not fit fails permanently."""
+    """Decodes the handler's arguments from the payload. Raises Permanent if the payload does not fit the handler."""
     data, content_type = attempt.payload, attempt.assignment.get("content_type", "")
     if task.keys is not None:
         data, content_type = task.keys.open_payload(attempt)
@@ -159,7 +162,10 @@ def read_arguments(
 
 
 def _completion(task: Task[Any, Any], attempt: Attempt, chain: Chain) -> Report | None:
-    """Returns the report for a handler that has returned. If it is None, the chain has an error."""
+    """Returns the report for a handler that has returned a result.
+
+    Returns None if `chain` holds an error, which includes a failure to encode the result.
+    """
     if chain.error is None:
         try:
             return returned(attempt, chain.value, task.keys)
@@ -169,14 +175,14 @@ def _completion(task: Task[Any, Any], attempt: Attempt, chain: Chain) -> Report 
 
 
 def _check_size(report: Report, chain: Chain) -> None:
-    """Gives the chain an error if the masters would reject the result."""
+    """Sets the error of `chain` if the result is so large that the masters would reject it."""
     size = decoded_size(report.body.get("result", ""))
     if size > (most := largest(report.body.get("content_type", ""))):
         chain.error = Permanent(f"the result cannot be sent: got {size} bytes, want at most {most}")
 
 
 def _conclude(attempt: Attempt, report: Report | None, error: BaseException | None) -> Report:
-    """Returns the final report, which is that of the error if there is one, and logs a failure."""
+    """Returns the attempt's final report, and logs a failure. If `error` is set, its report replaces `report`."""
     if error is not None:
         try:
             report = raised(attempt, error)
@@ -193,7 +199,7 @@ def _conclude(attempt: Attempt, report: Report | None, error: BaseException | No
         why = f"the task is DEAD if workers were also unwell in its last {FREE_UNWELL} attempts: {report.body['detail']}"
         log_failure(attempt, failed(attempt, why), error)
     elif isinstance(error, Parked):
-        error.__traceback__ = None  # its frames refer to it
+        error.__traceback__ = None  # breaks a reference cycle between the error and its frames
     return report
 
 

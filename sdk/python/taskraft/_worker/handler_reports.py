@@ -1,4 +1,4 @@
-"""Telling the masters what has become of suspended handlers, and asking which of them are no longer needed."""
+"""Reports the state of suspended handlers to the masters, and asks which kept handlers are no longer needed."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from .supervision import SupervisedThread
 
 log = logging.getLogger("taskraft")
 
-MAX_ITEMS = 1000  # in each list of a request
+MAX_ITEMS = 1000  # the maximum length of each list in a request
 
 
 class HandlerReporter(SupervisedThread):
-    """Sends everything since its last request, until a master has answered. It calls drop with each finished task."""
+    """A thread that sends the queued reports in batches, and retries until a master responds.
+
+    It calls `drop` with the task and the fence of each kept handler whose task has finished.
+    """
 
     def __init__(self, me: Identity, drop: Callable[[int, int], None]) -> None:
         super().__init__(name="taskraft-handlers", daemon=True)
@@ -27,8 +30,8 @@ class HandlerReporter(SupervisedThread):
         self._drop = drop
         self._interrupt = Interrupt()
         self._changed = threading.Condition()
-        self._reports: list[Json] = []  # including those that are being sent
-        self._kept: list[tuple[int, int]] = []  # tasks and fences
+        self._reports: list[Json] = []  # the unconfirmed reports, including the batch that is being sent
+        self._kept: list[tuple[int, int]] = []  # the task and the fence of each kept handler to ask about
 
     def report(self, task: int, fence: int, news: dict[str, bool]) -> None:
         """Queues a HandlerReport."""
@@ -43,7 +46,7 @@ class HandlerReporter(SupervisedThread):
             self._changed.notify_all()
 
     def close(self, timeout: float) -> None:
-        """Waits for the masters to have all reports, and stops the thread."""
+        """Waits up to `timeout` seconds for the masters to receive all reports, and stops the thread."""
         with self._changed:
             self._changed.wait_for(lambda: not self._reports, timeout)
             self._interrupt.set()
@@ -74,7 +77,8 @@ class HandlerReporter(SupervisedThread):
             except (NoMaster, NotTrusted) as e:
                 self._me.silence(e)
             except Refused as e:
-                if e.status < 500 and e.status not in (401, 429):  # the masters' timers replay these tasks
+                # give up: the masters' timers will replay these tasks
+                if e.status < 500 and e.status not in (401, 429):
                     log.warning("the masters reject reports on suspended handlers: %s", e)
                     return {}
             self._interrupt.event.wait(0.5)

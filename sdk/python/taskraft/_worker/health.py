@@ -1,4 +1,4 @@
-"""A worker's liveness and readiness, and the HTTP server that answers probes."""
+"""Defines a worker's liveness and readiness, and the HTTP server that answers health probes."""
 
 from __future__ import annotations
 
@@ -21,10 +21,13 @@ _CLOSE_POLL = 0.1  # seconds after which the server notices that it is closed
 
 @dataclasses.dataclass(frozen=True)
 class Health:
-    """The result of Worker.health().
+    """The health of a worker, as `Worker.health()` returns it.
 
-    live means that at least one slot is not stuck. ready means that the worker is attached to a leader, and is neither
-    draining nor shutting down. stuck counts the slots whose handlers were told to stop and have not returned.
+    Attributes:
+        live: True if at least one slot is not stuck.
+        ready: True if the worker is attached to a leader, and is neither draining nor shutting down.
+        slots: The total number of the worker's slots.
+        stuck: The number of slots whose handlers were told to stop and have not returned.
     """
 
     live: bool
@@ -44,9 +47,9 @@ def parse_address(address: str) -> tuple[str, int]:
 
 
 class HealthServer(socketserver.ThreadingTCPServer):
-    """Answers each probe on a thread of its own, so that a silent client delays nothing.
+    """Serves health probes, each on its own thread, so that an unresponsive client delays no other probe.
 
-    checks has a function for each path, which returns why the check fails, or "".
+    `checks` maps each URL path to a function that returns the reason why the check fails, or "" if the check passes.
     """
 
     daemon_threads = True

@@ -1,4 +1,9 @@
-"""The handlers that stay alive, without a slot, while their tasks are suspended."""
+"""Manages kept handlers, which stay in memory without occupying a slot while their tasks are suspended.
+
+A kept handler continues where it stopped when its task resumes, which avoids a replay. A second run is a replay with
+higher time limits, which a task gets if a suspension may have interrupted work outside its steps (see
+_workflow/allowance.py).
+"""
 
 from __future__ import annotations
 
@@ -21,11 +26,12 @@ from .report import Report, released, suspended
 from .slot_holders import SlotHolders
 from .table import Table
 
-MAX_THREADS = 256  # of kept `def` handlers
-SECOND_RUN_BYTES = 8 << 10  # the least that a second run counts for, because their number has no other limit
+MAX_THREADS = 256  # the maximum number of kept `def` handlers, each of which occupies a thread
+SECOND_RUN_BYTES = 8 << 10  # the minimum size charged for a second run, because nothing else limits their number
 CHECK_INTERVAL = 2.0  # seconds between two requests for the kept handlers whose tasks have finished
-BLOCKED = 0.1  # seconds in middleware after which an attempt may be waiting for a permit of a kept handler
-PAUSE = 10.0  # seconds for which no handler is kept after that
+# An attempt that spends this many seconds in middleware may be waiting for a permit that a kept handler holds.
+BLOCKED = 0.1
+PAUSE = 10.0  # seconds for which no handler is kept after an attempt was blocked in middleware
 
 
 class KeptLimits(NamedTuple):
@@ -41,11 +47,11 @@ class _KeptHandler:
     fence: int
     size: int
     on_thread: bool
-    output_size: int = 0  # the part of size that it has written since its suspension
+    output_size: int = 0  # the bytes of `size` that are output written since the suspension
 
 
 class _HandlerSet:
-    """Kept handlers by task, the oldest first, and their totals."""
+    """A set of kept handlers by task ID, oldest first, with their total size and number of threads."""
 
     def __init__(self) -> None:
         self.by_task: dict[int, _KeptHandler] = {}
@@ -72,12 +78,12 @@ class _HandlerSet:
 
 
 class Kept:
-    """The kept handlers of a worker in one cluster. Many threads may use it.
+    """The kept handlers of one worker in one cluster. This class is thread-safe.
 
-    A handler holds one Attempt for its whole run. A copy reports each suspension, and the original
-    takes the place of the attempt that resumes it.
+    A handler holds the same Attempt object for its whole run. A copy of that object reports each suspension. When the
+    task resumes, the original object replaces the new attempt in the worker's table.
 
-    Second runs are not evicted, and may take half of the bytes and threads.
+    Second runs are exempt from normal eviction, and may use half of the bytes and threads.
     """
 
     def __init__(self, me: Identity, table: Table, heart: Heart, finish: Callable[[Attempt, Report], None], limits: KeptLimits) -> None:
@@ -91,13 +97,13 @@ class Kept:
         self._changed = threading.Condition()
         self._first_runs = _HandlerSet()
         self._second_runs = _HandlerSet()
-        self._detached: set[Attempt] = set()  # kept, or dropped and still unwinding
+        self._detached: set[Attempt] = set()  # the attempts of handlers that are kept, or dropped and still unwinding
         self._paused_until = 0.0
         self._next_check = 0.0
         self._closed = False
 
     def has_room(self, attempt: Attempt) -> bool:
-        """Reports whether the handler of an attempt can be kept, if need be in place of older handlers."""
+        """Reports whether an attempt's handler can be kept, if necessary by evicting older handlers."""
         if attempt._stopping or attempt.assignment.get("no_keep") or "broadcast" in attempt.assignment:
             return False
         if self._closed or not self._limits.handlers or time.monotonic() < self._paused_until:
@@ -112,7 +118,10 @@ class Kept:
         return self._slot_holders.admit(attempt)
 
     def keep(self, attempt: Attempt, suspend: dict[str, Any]) -> bool:
-        """Reports a suspension and frees its slot. Call it on the handler's thread. False: nothing was done."""
+        """Keeps a suspended handler, reports the suspension and frees the slot.
+
+        Call this method on the handler's thread. Returns False, and does nothing, if the handler cannot be kept.
+        """
         handler = _KeptHandler(attempt, attempt.fence, _size_of(attempt), _on_thread(attempt))
         if self._me.check_children(suspend["start"]):
             return False
@@ -136,12 +145,16 @@ class Kept:
         return True
 
     def _evict(self) -> list[Attempt]:
-        """Removes the oldest handlers until the limits hold. The caller has the lock, and discards them without it."""
+        """Removes the oldest handlers until the limits are met, and returns their attempts.
+
+        The caller must hold the lock, and must discard the handlers after releasing the lock.
+        """
         first, second = self._first_runs, self._second_runs
         evicted: list[Attempt] = []
         while True:
             if len(first.by_task) > self._limits.handlers or first.size + second.size > self._limits.size:
-                oldest = next(iter((first.by_task or second.by_task).values()))  # only output makes second runs grow so far
+                # second runs exceed the limit only through their output
+                oldest = next(iter((first.by_task or second.by_task).values()))
             elif first.threads + second.threads > MAX_THREADS:
                 oldest = next(handler for handler in first.by_task.values() if handler.on_thread)
             else:
@@ -159,7 +172,7 @@ class Kept:
                 continue
             if self._detached and (outdated := self._find(new.task)):
                 self.discard(new.task, outdated.fence)
-            if resumes:  # it has only a part of the history
+            if resumes:  # the assignment has only part of the history, so it cannot be replayed
                 self._table.finish(new, released(new))
             else:
                 fresh.append(new)
@@ -175,7 +188,7 @@ class Kept:
             self._detached.remove(attempt)
             attempt._follow(new.assignment)
             self._table.replace(attempt)
-        new.on_stop(lambda: attempt.stop(new._stopping))  # another thread may have found it in the table
+        new.on_stop(lambda: attempt.stop(new._stopping))  # another thread may already have found `new` in the table
         self._heart.standby.cover([attempt])
         attempt.steps.suspension.resume(new.assignment)
         return True
@@ -197,7 +210,10 @@ class Kept:
             return handler.attempt
 
     def drop(self, task: int, fence: int, expired: bool) -> None:
-        """Unwinds and reports the handler that this attempt has kept. expired: it has had all its time."""
+        """Unwinds the kept handler of a task and a fence, and reports the drop to the masters.
+
+        `expired` means that the handler has used up the time for which it may be kept.
+        """
         with self._changed:
             attempt = self._remove(task, fence)
             if attempt is None:
@@ -209,13 +225,13 @@ class Kept:
         attempt.steps.suspension.discard()
 
     def discard(self, task: int, fence: int) -> None:
-        """Is drop without a report, for a handler that the masters no longer expect."""
+        """Unwinds a kept handler without a report. Use this method if the masters no longer expect the handler."""
         attempt = self._remove(task, fence)
         if attempt is not None:
             attempt.steps.suspension.discard()
 
     def expire(self, now: float) -> None:
-        """Drops the handlers whose time is over, and those that may block an attempt in middleware."""
+        """Drops the handlers whose time has expired, and the handlers that may be blocking an attempt in middleware."""
         handlers = self._all()
         blocking = bool(handlers) and any(now - attempt._entering > BLOCKED for attempt in self._table.running())
         if blocking:
@@ -235,14 +251,17 @@ class Kept:
             evicted = self._evict()
         for attempt in evicted:
             attempt.steps.suspension.discard()
-        # A short wait costs no request.
+        # Skip recently suspended handlers, so that a short wait costs no request.
         waiting = [(h.attempt.task, h.fence) for h in self._all() if now - h.attempt.steps.suspension.since > CHECK_INTERVAL / 2]
         if waiting:
             self.reporter.ask_about(waiting)
         self._slot_holders.wake_next()  # the last task that was woken may have gone to another worker
 
     def ended(self, attempt: Attempt) -> bool:
-        """Notes the end of a handler. True: it has no attempt, so there is nothing to report."""
+        """Records that a handler has finished.
+
+        Returns True if the handler was detached from its attempt, in which case there is nothing to report.
+        """
         self._slot_holders.leave(attempt)
         if attempt not in self._detached:  # needs no lock, because only the handler itself adds its attempt
             return False
@@ -257,7 +276,7 @@ class Kept:
             return True
 
     def close(self) -> None:
-        """Drops all handlers, and keeps no more."""
+        """Drops all kept handlers, and stops keeping new handlers."""
         with self._changed:
             self._closed = True
         for handler in self._all():

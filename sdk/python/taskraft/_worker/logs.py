@@ -1,4 +1,4 @@
-"""Task ids in log records, and a default for programs that do not configure logging."""
+"""Adds task IDs to log records, and sets up default logging for programs that do not configure it."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ _FORMAT = "%(asctime)s %(levelname)s %(task)s%(message)s"
 
 
 def add_task_fields() -> None:
-    """Gives the log records of a handler attributes that name its task.
+    """Adds attributes that identify the task to every log record that a handler creates.
 
-    They have a prefix because logging rejects an `extra` whose key a record already has.
+    The attribute names have a prefix, because logging rejects an `extra` whose key a record already has.
     """
     before = logging.getLogRecordFactory()
     if getattr(before, "adds_task_fields", False):
@@ -30,9 +30,9 @@ def add_task_fields() -> None:
 
 
 def use_default() -> None:
-    """Sends INFO and above to stderr, as far as the application has not configured logging.
+    """Logs INFO and above to stderr, unless the application has configured logging.
 
-    Call it after the application's modules are imported, or their basicConfig does nothing.
+    Call this function after importing the application's modules. Otherwise their basicConfig would have no effect.
     """
     root = logging.getLogger()
     if root.handlers:
@@ -43,7 +43,7 @@ def use_default() -> None:
 
 
 class Fallback(logging.Handler):
-    """A root handler for the records that no handler of the application has seen."""
+    """A root log handler that accepts only the records that none of the application's log handlers receive."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         logger: logging.Logger | None = logging.getLogger(record.name)

@@ -1,4 +1,4 @@
-"""Middleware: code that runs around every submit and every handler."""
+"""Defines middleware, which is code that runs around every submit and every handler."""
 
 from __future__ import annotations
 
@@ -16,40 +16,90 @@ if TYPE_CHECKING:
 
 
 class Middleware:
-    """Wraps submits and handlers. Override the methods that you need, and call add_middleware.
+    """The base class of code that runs around every submit and every handler.
 
-    Each method is a generator that yields once. The submit or the handler runs at the yield, which
-    gives its result or raises its exception. The same generator serves blocking and asyncio code.
-    A generator that returns a value other than None replaces the result, and one that returns
-    before it yields skips the submit or the handler.
+    Override the methods that you need, and install an instance with `add_middleware`.
 
-    Set observer in middleware that changes neither payloads nor outcomes, such as for metrics. Its
-    handle runs outside all other middleware, and also sees the failures that come after those: a
-    result that cannot be sent, and the death of a pool process.
+    Each method is a generator that yields once. The submit or the handler runs at the `yield`, which returns its result
+    or raises its exception. The same generator serves both blocking and asyncio code. If the generator returns a value
+    other than `None`, that value replaces the result. If the generator returns before it yields, the submit or the
+    handler is skipped.
+
+    Attributes:
+        observer: Set this to true in middleware that changes neither payloads nor outcomes, such as for metrics. An
+            observer's `handle` runs outside all other middleware. It also sees the failures that occur after the other
+            middleware: a result that cannot be sent, and the death of a pool process. The default is false.
+
+    Example:
+        ```python
+        import time
+
+        import taskraft
+        import taskraft.testing
+
+
+        class Timing(taskraft.Middleware):
+            def handle(self, attempt):
+                start = time.monotonic()
+                try:
+                    yield
+                finally:
+                    print(f"{attempt.kind} took {time.monotonic() - start:.3f} s")
+
+
+        @taskraft.task
+        def greet(name: str) -> str:
+            return f"Hello, {name}"
+
+
+        taskraft.add_middleware(Timing())
+        with taskraft.testing.inline():
+            print(greet.submit_sync("Ada").result_sync())
+        ```
     """
 
     observer = False
 
     def submit(self, call: Call[Any]) -> Generator[Call[Any] | None, Submitted[Any], Any]:
-        """Wraps the submit of one task. Yield a changed call to submit that instead."""
+        """Wraps the submit of one task. The `yield` returns the submitted task.
+
+        Args:
+            call: The call that is being submitted. To submit a different call, yield that call.
+        """
         yield call
 
     def handle(self, attempt: Attempt) -> Generator[None, Any, Any]:
-        """Wraps a handler, in the thread, asyncio task or process that runs it."""
+        """Wraps a handler, in the thread, asyncio task or process that runs it. The `yield` returns the handler's
+        result.
+
+        Args:
+            attempt: The attempt that the handler runs.
+        """
         yield
 
     async def submit_async(
         self, call: Call[Any]
     ) -> AsyncGenerator[Call[Any] | None, Submitted[Any]]:
-        """Takes the place of submit when the submit is awaited. Override it if you must await."""
+        """Replaces `submit` for submits that are awaited. Override this method if your middleware must await.
+
+        Args:
+            call: The call that is being submitted. To submit a different call, yield that call.
+        """
         yield call
 
     async def handle_async(self, attempt: Attempt) -> AsyncGenerator[None, Any]:
-        """Takes the place of handle for `async def` handlers. Override it if you must await."""
+        """Replaces `handle` for `async def` handlers. Override this method if your middleware must await.
+
+        Args:
+            attempt: The attempt that the handler runs.
+        """
         yield
 
     def _around_collector_call(self, attempts: Sequence[Attempt], count: int) -> contextlib.AbstractAsyncContextManager[None]:
-        """Surrounds a collector's call with count items, on the event loop. It is for the SDK's own integrations."""
+        """Wraps a collector's call with `count` items, on the event loop.
+
+        Only the SDK's own integrations override this.
+        """
         return contextlib.nullcontext()
 
     def _on_collector_thread(self, link: Host) -> contextlib.AbstractContextManager[None]:
@@ -61,7 +111,15 @@ installed: list[Middleware] = []  # the outermost first
 
 
 def add_middleware(middleware: Middleware) -> None:
-    """Installs middleware for the whole process, inside any that was installed before."""
+    """Installs middleware for the whole process. The new middleware runs inside all middleware that was installed
+    earlier.
+
+    Args:
+        middleware: An instance of a subclass of `Middleware`. Installing the same instance again has no effect.
+
+    Raises:
+        TypeError: If `middleware` is not a `Middleware`, or if one of its methods is not the right kind of generator.
+    """
     if not isinstance(middleware, Middleware):
         raise TypeError(f"got {middleware!r}, want an instance of a subclass of Middleware")
     for name in ("submit", "handle", "submit_async", "handle_async"):
@@ -75,7 +133,11 @@ def add_middleware(middleware: Middleware) -> None:
 
 
 def remove_middleware(middleware: Middleware) -> None:
-    """Uninstalls middleware. Submits and handlers that are running keep it."""
+    """Uninstalls middleware. Submits and handlers that are already running still use it.
+
+    Args:
+        middleware: The instance that was passed to `add_middleware`.
+    """
     replace_all([m for m in installed if m is not middleware])
 
 
@@ -93,7 +155,7 @@ def replace_all(middleware: Sequence[Middleware]) -> None:
 
 
 def may_change_calls() -> bool:
-    """Reports whether a submit may send another payload than its call has."""
+    """Reports whether any installed middleware could change the payload of a call during a submit."""
     return any(_overridden(m, ["submit"]) for m in installed if not m.observer)
 
 

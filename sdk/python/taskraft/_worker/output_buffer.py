@@ -1,4 +1,4 @@
-"""The output of one attempt, between its handler and the masters."""
+"""Buffers the output of one attempt until the masters have received it."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-CHUNK = 64 << 10  # bytes: the largest chunk, and the end of the output that is always kept
-WINDOW = 1 << 20  # bytes of one attempt that may wait to be sent
-MAX_STORED = 1 << 30  # bytes of one attempt that masters store
+CHUNK = 64 << 10  # the size in bytes of the largest chunk, and of the output's tail that is always kept
+WINDOW = 1 << 20  # the number of bytes of one attempt's output that may wait to be sent
+MAX_STORED = 1 << 30  # the number of bytes of one attempt's output that the masters store
 OVERHEAD = 128  # bytes that a piece takes besides its data, in memory and in a request
 MAX_TAIL_PIECES = 4096
 LOOK = 0.05  # seconds between two checks of whether a waiting handler has to stop
@@ -17,12 +17,12 @@ LOOK = 0.05  # seconds between two checks of whether a waiting handler has to st
 
 @dataclass(slots=True)
 class Piece:
-    """Consecutive bytes of one stream. Offsets count both streams together."""
+    """A run of consecutive bytes from stdout or stderr. Offsets count the bytes of both streams together."""
 
     offset: int
     stderr: bool
     data: bytearray
-    last: bool = False  # it marks the end of the output
+    last: bool = False  # whether this piece marks the end of the output
 
     @property
     def end(self) -> int:
@@ -34,7 +34,7 @@ class _Pieces:
 
     def __init__(self) -> None:
         self.all: deque[Piece] = deque()
-        self.size = 0  # with their overhead
+        self.size = 0  # the bytes of all pieces, including their overhead
 
     def add(self, piece: Piece) -> None:
         if self.all and (self.all[-1].end, self.all[-1].stderr) == (piece.offset, piece.stderr):
@@ -68,31 +68,32 @@ class _Pieces:
 
 
 class OutputBuffer:
-    """Output that no master has confirmed. Any thread may write, and one thread sends.
+    """Holds the output that no master has confirmed yet. Any thread may write, and one thread sends.
 
-    When it is full, a writer of complete output waits until stopped() is true. Other output then
-    keeps only its last 64 KiB. wake is called when a whole chunk can be sent.
+    `complete` means that no output may be lost. If the buffer of complete output is full, a writer waits until there is
+    space or `stopped()` is true. A full buffer of other output keeps only the last 64 KiB of the excess. `wake` is
+    called when a whole chunk is ready to be sent.
     """
 
     def __init__(
         self, complete: bool, window: int, wake: Callable[[], None], stopped: Callable[[], bool]
     ) -> None:
         self.complete = complete
-        self.holed = False  # it has dropped bytes that the masters would have stored
-        self.done = False  # the masters have its end, or it was discarded
+        self.holed = False  # whether the buffer has dropped bytes that the masters would have stored
+        self.done = False  # whether the masters have the end of the output, or the output was discarded
         self._window, self.wake, self._stopped = window, wake, stopped
         self._changed = threading.Condition()
         self._queue = _Pieces()
-        self._tail = _Pieces()  # the end of what had no room in the queue
-        self._recent = _Pieces()  # the end of what was sent, which only the leader may have
-        self._term = 0  # of that leader
+        self._tail = _Pieces()  # the last bytes of the output that did not fit into the queue
+        self._recent = _Pieces()  # the last bytes that were sent, which only the leader may have
+        self._term = 0  # the Raft term of the leader that received the recent bytes
         self._size = 0
         self._limit = MAX_STORED
         self._closed = False
 
     @property
     def unsent(self) -> bool:
-        """Whether take has anything."""
+        """Whether `take` would return any pieces."""
         return not self.done and bool(self._closed or self._queue.all or self._tail.all)
 
     @property
@@ -107,7 +108,7 @@ class OutputBuffer:
 
     @property
     def full(self) -> bool:
-        """Whether a handler should pause. Complete output has room for another window."""
+        """Whether the handler should pause its writes. Complete output can still buffer one more window."""
         return self.complete and self._queue.size >= self._window and not self._stopped()
 
     def write(self, data: bytes, stderr: bool) -> None:
@@ -142,14 +143,17 @@ class OutputBuffer:
             self._closed = True
 
     def discard(self) -> None:
-        """Drops all output, now and from now on."""
+        """Drops all buffered output, and ignores later writes."""
         with self._changed:
             self._closed = self.done = True
             self._queue, self._tail, self._recent = _Pieces(), _Pieces(), _Pieces()
             self._changed.notify_all()
 
     def take(self, room: int) -> list[Piece]:
-        """Removes pieces for a request, until they reach room bytes. Call sent or put_back with them."""
+        """Removes and returns pieces for a request, until they total `room` bytes.
+
+        The caller must pass the pieces to `sent` or `put_back` afterwards.
+        """
         pieces: list[Piece] = []
         with self._changed:
             if self._queue.all and self._queue.all[0].offset >= self._limit:
@@ -157,7 +161,7 @@ class OutputBuffer:
             if self._queue.size < min(room, self._window):
                 self._queue_tail()
             while self._queue.all and room > 0:
-                # The short chunk goes first, because the leader keeps whole chunks of the end.
+                # Send the short chunk first, because the leader retains the output's tail in whole chunks.
                 pieces.append(self._queue.pop(len(self._queue.all[0].data) % CHUNK or CHUNK))
                 room -= len(pieces[-1].data) + OVERHEAD
             if self._closed and not (self._queue.all or self._tail.all):
@@ -166,14 +170,14 @@ class OutputBuffer:
         return pieces
 
     def put_back(self, pieces: list[Piece]) -> None:
-        """Queues pieces again."""
+        """Returns pieces to the queue, so that they are sent again."""
         with self._changed:
             rest, self._queue = self._queue.all, _Pieces()
             for piece in sorted([*pieces, *rest], key=lambda p: p.offset):
                 self._queue.add(piece)
 
     def sent(self, pieces: list[Piece], limit: int, term: int) -> None:
-        """Notes that the leader of a term has these pieces, and stores output up to limit."""
+        """Records that the leader of `term` has received `pieces`, and that it stores output up to the offset `limit`."""
         with self._changed:
             self._limit = limit
             self.leader_is(term)
@@ -185,7 +189,7 @@ class OutputBuffer:
                 self._recent.keep_end()
 
     def leader_is(self, term: int) -> None:
-        """Has the end of the output sent again if there is a new leader."""
+        """Queues the recently sent output again if `term` shows that there is a new leader."""
         with self._changed:
             if term > self._term:
                 self.put_back(list(self._recent.all))

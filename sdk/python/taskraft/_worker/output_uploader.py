@@ -1,4 +1,4 @@
-"""Sending the output of attempts, ahead of their reports."""
+"""Sends the output of attempts to the masters, before the attempts' reports."""
 
 from __future__ import annotations
 
@@ -21,18 +21,19 @@ from .table import Table
 
 log = logging.getLogger("taskraft")
 
-REQUEST = 512 << 10  # bytes of output; with one more chunk and in base64, a request stays below 1 MiB
-ALL_WINDOWS = 64 << 20  # bytes, of all slots together
+REQUEST = 512 << 10  # Bytes of output in one request. With one more chunk, and in base64, a request stays below 1 MiB.
+ALL_WINDOWS = 64 << 20  # the buffer limit in bytes for all slots together
 PATIENCE = 10.0  # seconds for which a report waits for output that need not be complete
-PAUSE = 0.25  # seconds after a request that has failed
+PAUSE = 0.25  # seconds to wait after a failed request
 
 Batch = list[tuple[Attempt, OutputBuffer, list[Piece]]]
 
 
 class Uploader(SupervisedThread):
-    """Sends either complete output, which waits for the masters' disks, or all other output.
+    """A thread that uploads output. An instance handles either complete output, which waits until the masters have
+    written it to disk, or all other output.
 
-    An attempt keeps its slot until its output is sent, so the slots bound the memory.
+    An attempt keeps its slot until its output is sent, so the number of slots bounds the memory.
     """
 
     def __init__(self, me: Identity, table: Table, complete: bool) -> None:
@@ -40,20 +41,20 @@ class Uploader(SupervisedThread):
         self._me, self._table, self._complete = me, table, complete
         self._interrupt = Interrupt()
         self._wake = threading.Event()
-        self._reports: dict[Attempt, tuple[Report, float]] = {}  # with the time of each
-        self._refusal = ""  # that was logged
+        self._reports: dict[Attempt, tuple[Report, float]] = {}  # the waiting reports, each with its monotonic time
+        self._refusal = ""  # the last rejection that was logged
 
     def open(self, attempt: Attempt) -> OutputBuffer:
         """Returns a buffer for the output of an attempt."""
         window = max(CHUNK, min(WINDOW, ALL_WINDOWS // self._table.slots))
 
-        def stopped() -> bool:  # also for a thread that the handler has left behind
+        def stopped() -> bool:  # also true for a thread that outlives its handler
             return bool(attempt._stopping) or not self._table.runs(attempt)
 
         return OutputBuffer(self._complete, window, self._wake.set, stopped)
 
     def finish(self, attempt: Attempt, report: Report) -> None:
-        """Gives the table a report once the attempt's output is sent."""
+        """Passes a report to the worker's table once the attempt's output has been sent."""
         if attempt.output is None:
             self._table.finish(attempt, report)
             return
@@ -62,7 +63,7 @@ class Uploader(SupervisedThread):
         self._wake.set()
 
     def close(self) -> None:
-        """Ends the thread, and gives up the output that reports are waiting for."""
+        """Stops the thread, and abandons the unsent output that reports are waiting for."""
         self._interrupt.set()
         self._wake.set()
         self.join()
@@ -89,7 +90,7 @@ class Uploader(SupervisedThread):
     def _next(self) -> Batch:
         batch: Batch = []
         room, outputs = REQUEST, self._outputs()
-        random.shuffle(outputs)  # no attempt can fill every request
+        random.shuffle(outputs)  # so that no attempt can fill every request
         for attempt, output in outputs:
             if room > 0 and output.unsent and (pieces := output.take(room)):
                 room -= sum(len(piece.data) + OVERHEAD for piece in pieces)

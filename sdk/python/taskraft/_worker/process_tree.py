@@ -1,4 +1,4 @@
-"""A process with everything that it has started."""
+"""Finds and terminates a process together with all of its descendants."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ class _Entry(NamedTuple):
     parent: int
     group: int
     session: int
-    started: str  # tells a process from a later one with its pid
+    started: str  # the start time, which distinguishes the process from a later process with the same pid
 
 
 class Tree:
-    """The processes in the root's session or process group, and their descendants.
+    """The processes in a root process's session or process group, and their descendants.
 
-    It remembers those that it has seen, because a process that has left the session cannot be
-    traced once its parent has exited.
+    The tree remembers every process that it has seen, because a process that has left the session cannot be traced once
+    its parent has exited.
     """
 
     def __init__(self, root: int) -> None:
@@ -32,7 +32,7 @@ class Tree:
         self._seen: set[tuple[int, str]] = set()
 
     def members(self) -> list[int]:
-        """Returns the pids of those that are alive, without the root."""
+        """Returns the pids of the tree's live processes, except the root."""
         if sys.platform == "win32":
             return []
         rest, found = [e for e in _processes() if e.pid != self._root], {self._root}
@@ -45,14 +45,14 @@ class Tree:
         return bool(found & {e.parent, e.group, e.session}) or (e.pid, e.started) in self._seen
 
     def terminate(self) -> None:
-        """Sends SIGTERM to all but the root, once."""
+        """Sends SIGTERM to each process except the root, at most once for each process."""
         for pid in set(self.members()) - self.terminated:
             self.terminated.add(pid)
             with contextlib.suppress(OSError):
                 os.kill(pid, signal.SIGTERM)
 
     def kill(self) -> None:
-        """Kills all, the root last."""
+        """Kills all processes of the tree, and the root last."""
         if sys.platform == "win32":
             subprocess.run(["taskkill", "/T", "/F", "/PID", str(self._root)], capture_output=True)
             return
@@ -61,9 +61,9 @@ class Tree:
             os.killpg(self._root, signal.SIGKILL)
 
     def kill_members(self) -> None:
-        """Kills all but the root."""
+        """Kills all processes of the tree except the root."""
         killed: set[int] = set()
-        for _ in range(16):  # some may fork meanwhile
+        for _ in range(16):  # repeat, because a process may fork before it is killed
             if not (new := set(self.members()) - killed):
                 break
             killed |= new
@@ -73,9 +73,9 @@ class Tree:
 
 
 class LaterDescendants(Tree):
-    """The processes that this process starts from now on, and their descendants.
+    """The processes that the current process starts from now on, and their descendants.
 
-    spared returns the pids of children that are left out, with their descendants.
+    `spared` returns the pids of the children to exclude. Their descendants are excluded too.
     """
 
     def __init__(self, spared: Callable[[], Collection[int | None]]) -> None:

@@ -1,4 +1,4 @@
-"""The steps whose functions are running, which a heartbeat lists."""
+"""Lists the steps that are currently running, for the worker's heartbeat."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from typing import Any
 from .._core.durations import duration
 from .attempt import Attempt
 
-MAX_OF_ATTEMPT = 16  # the leader keeps no more
-MAX_LISTED = 1000  # fit into a request beside the progress
+MAX_OF_ATTEMPT = 16  # the leader stores at most this many running steps for one attempt
+MAX_LISTED = 1000  # this many steps fit into one heartbeat request together with the progress reports
 
 
 class RunningSteps:
-    """Decides what each heartbeat of a worker says about its steps."""
+    """Decides which running steps each heartbeat of a worker reports."""
 
     def __init__(self) -> None:
         self._leader_has_some = False
 
     def report(self, attempts: Iterable[Attempt]) -> dict[str, Any] | None:
-        """Returns the API's RunningSteps, or None if the heartbeat needs none."""
+        """Returns the API's RunningSteps message, or None if the heartbeat does not need the message."""
         now = time.monotonic()
         running = [
             (began, attempt.task, attempt.fence, name)

@@ -1,4 +1,4 @@
-"""Storing the schedules that a worker's code declares."""
+"""Sends the schedules that a worker's code declares to the masters."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ log = logging.getLogger("taskraft")
 REDECLARE = 30.0  # seconds between tries while the masters keep another definition
 _PAUSE = 5.0  # seconds between tries while no master responds
 START_TIME = 3.0  # seconds for which a worker's start waits for a master
-ANY_APP = "*"  # the application of a worker that names none
+ANY_APP = "*"  # the application name of a worker that has not set one
 
 
 @dataclasses.dataclass(frozen=True)
@@ -35,17 +35,20 @@ class Periodic:
     name: str
     cron: str
     kind: str
-    call: Callable[[], Call[Any]]  # late, because annotations may name classes further down
-    options: Mapping[str, Any]  # of schedule_spec
-    task: object  # what was decorated
+    call: Callable[[], Call[Any]]  # deferred, because annotations may name classes that are defined later
+    options: Mapping[str, Any]  # the keyword arguments for schedule_spec
+    task: object  # the decorated task
 
 
 declared: dict[str, Periodic] = {}  # by name
-muted: list[object] = []  # while it has an entry, a worker that starts has no say about schedules
+muted: list[object] = []  # while this list is not empty, a worker that starts leaves all schedules alone
 
 
 class Declaration:
-    """A schedule with its encoded task. An encrypted payload differs each time, so a worker encodes it once."""
+    """A schedule with its encoded task.
+
+    A worker encodes the task only once, because an encrypted payload differs each time.
+    """
 
     def __init__(self, schedule: Periodic) -> None:
         self.name, self.cron, self.kind = schedule.name, schedule.cron, schedule.kind
@@ -81,25 +84,27 @@ def _django_zone(cron: str) -> str | None:
 
 
 def feature_level(masters: Masters) -> int:
-    """Asks for a cluster's feature level."""
+    """Reads a cluster's feature level from the masters."""
     return cluster_level(masters.get(STATUS_PATH))
 
 
 def storable_app(app: str, level: int) -> str:
-    """Returns an application if a cluster of this feature level can record it, and otherwise ""."""
+    """Returns `app` if a cluster of this feature level can record that application name, and "" otherwise."""
     return "" if app == ANY_APP and level < DECLARATIONS else app
 
 
 class Declarer:
-    """Stores the schedules of one worker: at its start, and in the background until the masters have all of them."""
+    """Sends one worker's schedules to the masters at the worker's start, and retries in the background until the
+    masters have all of them.
+    """
 
     def __init__(self, client: Client, app: str, kinds: Collection[str], queues: Collection[str]) -> None:
         """Raises ValueError for a schedule that cannot be encoded."""
         self._client = client
         self._app = app or ANY_APP
         self._queues = queues
-        # An application also announces the schedules of tasks that its other workers handle, or
-        # those would become dormant while these other workers are scaled to zero.
+        # A worker with an application name also announces the schedules of tasks that the application's other workers
+        # handle. Otherwise those schedules would become dormant while the other workers are scaled to zero.
         known = [_encoded(schedule) for schedule in declared.values() if app or schedule.kind in kinds]
         self.announced = [{"name": one.name, "queue": one.queue, "kind": one.kind, "revision": one.revision} for one in known]
         self._declarations = [one for one in known if one.kind in kinds]
@@ -112,16 +117,22 @@ class Declarer:
         self._wake = threading.Event()
 
     def declare_at_start(self) -> None:
-        """Sends all schedules, and raises TaskraftError for one that must fail the start. An outage only delays them."""
+        """Sends all schedules.
+
+        Raises TaskraftError if a rejection must fail the worker's start. An outage only delays the schedules.
+        """
         self._send_pending(START_TIME)
 
     def start(self, on_rejection: Callable[[Exception], None]) -> None:
-        """Begins to send what is left. on_rejection gets the error that declare_at_start would have raised."""
+        """Starts the thread that sends the remaining schedules.
+
+        `on_rejection` receives any error that `declare_at_start` would have raised.
+        """
         if self._declarations:
             threading.Thread(target=self._run, args=(on_rejection,), name="taskraft-periodic", daemon=True).start()
 
     def close(self) -> None:
-        """Ends the thread, after the request that it is making."""
+        """Stops the thread after its current request."""
         self._closed = True
         self._wake.set()
 
@@ -150,13 +161,13 @@ class Declarer:
             try:
                 with timeouts.timeout(timeout):
                     is_done = not self._closed and self._try(declaration)
-            except (NoMaster, CallTimeout, TooOld):  # the worker logs that
+            except (NoMaster, CallTimeout, TooOld):  # the worker logs these errors elsewhere
                 return
             if is_done:
                 self._pending = [one for one in self._pending if one is not declaration]
 
     def _try(self, declaration: Declaration) -> bool:
-        """Sends a schedule. False: it must be sent again."""
+        """Sends a schedule. Returns False if the schedule must be sent again."""
         level = 0
         try:
             level = feature_level(declaration.masters(self._client))
@@ -168,15 +179,16 @@ class Declarer:
             if isinstance(e, Refused) and self._fails_start(declaration, e, level):
                 raise TaskraftError(text) from e
             self._log_once(declaration, logging.ERROR, text)
-            return isinstance(e, Refused) and e.status == 403  # its repeats would fill the audit log
+            return isinstance(e, Refused) and e.status == 403  # do not retry, which would fill the audit log
 
     def _fails_start(self, declaration: Declaration, error: Refused, level: int) -> bool:
         """Reports whether a rejection means that the schedule would never run."""
         if declaration.name in self._accepted or level == 0:
             return False
         if error.status == 400:
-            return bool(error.reason)  # without one, it is a proxy's
-        # Masters of level 7 do not tell whether somebody has applied the schedule, and none tells the worker of another queue.
+            return bool(error.reason)  # a response without a reason comes from a proxy
+        # Masters at level 7 do not report whether the schedule has already been applied. No master reports that to a
+        # worker that does not serve the schedule's queue.
         return error.reason in ("NO_RIGHT", "SCHEDULE_EXISTS") and level >= DECLARATIONS and declaration.queue in self._queues
 
     def _declare(self, declaration: Declaration, level: int) -> bool:

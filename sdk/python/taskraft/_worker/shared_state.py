@@ -1,9 +1,11 @@
-"""The memory that a worker shares with its standby process, which reads it while the worker is blocked.
+"""Defines the memory that a worker shares with its standby process, which reads it while the worker is blocked.
 
-The standby tells the masters which attempts have begun, and they requeue the others. So the two
-sides keep an order: the standby raises the epoch before it reads the fences, and the worker adds a
-fence before it reads the epoch. Either the masters learn of an attempt, or the worker sees that the
-epoch has changed since it asked for tasks, and does not begin the attempt.
+The standby tells the masters which attempts have started, by their fences, and the masters requeue the other attempts.
+Both sides must therefore follow an order. The standby increments the epoch before it reads the fences. The worker adds
+a fence before it reads the epoch.
+
+As a result, either the masters learn of an attempt, or the worker sees that the epoch has changed since it requested
+tasks and does not start the attempt.
 """
 
 from __future__ import annotations
@@ -35,15 +37,18 @@ def create_file() -> int:
 
 
 class SharedState:
-    """One process's view of the memory."""
+    """One process's view of the shared memory."""
 
     def __init__(self, descriptor: int) -> None:
-        self.count = 0  # of the fences that this process has written
+        self.count = 0  # the number of fences that this process has written
         self._memory = mmap.mmap(descriptor, _SIZE)
 
     @property
     def epoch(self) -> int:
-        """Is raised before and after each report that the worker is blocked, so it is odd during one."""
+        """A counter that the standby increments before and after each report that the worker is blocked.
+
+        The epoch is odd while a report is in progress.
+        """
         return int(_NUMBER.unpack_from(self._memory, _EPOCH_AT)[0])
 
     def raise_epoch(self) -> None:
@@ -59,7 +64,7 @@ class SharedState:
         return time.monotonic() - float(_TIME.unpack_from(self._memory, _TICK_AT)[0])
 
     def add_fence(self, fence: int) -> None:
-        """Notes an attempt that begins. The caller keeps count below MAX_FENCES."""
+        """Records the fence of an attempt that is starting. The caller must keep `count` below MAX_FENCES."""
         _NUMBER.pack_into(self._memory, _FENCES_AT + 8 * self.count, fence)
         self.count += 1
         _NUMBER.pack_into(self._memory, _COUNT_AT, self.count)

@@ -1,7 +1,7 @@
-"""Signal handlers that forked children do not inherit.
+"""Installs signal handlers that forked children do not inherit.
 
-A child that kept a worker's handler would survive terminate(), and multiprocessing.Pool would wait
-for it forever.
+A child that kept the worker's signal handler would survive terminate(), and multiprocessing.Pool would wait for that
+child forever.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from types import FrameType
 
 Handler = Callable[[int, FrameType | None], object]
 
-_installed: dict[int, tuple[Handler, Handler | int]] = {}  # each with the handler that it replaced
+_installed: dict[int, tuple[Handler, Handler | int]] = {}  # the new and the previous handler, by signal number
 _forking = threading.local()
 
 

@@ -1,4 +1,4 @@
-"""Sizes in the options of a worker."""
+"""Parses the sizes in a worker's options."""
 
 import re
 

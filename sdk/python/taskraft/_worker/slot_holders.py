@@ -1,4 +1,7 @@
-"""The second runs that cannot be kept, and hold their slots instead."""
+"""Limits the slots that are occupied by second runs that cannot be kept (see kept.py).
+
+Such a run holds its slot while it waits, and is called a holder.
+"""
 
 from __future__ import annotations
 
@@ -10,25 +13,28 @@ from collections.abc import Callable
 from .._workflow import allowance
 from .attempt import Attempt
 
-ABSENCE = 60.0  # seconds without a wait after which a holder counts as an ordinary task, as in a long step
+# Seconds without a wait after which a holder counts as an ordinary task, for example during a long step.
+ABSENCE = 60.0
 
 
 class SlotHolders:
-    """Leaves half of the slots to other tasks. Further second runs are postponed, and woken one by one.
+    """Limits holders to half of the worker's slots. Further second runs are postponed, and are woken one at a time.
 
-    A run is postponed only for holders that wait, and each of those settles or moves on before that run's timer ends.
+    A run is postponed only because of holders that are waiting. Each such holder settles or continues before the
+    postponed run's timer expires.
     """
 
     def __init__(self, slots: int, wake: Callable[[int, int], None]) -> None:
         self._most = max(slots // 2, 1)
         self._wake = wake
         self._lock = threading.Lock()
-        self._holders: dict[Attempt, float] = {}  # when each was last admitted
-        self._rejected: set[Attempt] = set()  # still unwinding
-        self._postponed: deque[tuple[float, int, int]] = deque()  # the end of the masters' timer, task and fence
+        self._holders: dict[Attempt, float] = {}  # the monotonic time at which each holder was last admitted
+        self._rejected: set[Attempt] = set()  # the attempts that were rejected and are still unwinding
+        # the expiry of the masters' timer, the task and the fence
+        self._postponed: deque[tuple[float, int, int]] = deque()
 
     def admit(self, attempt: Attempt) -> bool:
-        """Reports whether a second run may hold its slot. It asks again every few seconds while it waits."""
+        """Reports whether a second run may hold its slot. A waiting run calls this method again every few seconds."""
         with self._lock:
             if attempt in self._holders or len(self._holders) < self._most:
                 self._holders[attempt] = time.monotonic()

@@ -1,4 +1,4 @@
-"""Noticing a task that snoozes in a tight loop, which uses no attempt and so never ends."""
+"""Warns about a task that snoozes in a tight loop. A snooze uses no attempt, so such a task never finishes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ log = logging.getLogger("taskraft")
 
 SHORT_SNOOZE = 1.0  # seconds
 WARN_AT_COUNT = 20
-MAX_TASKS = 10_000  # a task that continues on another worker leaves its count behind
+MAX_TASKS = 10_000  # bounds the counters, because a task that moves to another worker leaves its count behind
 
 
 class SnoozeCounter:

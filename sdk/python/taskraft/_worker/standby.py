@@ -1,9 +1,9 @@
-"""Heartbeats from a second process, for while a handler holds the GIL.
+"""Keeps a worker's session alive from a second process, the standby, while a handler holds the GIL.
 
-One long call into a C extension stops every thread of the worker, the heart too, and the masters
-would give its tasks to others. So a small process waits beside the worker, and sends heartbeats
-when the worker has missed one. It also tells the masters to give the blocked worker no tasks, and
-to requeue those that have not begun. standby_main.py is that process.
+One long call into a C extension stops every thread of the worker, including the heartbeat thread. The masters would
+then reassign the worker's tasks. The standby sends heartbeats when the worker has missed one. It also tells the masters
+to assign no tasks to the blocked worker, and to requeue the tasks that have not started. standby_main.py implements the
+standby.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from .identity import Identity
 log = logging.getLogger("taskraft")
 
 _MAIN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "standby_main.py")
-_SLACK = 1.0  # seconds added to a deadline, so that not every attempt needs a message
-_RESTART = 10.0  # seconds between two starts of the process
+_SLACK_SECONDS = 1.0  # seconds added to a deadline, so that not every attempt needs a message
+_RESTART_INTERVAL = 10.0  # seconds between two starts of the process
 
 
 def _end_of_grace(attempt: Attempt) -> float:
@@ -42,23 +42,29 @@ def _end_of_grace(attempt: Attempt) -> float:
 
 
 class Standby:
-    """The worker's end. The process starts with the first handler that could hold the GIL."""
+    """The worker's handle for the standby process.
+
+    The process starts with the first handler that could hold the GIL.
+    """
 
     def __init__(self, me: Identity, begun: Callable[[], list[int]]) -> None:
         self._me = me
         self._begun = begun
         self._shared: shared_state.SharedState | None = None
-        self._descriptor = -1  # of the shared memory
-        self._compact_at = 0  # the number of fences at which those of finished attempts are removed
+        self._descriptor = -1  # the file descriptor of the shared memory
+        self._compact_at = 0  # the number of fences at which the fences of finished attempts are removed
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
         self._next_start = 0.0
-        self._until = 0.0  # the standby knows that handlers may run until then
-        self._beat = time.monotonic()  # the worker's last heartbeat
+        self._until = 0.0  # the time until which the standby has been told that handlers may run
+        self._beat = time.monotonic()  # the time of the worker's last heartbeat
         self._contact = 0.0
 
     def cover(self, attempts: list[Attempt]) -> None:
-        """Has the session kept until the stop grace of these attempts ends. Call it before they begin."""
+        """Makes the standby keep the session alive until the stop grace of these attempts expires.
+
+        Call this method before the attempts start.
+        """
         until = max(map(_end_of_grace, attempts))
         with self._lock:
             if self._process is None:
@@ -74,11 +80,17 @@ class Standby:
 
     @property
     def epoch(self) -> int:
-        """Changes when the standby reports that the worker is blocked. Read it before asking for tasks."""
+        """A counter that changes when the standby reports that the worker is blocked.
+
+        Read it before requesting tasks.
+        """
         return 0 if self._shared is None else self._shared.epoch
 
     def claim(self, attempt: Attempt) -> bool:
-        """Notes that an attempt begins. False: the masters may have requeued it while the worker was blocked."""
+        """Records that an attempt is starting.
+
+        Returns False if the masters may have requeued the attempt while the worker was blocked.
+        """
         with self._lock:
             asked_in, attempt._epoch = attempt._epoch, None
             shared = self._shared
@@ -106,7 +118,7 @@ class Standby:
             self._tell(max(map(_end_of_grace, running()), default=0.0))
 
     def contact(self) -> float:
-        """Returns when the standby sent its last heartbeat that was answered."""
+        """Returns the monotonic time of the standby's last heartbeat that a master has accepted."""
         with self._lock, contextlib.suppress(OSError, ValueError):
             if self._process is not None and self._process.stdout is not None:
                 for line in os.read(self._process.stdout.fileno(), 1 << 16).split():
@@ -125,7 +137,7 @@ class Standby:
     def _start(self) -> None:
         if sys.platform == "win32" or time.monotonic() < self._next_start:
             return
-        self._next_start, self._until = time.monotonic() + _RESTART, 0.0
+        self._next_start, self._until = time.monotonic() + _RESTART_INTERVAL, 0.0
         try:
             if not (python := interpreter()) or not os.path.isfile(_MAIN):
                 self._next_start = float("inf")
@@ -152,11 +164,12 @@ class Standby:
         # The standby starts without site-packages, and needs these two packages for a heartbeat.
         packages = os.path.dirname(os.path.dirname(_MAIN)), os.path.dirname(httptools.__file__)
         path = [os.path.dirname(package) for package in packages]
-        # Through the pipe, because other users can read the arguments, and it may have a token.
+        # Send the settings through the pipe, because they may contain a token and other users can read a process's
+        # arguments.
         self._send({"settings": dataclasses.asdict(self._me.masters.settings), "path": path, "shared": self._descriptor})
 
     def _tell(self, until: float) -> None:
-        me, self._until = self._me, until + _SLACK
+        me, self._until = self._me, until + _SLACK_SECONDS
         session = {"id": me.id, "boot": me.boot, "ttl": me.ttl, "roster": me.masters.pool.roster, "supervises": me.level >= SUPERVISION}
         self._send({**session, "beat": self._beat, "until": self._until})
 
@@ -165,7 +178,7 @@ class Standby:
             try:
                 line = json.dumps(message, default=os.fspath).encode() + b"\n"
                 os.write(self._process.stdin.fileno(), line)
-            except OSError:  # it has died or hangs: the next handler starts another
+            except OSError:  # the standby has died or hangs, and the next handler starts a new standby
                 self._end()
 
     def _end(self) -> None:
@@ -173,5 +186,5 @@ class Standby:
         if process is not None:
             with process:
                 process.kill()
-            if self._shared is not None and self._shared.epoch % 2:  # it has died during a report
+            if self._shared is not None and self._shared.epoch % 2:  # the standby has died during a report
                 self._shared.raise_epoch()

@@ -1,7 +1,7 @@
-"""The standby process: see standby.py. It imports the SDK only when it has to send a heartbeat.
+"""Implements the standby process (see standby.py), which imports the SDK only when it has to send a heartbeat.
 
-The worker writes JSON lines that update the state, at least one with each of its own heartbeats.
-This process answers with the monotonic time of each heartbeat that a master has accepted from it.
+The worker writes JSON lines that update this process's state, at least one line with each of the worker's own
+heartbeats. This process writes back the monotonic time of each of its heartbeats that a master has accepted.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-_BLOCKED = 2.0  # seconds without a tick of the worker's clock
-_BUSY = 15  # ticks per second, of 100. Threads that wait for the GIL use a few
+_BLOCKED_SECONDS = 2.0  # the worker counts as blocked after this many seconds without a tick of its clock
+# The CPU ticks per second, out of 100, above which the worker counts as computing. Threads that wait for the GIL use a
+# few ticks.
+_BUSY_TICKS_PER_SECOND = 15
 _LONGEST_GRACE = 3600.0  # seconds for which the masters wait for a handler after its timeout
 
 
@@ -31,7 +33,7 @@ def main(worker: int) -> None:
     beat: Callable[[], bool] | None = None
     rest, due = b"", time.monotonic() + 1
     ticks = 0
-    while os.getppid() == worker:  # its forks may keep the pipe open
+    while os.getppid() == worker:  # EOF is not enough, because the worker's forks may keep the pipe open
         if select.select([0], [], [], max(due - time.monotonic(), 0))[0]:
             if not (data := os.read(0, 1 << 16)):
                 return
@@ -43,16 +45,17 @@ def main(worker: int) -> None:
             continue
         now = time.monotonic()
         due = now + state["ttl"] / 4
-        # A worker that is suspended, or hangs beyond every timeout, has to lose its tasks. One that computes does not hang.
+        # A worker that is suspended, or that hangs beyond every timeout, must lose its tasks. A worker that is using
+        # the CPU does not count as hung.
         earlier_ticks, ticks = ticks, _cpu_ticks(worker)
-        grace = _LONGEST_GRACE if state.get("supervises") and ticks - earlier_ticks > _BUSY * state["ttl"] / 4 else 0.0
-        if now < state["until"] + grace and not _suspended(worker):
-            beat = beat or _heart(state)
+        grace = _LONGEST_GRACE if state.get("supervises") and ticks - earlier_ticks > _BUSY_TICKS_PER_SECOND * state["ttl"] / 4 else 0.0
+        if now < state["until"] + grace and not _is_suspended(worker):
+            beat = beat or _create_heartbeat(state)
             if beat():
                 os.write(1, f"{now}\n".encode())
 
 
-def _heart(state: dict[str, Any]) -> Callable[[], bool]:
+def _create_heartbeat(state: dict[str, Any]) -> Callable[[], bool]:
     sys.path += state["path"]
     from urllib.parse import quote
 
@@ -67,10 +70,11 @@ def _heart(state: dict[str, Any]) -> Callable[[], bool]:
     shared = SharedState(state["shared"])
 
     def beat() -> bool:
-        if "roster" in state:  # once, because its own responses are newer while the worker is blocked
+        # adopt it only once, because the standby's own responses are newer while the worker is blocked
+        if "roster" in state:
             masters.pool.adopt(Roster(*state.pop("roster")))
         path, body = f"/v1/workers/{quote(state['id'], safe='')}:heartbeat", {"boot_id": state["boot"]}
-        is_blocked = state["supervises"] and shared.seconds_since_tick() >= _BLOCKED
+        is_blocked = state["supervises"] and shared.seconds_since_tick() >= _BLOCKED_SECONDS
         if is_blocked:
             shared.raise_epoch()
             body |= {"blocked": True, "held": [str(fence) for fence in shared.fences()]}
@@ -96,7 +100,7 @@ def _cpu_ticks(pid: int) -> int:
     return int(fields[11]) + int(fields[12])
 
 
-def _suspended(pid: int) -> bool:
+def _is_suspended(pid: int) -> bool:
     """Reports whether SIGSTOP or a debugger has stopped a process."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as f:

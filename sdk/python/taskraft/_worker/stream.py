@@ -1,4 +1,7 @@
-"""The worker's stream, on which a report and the task for the freed slot share one commit."""
+"""Implements the worker's stream to the leader.
+
+On the stream, a report and the assignment for the freed slot share one commit.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +26,11 @@ from .workflow_requests import Requests
 
 PATH = "/v1/workers:work"
 STUCK = 1.0  # seconds after which the masters learn that a stopped handler still has its slot
-ATTACH_TIME = 5.0  # seconds for which a worker that stops waits for the answer to its attach
-MAX_REPORT = 64 << 10  # bytes: a larger one may be rejected, which would close the stream
+ATTACH_TIME = 5.0  # seconds for which a stopping worker waits for the response to its attach message
+MAX_REPORT = 64 << 10  # bytes; the masters may reject a larger report, which would close the stream
 
-# After an attach these are the fault of one report, or of a reader that a handler has held up.
+# The rejections after which the stream reconnects. After an attach, they are caused by a single report, or by a
+# receiver that a handler has delayed.
 _RECONNECT = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST", "SLOW_CONSUMER"}
 
 
@@ -39,10 +43,10 @@ def message_of(reports: list[tuple[Attempt, Report]]) -> dict[str, Any]:
 
 
 class Session:
-    """The stream of one worker in one cluster. One thread receives, and any may send.
+    """The stream of one worker in one cluster. One thread receives, and any thread may send.
 
-    Reports whose connection is lost are sent again as requests. That is all of failover, and it
-    also isolates a report that the masters reject.
+    If the connection is lost, its unconfirmed reports are sent again as separate requests. Failover needs nothing more,
+    and the separate requests also isolate a report that the masters reject.
     """
 
     def __init__(self, me: Identity, table: Table, requests: Requests) -> None:
@@ -50,14 +54,14 @@ class Session:
         self.draining = False
         self._me, self._table, self._requests = me, table, requests
         self._stream = Stream(me.masters, 3.0, self.interrupt)
-        self._lock = threading.Lock()  # keeps messages for one connection off the next
+        self._lock = threading.Lock()  # prevents a message for one connection from being sent on the next
         self._attached = False
         self._closed = False
-        self._attach_ended = threading.Event()  # it is clear while an attach awaits its answer
+        self._attach_ended = threading.Event()  # cleared while an attach message awaits its response
         self._attach_ended.set()
         self._doubtful: set[int] = set()  # fences whose reports were on a lost connection
-        self._resume = 0.0  # the end of a pause
-        self._slots: tuple[list[int], int] = ([], 0)  # stuck and withheld, as the masters know them
+        self._resume = 0.0  # the monotonic time at which the current pause ends
+        self._slots: tuple[list[int], int] = ([], 0)  # the stuck fences and withheld slots that were last sent
 
     @property
     def attached(self) -> bool:
@@ -65,9 +69,9 @@ class Session:
         return self._attached
 
     def receive(self) -> dict[str, Any]:
-        """Returns the next message, after it has applied the outcomes and aborts in it.
+        """Returns the next message, after applying the outcomes and aborts that the message contains.
 
-        It connects if it must, and raises what a request would, and NoStream.
+        This method connects if necessary. It raises the same errors as a request, and also NoStream.
         """
         message = None
         try:
@@ -123,7 +127,11 @@ class Session:
         await self._stream.send({})  # promises to acknowledge assignments
 
     async def _open(self) -> None:
-        """Opens the WebSocket. A proxy without a backend refuses it just like one that passes no WebSockets."""
+        """Opens the WebSocket.
+
+        After a rejection, sends a heartbeat and tries again, because a proxy without a backend responds just like a
+        proxy that does not support WebSockets.
+        """
         with contextlib.suppress(NoStream):
             return await self._stream.open_socket(PATH)
         self._me.masters.pool.no_stream_until.pop(PATH, None)
@@ -132,9 +140,9 @@ class Session:
         await self._stream.open_socket(PATH)
 
     def follow_level(self) -> None:
-        """Attaches again if the cluster has reached a feature level that the attach has left out. It never waits.
+        """Reattaches if the cluster now has a higher feature level than the last attach used. This method never blocks.
 
-        So it does if the cluster has turned out to be too old, and the receiver then raises that.
+        It also reattaches if the cluster has turned out to be too old, so that the receiver raises that error.
         """
         if self._attached and (self._me.usable_level(self._requests.allows_now) > self._me.level or self._requests.too_old):
             self.reattach()
@@ -153,14 +161,20 @@ class Session:
         self._attach_ended.set()
 
     def close(self) -> None:
-        """Interrupts the receiver, once its attach is answered. A goodbye that overtook the attach would leave the session open."""
+        """Interrupts the receiver, after waiting for the response to any pending attach.
+
+        A goodbye request that overtook the attach would leave the session open.
+        """
         with self._lock:
             self._closed = True
         self._attach_ended.wait(ATTACH_TIME)
         self.interrupt.set()
 
     def report(self, reports: list[tuple[Attempt, Report]]) -> bool:
-        """Sends the reports that the table has given out. False: send them as a request."""
+        """Sends reports from the worker's table on the stream.
+
+        Returns False if the caller must send them as a request instead.
+        """
         with self._lock:
             doubtful = self._doubtful and self._doubtful.intersection(a.fence for a, _ in reports)
             if doubtful or not self._attached or any(r.size > MAX_REPORT for _, r in reports):
@@ -173,23 +187,23 @@ class Session:
         return True
 
     def drain(self) -> None:
-        """Asks for no more tasks, for good."""
+        """Permanently stops requesting tasks."""
         with self._lock:
             self.draining = True
             if self._attached:
                 self._stream.post({"draining": True})
 
     def pause(self, until: float) -> None:
-        """Asks for no tasks until a monotonic time."""
+        """Stops requesting tasks until the monotonic time `until`."""
         self._resume = until
         self.tell_slots()
 
     def tell_slots(self, patience: float = STUCK) -> None:
-        """Tells the masters which slots they cannot use, if that has changed. It never waits."""
+        """Tells the masters which slots are unusable, if that has changed. This method never blocks."""
         with self._lock:
             if self._attached and (now := self._present_slots(patience)) != self._slots:
                 message: dict[str, Any] = {"withheld": now[1]}
-                if now[0] != self._slots[0]:  # it costs the masters a log entry
+                if now[0] != self._slots[0]:  # only on a change, because this field costs the masters a log entry
                     message["stuck"] = {"fences": now[0]}
                 self._slots = now
                 self._stream.post(message)

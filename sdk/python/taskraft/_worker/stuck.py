@@ -1,4 +1,4 @@
-"""Handlers that were told to stop and have not returned, and exiting in spite of them."""
+"""Detects stuck handlers, which were told to stop and have not returned, and lets the process exit despite them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ATEXIT_TIMEOUT = 10.0  # seconds for the atexit functions, after a shutdown tha
 
 
 def is_stuck(attempt: Attempt, seconds: float) -> bool:
-    """Reports whether a running attempt has timed out, was cancelled or was lost at least so many seconds ago."""
+    """Reports whether a running attempt timed out, was cancelled or was lost at least `seconds` ago."""
     return attempt._stopping not in ("", "draining") and time.monotonic() - attempt.stopped_at >= seconds
 
 
@@ -31,14 +31,20 @@ def run_hooks_within(seconds: float, run_hooks: Callable[[], None]) -> None:
 
 
 def force_exit_soon() -> None:
-    """Makes the process exit with status 1 even if the interpreter waits for a thread. Only commands may call it."""
+    """Makes the process exit with status 1 shortly, even if the interpreter waits for a thread.
+
+    Only command-line entry points may call this function.
+    """
     timer = threading.Timer(_EXIT_TIME, os._exit, args=(1,))
     timer.daemon = True
     timer.start()
 
 
 def skip_threads_at_exit() -> None:
-    """Keeps the interpreter from waiting for threads when the program ends. Its status and atexit functions are unaffected."""
+    """Prevents the interpreter from waiting for threads when the program exits.
+
+    The exit status and the atexit functions are unaffected.
+    """
     exiting = threading.Event()
 
     def limit_exit() -> None:  # an atexit function may wait for a thread too
@@ -46,5 +52,6 @@ def skip_threads_at_exit() -> None:
         time.sleep(_ATEXIT_TIMEOUT)
         os._exit(1)
 
-    threading.Thread(target=limit_exit, name="taskraft-exit", daemon=True).start()  # Python starts none during the exit
+    # start it now, because Python starts no threads during exit
+    threading.Thread(target=limit_exit, name="taskraft-exit", daemon=True).start()
     threading._shutdown = exiting.set  # type: ignore[attr-defined]  # the interpreter calls it to join the threads

@@ -1,7 +1,7 @@
-"""Ending the programs of handlers that a shutdown has cut short, in a process that belongs to its worker.
+"""Terminates the subprocesses of handlers that a shutdown has interrupted, if the worker owns its process.
 
-Nothing tells which handler has started a program. So all programs that are younger than the worker
-are ended together, and the tasks of all stopped handlers are requeued only afterwards.
+There is no way to tell which handler has started a subprocess. All subprocesses that are younger than the worker are
+therefore terminated together, and the tasks of all stopped handlers are requeued only afterwards.
 """
 
 from __future__ import annotations
@@ -18,7 +18,11 @@ _POLL_INTERVAL = 0.05  # seconds
 
 
 class Leftovers:
-    """Create it before the first handler starts. own_pids returns the worker's own child processes."""
+    """Tracks the subprocesses that handlers leave running at a shutdown.
+
+    Create this object before the first handler starts. `own_pids` returns the pids of the worker's own children, which
+    are spared.
+    """
 
     def __init__(self, own_pids: Callable[[], Collection[int | None]]) -> None:
         self._programs = LaterDescendants(own_pids)
@@ -27,12 +31,18 @@ class Leftovers:
         self._held: dict[Attempt, Report] = {}
 
     def begin(self) -> None:
-        """Precedes the stop of the handlers, whose cleanup may orphan the children of a program."""
+        """Records the current subprocesses, and starts to hold back reports.
+
+        Call this method before stopping the handlers, whose cleanup may orphan the children of a subprocess.
+        """
         self._programs.members()
         self._is_holding = True
 
     def hold(self, attempt: Attempt, report: Report) -> bool:
-        """Holds back a report that would let another attempt start beside a program. False: the caller sends it."""
+        """Holds back a report that would let another attempt start while a subprocess still runs.
+
+        Returns False if the report is not held, in which case the caller must send it.
+        """
         if not self._is_holding or report.to == "completions" or attempt._in_pool or not self._programs.members():
             return False
         with self._lock:
@@ -52,7 +62,7 @@ class Leftovers:
             time.sleep(_POLL_INTERVAL)
 
     def kill(self) -> dict[Attempt, Report]:
-        """Kills the programs, and returns the reports that have waited for that."""
+        """Kills the subprocesses, and returns the reports that were held back."""
         self._programs.kill_members()
         with self._lock:
             self._is_holding = False

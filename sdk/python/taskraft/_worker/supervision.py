@@ -1,4 +1,4 @@
-"""Noticing that one of a worker's own threads has failed."""
+"""Detects the failure of one of the worker's own threads."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ OnCrash = Callable[[TaskraftError], None]
 
 
 def supervised[**P](function: Callable[P, None], on_crash: OnCrash) -> Callable[P, None]:
-    """Returns a function that passes an exception to on_crash, instead of ending its thread unnoticed."""
+    """Wraps a function so that its exception is passed to `on_crash`, instead of silently ending the thread."""
 
     def call(*args: P.args, **kwargs: P.kwargs) -> None:
         try:

@@ -1,4 +1,4 @@
-"""The warning for a worker whose handlers all wait for other tasks, which may need one of its slots."""
+"""Warns if all of a worker's handlers wait for other tasks, which may need one of the worker's slots to run."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ WARN_AFTER = 10.0  # seconds
 
 
 class WaitingSlots:
-    """Warns once each time that the same handlers have filled all slots with their waits for WARN_AFTER."""
+    """Logs one warning each time that the same waiting handlers have occupied all slots for WARN_AFTER seconds."""
 
     def __init__(self, slots: int) -> None:
         self._slots = slots
-        self._waiting: set[Attempt] = set()  # at the last check
+        self._waiting: set[Attempt] = set()  # the attempts that were waiting at the last check
         self._warn_at = math.inf
 
     def check(self, running: list[Attempt], now: float) -> None:
-        """Looks at the attempts of all clusters."""
+        """Logs the warning if it is due. `running` holds the running attempts of all clusters."""
         waiting = {attempt for attempt in running if attempt._task_waits and "broadcast" not in attempt.assignment}
         if waiting != self._waiting:
             self._waiting = waiting

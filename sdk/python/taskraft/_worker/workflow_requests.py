@@ -1,7 +1,7 @@
-"""What a workflow asks the masters besides recording steps.
+"""Sends a workflow's requests to the masters, other than the requests that record steps.
 
-These requests travel through Attempt.record like steps, so they work from every kind of pool. Each
-is a dict whose "ask" is "level", "waits", "inputs" or "blob".
+These requests pass through Attempt.record like steps, so they work from every kind of pool. Each request is a dict
+whose "ask" is "level", "waits", "inputs" or "blob".
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from .._transport.wire import Interrupt
 from ..errors import NoMaster, NotTrusted, Refused
 from .identity import Identity
 
-RECHECK = 5.0  # seconds for which a feature level that was too low is believed
+RECHECK = 5.0  # seconds for which a feature level that was too low is cached
 
 _threads = Threads("taskraft-request", 16)
-_downloads = Threads("taskraft-download", 8)  # which must not hold up the other requests
+_downloads = Threads("taskraft-download", 8)  # separate, so that downloads do not delay other requests
 
 
 class Requests:
-    """Sends requests until a master has answered, or the interrupt is set."""
+    """Sends workflow requests, and retries each request until a master responds or the interrupt is set."""
 
     def __init__(self, me: Identity, interrupt: Interrupt) -> None:
-        self.level = FLOOR  # the cluster's feature level when it was last asked for; it never falls
+        self.level = FLOOR  # the cluster's last known feature level, which never decreases
         self.too_old: TooOld | None = None  # set once a read of the level has shown that the worker must stop
         self._recheck = 0.0
         self._refused_until = 0.0  # the end of the pause after a rejection of _refresh_level
@@ -42,20 +42,20 @@ class Requests:
         self._me, self._interrupt = me, interrupt
 
     def has_level(self, level: int) -> bool | None:
-        """Reports whether the cluster has a feature level. None: it has to be asked."""
+        """Reports whether the cluster has a feature level. Returns None if the level must be read from the masters."""
         return self.level >= level or (False if time.monotonic() < self._recheck else None)
 
     def allows(self, level: int) -> bool:
-        """Reports whether the cluster is known to have a feature level, for a field that can be left out.
+        """Reports whether the cluster is known to have a feature level. Use this method for an optional field.
 
-        It asks first if the last answer is too low and not recent.
+        If the cached level is too low and stale, this method first reads the level from the masters.
         """
         if self._should_refresh(level):
             self._refresh_level()
         return self.level >= level
 
     def allows_now(self, level: int) -> bool:
-        """Is allows for a caller that must not wait. It asks in the background, for later calls."""
+        """Like `allows`, but never blocks. A stale level is refreshed in the background, for later calls."""
         if self._should_refresh(level) and self._refreshing.acquire(blocking=False):
             with contextlib.suppress(RuntimeError):  # the machine has no more threads, and the job stays queued
                 _threads.run(self._refresh_in_background)
@@ -78,7 +78,7 @@ class Requests:
         try:
             self._read_level()
         except NoMaster:
-            pass  # the caller's own request fails too, and its retry asks again
+            pass  # the caller's own request fails too, and its retry reads the level again
         except TooOld as e:
             self.too_old = e
         except Exception:
@@ -90,7 +90,9 @@ class Requests:
         self._recheck = time.monotonic() + RECHECK
 
     def send(self, request: dict[str, Any]) -> Future[str]:
-        """Returns the answer as JSON. For an error, it has "refused" and "permanent"."""
+        """Sends a request in the background, and returns a future for the response as JSON. The response for an error
+        has the fields "refused" and "permanent".
+        """
         answer: Future[str] = Future()
         answer.set_running_or_notify_cancel()
         if request.get("resume"):
@@ -101,7 +103,7 @@ class Requests:
         return answer
 
     def settle(self, timeout: float) -> None:
-        """Waits for the requests that wake tasks, which no handler waits for."""
+        """Waits for the pending requests that wake tasks, because no handler waits for those requests."""
         wait(self._wakes.copy(), timeout)
 
     def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -113,7 +115,8 @@ class Requests:
                 if self._interrupt.event.wait(1.0 if isinstance(e, NotTrusted) else 0.0):
                     return {"refused": str(e), "permanent": False}
             except Refused as e:
-                if e.reason in ("TOKEN_EXPIRED", "") and e.status != 413 and not self._interrupt.event.wait(0.5):  # "": of a proxy
+                # an empty reason comes from a proxy
+                if e.reason in ("TOKEN_EXPIRED", "") and e.status != 413 and not self._interrupt.event.wait(0.5):
                     continue
                 if e.reason in ("NO_SESSION", "BOOT_REPLACED"):
                     return {"outcome": "STEP_VOID"}

@@ -1,4 +1,4 @@
-"""The class Collector, and a handler's wait for its item."""
+"""Defines the class Collector, through which a handler adds an item and waits for the item's result."""
 
 from __future__ import annotations
 
@@ -27,22 +27,64 @@ log = logging.getLogger("taskraft")
 
 
 class Collector[T, R]:
-    """Passes the items of many tasks to one call of a function, such as a bulk insert.
+    """Batches the items of many tasks into one call of a function, such as a bulk insert.
 
     An `async def` handler gets its item's result from `await collector(item)`, and a `def` handler from
-    `collector.add_sync(item)`. A call has at most `size` items, whose first waits `wait` for the others. At most `calls`
-    calls run at once. Each waiting task occupies a slot, so the worker needs size * (calls + 1) slots, and logs a
-    warning if it has fewer.
+    `collector.add_sync(item)`. Each waiting task occupies a slot, so the worker needs `size * (calls + 1)` slots, and
+    logs a warning if it has fewer.
 
-    The function returns a result or an exception for each item, in order, or None or a row count if all items have
-    succeeded. An exception that it raises fails every item, but not permanently if there are several. A task on its last
-    retry gets such an exception only from a call of its own, and is snoozed before it would time out in a shared call.
-    An `async def` function runs on the worker's event loop, and a `def` function on a thread. The function has no attempt.
+    The function receives a list of items. It returns a result or an exception for each item, in order. If all items
+    have succeeded, it may return `None` or a row count instead. An `async def` function runs on the worker's event
+    loop, and a `def` function runs on a thread. The function runs outside any attempt.
 
-    A task is snoozed if its item has waited for half of the time until its timeout. A task that is stopped during its
-    call waits for the function to return. After a timeout, the task's retry waits too, for an hour or the queue's stop grace,
-    and an item that succeeds meanwhile still completes its task. When all tasks of a call are stopped, an `async def`
-    function is cancelled, and the call no longer counts towards `calls`.
+    If the function raises, every item of the call fails. If the call has several items, that failure is never
+    permanent. A task on its last retry receives such an exception only from a call with no other items, and is snoozed
+    before it would time out in a shared call.
+
+    A task is snoozed if its item has waited for half of the time until the task's timeout. A task that is stopped
+    during its call waits for the function to return. After a timeout, the task's retry also waits, for up to an hour or
+    the queue's stop grace, and an item that succeeds during that time still completes its task. When all tasks of a
+    call are stopped, an `async def` function is cancelled, and the call no longer counts towards `calls`.
+
+    Args:
+        function: The function that processes a list of items.
+        size: The maximum number of items in one call. The default is 100.
+        wait: How long the first item of a call waits for more items, in seconds or as a `timedelta`. The default is
+            0.01 seconds.
+        calls: The maximum number of concurrent calls. The default is 1.
+
+    Raises:
+        ValueError: If `size` or `calls` is not a positive whole number, or if `wait` is negative or infinite.
+        TypeError: If `function` is not callable.
+
+    Example:
+        ```python
+        import asyncio
+
+        import taskraft
+        import taskraft.testing
+
+
+        async def insert_rows(rows: list[str]) -> None:
+            print("inserting", rows)
+
+
+        inserts = taskraft.Collector(insert_rows, size=100, wait=0.05)
+
+
+        @taskraft.task
+        async def record_visit(page: str) -> None:
+            await inserts(page)
+
+
+        async def main() -> None:
+            with taskraft.testing.inline():
+                task = await record_visit.submit("home")
+                await task.result()
+
+
+        asyncio.run(main())
+        ```
     """
 
     @overload
@@ -66,16 +108,23 @@ class Collector[T, R]:
             raise ValueError(f"wait: got {wait!r}, want a duration, 0 or more")
         self._limits = Limits(_to_count(size, "size"), seconds, _to_count(calls, "calls"))
         self._needed_slots = self._limits.size * (self._limits.calls + 1)
-        # Each loop has its own calls, because connections belong to a loop. A fork has new loops, and so inherits no call.
+        # Each event loop has its own queue of calls, because connections belong to a loop. A forked child has new
+        # loops, so it inherits no call.
         self._queues: dict[asyncio.AbstractEventLoop, Queue] = {}
-        self._last_retry_size = 1  # outlives the queues, which are dropped when they are idle
-        self._may_warn = threading.Lock()  # the thread that warns keeps it
+        self._last_retry_size = 1  # saved here because a queue is dropped when it is idle
+        self._may_warn = threading.Lock()  # the first thread to warn acquires this lock and never releases it
 
     def __repr__(self) -> str:
         return f"<collector {self._function.name}>"
 
     async def add(self, item: T) -> R:
-        """Adds an item, and returns its result or raises its exception. Calling the collector does the same."""
+        """Adds an item to the next call of the function, and returns the item's result.
+
+        `await collector(item)` is equivalent. If the item fails, this method raises the item's exception.
+
+        Args:
+            item: The value to include in the list that the function receives.
+        """
         attempt = current.get(None)
         link = self._admit(attempt)
         loop = asyncio.get_running_loop()
@@ -92,8 +141,8 @@ class Collector[T, R]:
             sending = contextlib.nullcontext()
         else:  # a `def` handler runs a loop of its own
             home = link.event_loop
-            waiting = Item(item, attempt, functools.partial(_call_on, loop, wake))
-            sending = self._sent_to(home, waiting)
+            waiting = Item(item, attempt, functools.partial(_call_on_loop, loop, wake))
+            sending = self._enqueued_on(home, waiting)
         with sending:
             try:
                 await ended
@@ -103,7 +152,7 @@ class Collector[T, R]:
                 if home is loop:
                     self._withdraw(waiting)
                 else:
-                    _call_on(home, self._withdraw, waiting)
+                    _call_on_loop(home, self._withdraw, waiting)
                 if not waiting.done:
                     await ended
                 if not (attempt is not None and waiting.is_late_success and attempt._put_off_cancellation()):
@@ -114,23 +163,33 @@ class Collector[T, R]:
     __call__ = add
 
     def add_sync(self, item: T) -> R:
-        """The blocking form of add. Outside a handler and in a pool process, it calls the function with this item alone."""
+        """Adds an item from a `def` handler, and returns the item's result or raises its exception.
+
+        Outside a handler, and in a pool process, this method calls the function with only this item.
+
+        Args:
+            item: The value to include in the list that the function receives.
+        """
         attempt = current.get(None)
         link = self._admit(attempt)
         ended = threading.Lock()
         ended.acquire()
         waiting = Item(item, attempt, ended.release)
-        if link is None:  # on this thread, which may have a test's database transaction
+        if link is None:  # call the function on this thread, which may hold a test's database transaction
             waiting.settle(self._function.call_directly(item))
         else:
             may_block("await collector(item)")
-            with self._sent_to(link.event_loop, waiting):
+            with self._enqueued_on(link.event_loop, waiting):
                 ended.acquire()
         result: R = _result_of(waiting)
         return result
 
     def _admit(self, attempt: Attempt | None) -> Link | None:
-        """Returns the link of the worker whose loop collects an attempt's items. It raises Stopped for a stopped attempt."""
+        """Returns the link to the worker whose event loop collects the attempt's items, or None if there is no such
+        worker.
+
+        Raises Stopped if the attempt has been stopped.
+        """
         if attempt is None:
             return None
         attempt.check()
@@ -151,11 +210,14 @@ class Collector[T, R]:
             log.warning("collector %s %s", self._function.name, problem)
 
     @contextlib.contextmanager
-    def _sent_to(self, loop: asyncio.AbstractEventLoop, item: Item) -> Iterator[None]:
-        """Surrounds the wait of a `def` handler, which no cancellation reaches, for an item on the worker's loop."""
+    def _enqueued_on(self, loop: asyncio.AbstractEventLoop, item: Item) -> Iterator[None]:
+        """Enqueues an item on the worker's event loop while a `def` handler waits for it in the `with` block.
+
+        No asyncio cancellation reaches such a handler, so a stop listener withdraws the item.
+        """
         attempt = item.attempt
-        assert attempt is not None  # it has led to the worker
-        withdraw = functools.partial(_call_on, loop, self._withdraw, item)
+        assert attempt is not None  # the worker's loop was found through this attempt
+        withdraw = functools.partial(_call_on_loop, loop, self._withdraw, item)
         loop.call_soon_threadsafe(self._enqueue, item, context=contextvars.Context())
         attempt._stop_listeners.append(withdraw)
         try:
@@ -188,7 +250,7 @@ def _to_count(value: Any, name: str) -> int:
     return count
 
 
-def _call_on(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:
+def _call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:
     with contextlib.suppress(RuntimeError):  # the loop is closed
         loop.call_soon_threadsafe(function, *args, context=contextvars.Context())
 
@@ -197,6 +259,7 @@ def _result_of(item: Item) -> Any:
     if item.withdrawn and item.attempt is not None and not item.is_late_success:
         item.attempt.check()
     if isinstance(item.outcome, Exception):
-        # An exception that cannot be copied at least loses the frames of the tasks that have raised it before.
+        # If the exception cannot be copied, resetting its traceback at least removes the frames of other tasks that
+        # have raised it.
         raise own_error(item.outcome).with_traceback(item.traceback)
     return item.outcome

@@ -1,4 +1,4 @@
-"""Copies of an exception that many tasks raise."""
+"""Copies an exception, so that each task that raises it has its own object."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _copy(error: Exception) -> Exception:
     vars(copy).update(vars(error))
     if isinstance(notes := vars(error).get("__notes__"), list):
         vars(copy)["__notes__"] = notes.copy()
-    # Slots, and the fields of built-in classes, such as errno and __suppress_context__.
+    # Copy the slots, and the fields of built-in classes, such as errno and __suppress_context__.
     for base in cls.__mro__:
         for name, field in vars(base).items():
             if not isinstance(field, types.MemberDescriptorType):

@@ -1,4 +1,4 @@
-"""Calling a collector's function, and turning what it returns or raises into an outcome for each item."""
+"""Calls a collector's function, and converts its return value or exception to an outcome for each item."""
 
 from __future__ import annotations
 
@@ -23,11 +23,17 @@ _threads = Threads("taskraft-collector", 4096)
 
 
 class SharedCallFailed(TaskraftError, RuntimeError):
-    """A call with several items has raised Permanent. As a TaskraftError, it does not pass on that intention."""
+    """Wraps a Permanent that a call with several items has raised.
+
+    Because this class is a TaskraftError, the wrapped Permanent is ignored and the items' tasks can be retried.
+    """
 
 
 class Function:
-    """The application's function. An outcome is an item's result, or the exception that its handler raises."""
+    """Wraps the application's collector function.
+
+    An item's outcome is either its result or the exception that its handler raises.
+    """
 
     def __init__(self, function: Callable[[list[Any]], Any]) -> None:
         self._function = function
@@ -36,7 +42,10 @@ class Function:
         self.name: str = getattr(unwrapped, "__name__", type(unwrapped).__name__)
 
     async def call(self, values: list[Any], attempts: list[Attempt]) -> list[Any]:
-        """Returns an outcome for each value. It raises only CancelledError, and not for a `def` function that succeeds."""
+        """Calls the function, and returns an outcome for each value.
+
+        Only CancelledError is raised. A cancellation is ignored if a `def` function has already succeeded.
+        """
         count = len(values)  # the function may change the list
         try:
             async with contextlib.AsyncExitStack() as stack:
@@ -48,7 +57,7 @@ class Function:
                 return _outcomes(returned, count)
         except asyncio.CancelledError:
             raise
-        except BaseException as e:  # SystemExit, too: it would end the loop for all
+        except BaseException as e:  # includes SystemExit, which would stop the event loop for all handlers
             return [_shared_error(e, count)] * count
 
     async def _call_on_thread(self, values: list[Any], attempts: list[Attempt]) -> Any:
@@ -72,7 +81,10 @@ class Function:
             return list(returned) if isinstance(returned, Iterator) else returned  # a generator must not run on the loop
 
     def call_directly(self, value: Any) -> Any:
-        """Calls the function with one value, on this thread, and returns the outcome. An exception passes."""
+        """Calls the function with one value on this thread, and returns the outcome.
+
+        The function's exceptions propagate.
+        """
         returned = self._function([value])
         if inspect.isawaitable(returned):
             returned = _run_to_end(returned)
@@ -90,13 +102,13 @@ def _run_to_end(awaitable: Awaitable[Any]) -> Any:
 
 
 def _outcomes(returned: Any, count: int) -> list[Any]:
-    """Checks what the function has returned."""
+    """Validates the function's return value, and converts it to a list of `count` outcomes."""
     is_row_count = isinstance(returned, numbers.Integral) and not isinstance(returned, bool)
     if returned is None or is_row_count:
         return [None] * count
     is_list = isinstance(returned, Iterable) and not isinstance(returned, (str, bytes, Mapping, Set))
     outcomes = list(returned) if is_list else []
-    if not outcomes:  # the function has had its effect, which a retry would repeat
+    if not outcomes:  # fail permanently, because a retry would repeat the function's effect
         got = "no results" if is_list else type(returned).__name__
         return [Permanent(f"the collector's function returned {got}, want a list with a result for each item, a row count or None")] * count
     if len(outcomes) != count:
@@ -105,14 +117,20 @@ def _outcomes(returned: Any, count: int) -> list[Any]:
 
 
 def _shared_error(error: BaseException, count: int) -> Exception:
-    """Returns the outcome of every item of a call that has raised. Any one of several items may be the cause."""
+    """Returns the error that every item of a call receives if the function has raised.
+
+    With several items, the error is never permanent, because any one item may have caused it.
+    """
     if count > 1 and is_permanent(error):
         return _caused_by(error, f"a call with several items failed: {headline(error)}", SharedCallFailed)
     return as_failure(error)
 
 
 def as_failure(error: BaseException) -> Exception:
-    """Wraps an exception such as CancelledError, which would tell a handler that its own task has to stop."""
+    """Wraps a BaseException, such as CancelledError, in a RuntimeError.
+
+    A handler would mistake the unwrapped exception for a request to stop its own task.
+    """
     return error if isinstance(error, Exception) else _caused_by(error, f"the collector's function ended with {headline(error)}")
 
 

@@ -1,4 +1,8 @@
-"""Grouping the items of one event loop into calls, and deciding when each call starts."""
+"""Groups a collector's items on one event loop into calls, and decides when each call starts.
+
+A last retry is an item whose task has failed before and has no further attempt. Last retries are grouped in a lane of
+their own, so that another task's bad item cannot make their tasks DEAD.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from ...errors import Permanent, Snooze
 from ..attempt import LONGEST_STOP, Attempt
 from .function import Function, as_failure
 
-SNOOZE = 1.0  # seconds
+SNOOZE = 1.0  # the number of seconds for which the collector snoozes a task
 
 
 @dataclass(frozen=True)
@@ -38,35 +42,36 @@ class Item:
     def __init__(self, value: Any, attempt: Attempt | None, wake: Callable[[], object]) -> None:
         self.value = value
         self.attempt = attempt
-        self.wake = wake  # called once, on the queue's loop, when done is set
+        self.wake = wake  # called once, on the queue's event loop, when the item is done
         now = time.monotonic()
         time_left = math.inf if attempt is None else attempt.deadline - now
-        self.snooze_at = now + 0.5 * time_left  # when it stops waiting for its call to start
+        self.snooze_at = now + 0.5 * time_left  # when the item stops waiting for its call to start
         self.give_up_at = now + 0.9 * time_left  # when a last retry stops waiting for a shared call
         self.call: _Call | None = None
         self.withdrawn = False
-        self.late_timer: asyncio.TimerHandle | None = None  # set if its task has timed out during its call
+        self.late_timer: asyncio.TimerHandle | None = None  # set if the item's task has timed out during the call
         self.done = False
         self.outcome: Any = None
-        self.traceback: TracebackType | None = None  # of an outcome that is an exception, as the function has left it
+        self.traceback: TracebackType | None = None  # the original traceback, if the outcome is an exception
 
     @property
     def is_late_success(self) -> bool:
-        """Whether its call has given it a result after its task's timeout."""
+        """Whether the item has received a result after its task timed out."""
         return self.done and self.late_timer is not None and not isinstance(self.outcome, Exception)
 
     def outlast_timeout(self, attempt: Attempt) -> None:
-        """Keeps its handler from counting as hung while it waits for the call.
+        """Prevents the item's timed-out handler from counting as hung while it waits for the call.
 
-        The call may hold the locks of all its items, so their retries would time out on any worker. Once the
-        masters retry the task anyway, waiting would only keep its slot from other tasks.
+        The call may hold the locks of all its items, so retries of their tasks would time out on any worker. The wait
+        is limited to the stop grace. After that, the masters retry the task anyway, and waiting would only occupy a
+        slot.
         """
         grace = seconds(attempt.assignment.get("stop_grace", "")) or LONGEST_STOP
         self.late_timer = asyncio.get_running_loop().call_later(grace, self.settle, TimeoutError(), context=contextvars.Context())
         attempt._awaited_calls += 1
 
     def settle(self, outcome: Any) -> None:
-        """Gives the item its result or its exception, unless its handler has already been let go."""
+        """Sets the item's result or exception and wakes its handler, unless the item is already done."""
         if self.done:
             return
         if self.late_timer is not None and self.attempt is not None:
@@ -82,24 +87,24 @@ class Item:
 
 @dataclass
 class _Lane:
-    """Fills calls with the items that may share one."""
+    """A class of items that may share a call, such as regular items or last retries."""
 
-    size: int  # the most items with which a call starts
+    size: int  # the maximum number of items in a call of this lane
     filling: _Call | None = None  # the pending call that takes new items
 
 
 class _Call:
-    """Items that are passed to the function together. They do not change once the call has started."""
+    """A group of items that are passed to the function together. The items do not change once the call has started."""
 
     def __init__(self, lane: _Lane) -> None:
         self.lane = lane
         self.items: list[Item] = []
-        self.due = False  # it starts as soon as the limit of running calls allows
+        self.due = False  # whether the call starts as soon as the limit of concurrent calls allows
         self.timer: asyncio.TimerHandle | None = None
         self.timer_at = math.inf
-        self.task: asyncio.Task[list[Any]] | None = None  # set when it starts
-        self.wanted = 0  # once it has started, the number of items that have not been withdrawn
-        self.given_up = False  # its items have been snoozed
+        self.task: asyncio.Task[list[Any]] | None = None  # set when the call starts
+        self.wanted = 0  # the number of items of a started call that have not been withdrawn
+        self.given_up = False  # whether the call was too slow, and its items have been snoozed
 
 
 class Queue:
@@ -112,15 +117,16 @@ class Queue:
         self._loop = asyncio.get_running_loop()
         self._pending: list[_Call] = []  # the oldest first
         self._regular = _Lane(limits.size)
-        # For the items whose tasks would die of a failure. Its size drops to 1 when one of its calls fails or hangs, which
-        # singles out a bad item. It doubles with each success, so that the backlog of an outage is not processed item by item.
+        # The lane for items whose tasks would become DEAD after another failure. The lane's size drops to 1 when one of
+        # its calls fails or hangs, which isolates a bad item. The size doubles with each success, so that the backlog
+        # of an outage is not processed item by item.
         self._last_retries = _Lane(last_retry_size)
-        self._started: set[_Call] = set()  # the loop holds their tasks only weakly
-        self._running = 0  # started calls that some handler still wants
+        self._started: set[_Call] = set()  # strong references, because the event loop holds tasks only weakly
+        self._running = 0  # the number of started calls for which a handler is still waiting
 
     @property
     def last_retry_size(self) -> int:
-        """The most last retries with which the next call starts."""
+        """The maximum number of items in the next call of the lane for last retries."""
         return self._last_retries.size
 
     def add(self, item: Item) -> None:
@@ -135,7 +141,7 @@ class Queue:
             self._pending.append(call)
             self._schedule_check(call, time.monotonic() + self._limits.wait)
         if attempt is not None and (attempt.link is None or attempt.assignment.get("runs_alone")):
-            self._schedule_check(call, time.monotonic())  # no other task's item can come, as in inline mode
+            self._schedule_check(call, time.monotonic())  # no other task can add an item, as in inline mode
         call.items.append(item)
         item.call = call
         self._schedule_check(call, item.snooze_at)
@@ -179,7 +185,10 @@ class Queue:
         call.timer = self._loop.call_later(at - time.monotonic(), self._check, call, context=contextvars.Context())
 
     def _check(self, call: _Call) -> None:
-        """Starts a call whose wait is over. If other calls prevent that, it snoozes the items that cannot wait any longer."""
+        """Starts a call whose wait for more items is over.
+
+        If the limit of concurrent calls prevents the start, snoozes the items that cannot wait any longer.
+        """
         call.timer_at = math.inf
         call.due = True
         self._start_due_calls()
@@ -241,9 +250,10 @@ class Queue:
                 call.timer = self._loop.call_later(delay, self._give_up, call)
 
     def _give_up(self, call: _Call) -> None:
-        """Snoozes the last retries of a shared call, without waiting for its function, which may hang.
+        """Snoozes the last retries in a shared call, without waiting for the function, which may hang.
 
-        That has to precede their timeouts, which the masters count as failures whatever a handler reports afterwards.
+        The snooze must happen before the tasks time out. The masters count a timeout as a failure, whatever the handler
+        reports afterwards.
         """
         call.given_up = True
         self._last_retries.size = 1
@@ -266,7 +276,10 @@ class Queue:
         self._report_if_idle()
 
     def _finish_last_retries(self, outcomes: list[Any]) -> list[Any]:
-        """Adapts the size of that lane to the outcomes of one of its calls. If all of several items have failed, it snoozes them."""
+        """Adapts the size of the lane for last retries to the outcomes of a call, and returns the final outcomes.
+
+        If the call had several items and all have failed, their tasks are snoozed instead of failed.
+        """
         lane = self._last_retries
         if not all(isinstance(outcome, Exception) for outcome in outcomes):
             lane.size = min(2 * lane.size, self._limits.size)
@@ -275,7 +288,7 @@ class Queue:
         if len(outcomes) == 1:
             return outcomes
         snooze = Snooze(SNOOZE, "a call with several last retries failed")
-        # A Permanent is always an item's own.
+        # A Permanent is preserved, because it always refers to one specific item.
         return [one if isinstance(intention_in(one), (Snooze, Permanent)) else snooze for one in outcomes]
 
     def _report_if_idle(self) -> None:

@@ -1,4 +1,4 @@
-"""A pool process. Its main thread runs handlers, and a second thread listens to the worker."""
+"""Implements a pool process. Its main thread runs handlers, and a second thread receives the worker's messages."""
 
 from __future__ import annotations
 
@@ -31,19 +31,21 @@ from ..signals import install
 from . import forward
 from .setup import Setup
 
-# A service manager signals all processes of a service at once. The worker decides about these.
+# A service manager signals all processes of a service at the same time. A pool process ignores these signals, and lets
+# the worker decide how to react.
 _SIGNALS = [getattr(signal, n) for n in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, n)]
 
 
 def serve(pipe: Connection, setup: Setup) -> None:
     """Runs handlers until the worker retires this process."""
-    # It is a daemon only so that the worker's exit does not wait for it: a daemon has no children.
+    # The process was started as a daemon only so that the worker's exit does not wait for it. Clear the flag, because a
+    # daemon process may not have children.
     multiprocessing.current_process().daemon = False
     if sys.platform != "win32":
         os.setsid()
         os.set_inheritable(pipe.fileno(), False)
     child = _Child(pipe, setup)
-    # Not SIG_IGN, which the programs that a handler starts would inherit.
+    # Use a signal handler instead of SIG_IGN, which a handler's subprocesses would inherit.
     install(_SIGNALS, child.on_signal)
     child.run()
 
@@ -52,13 +54,13 @@ class _Child:
     def __init__(self, pipe: Connection, setup: Setup) -> None:
         self._pipe, self._setup, self._pid = pipe, setup, os.getpid()
         self._sending = threading.RLock()
-        self._jobs: queue.SimpleQueue[tuple[str, str] | _Far | None] = queue.SimpleQueue()
+        self._jobs: queue.SimpleQueue[tuple[str, str] | _PoolAttempt | None] = queue.SimpleQueue()
         self._answers: dict[int, Future[str]] = {}
         self._numbers = itertools.count()
-        self._modules: set[str] = set()  # of the tasks that have run here
-        self._running: _Far | None = None  # until it has finished or was interrupted
+        self._modules: set[str] = set()  # the modules of the tasks that this process is prepared for
+        self._running: _PoolAttempt | None = None  # the current attempt, until it finishes or is interrupted
         self._interrupted = False
-        self._mid_message = False  # the main thread is writing to the pipe
+        self._mid_message = False  # whether the main thread is writing to the pipe
 
     def run(self) -> None:
         threading.Thread(target=self._listen, name="taskraft-pipe", daemon=True).start()
@@ -71,9 +73,9 @@ class _Child:
             else:
                 report = contextvars.Context().run(self._handle, job)
                 _flush_output()
-                self.tell("end", tuple(report), _resident(), self._interrupted)
+                self.tell("end", tuple(report), _resident_bytes(), self._interrupted)
 
-    def _handle(self, attempt: _Far) -> Report:
+    def _handle(self, attempt: _PoolAttempt) -> Report:
         task = registry[attempt.kind]
         self.tell("begun")
         process_handlers.get()[:] = [lambda: [attempt.steps]]
@@ -82,7 +84,7 @@ class _Child:
             self._interrupt()
             report = handler.run(task, attempt)
             self._running = None
-        except Stopped as e:  # it came just outside of the handler
+        except Stopped as e:  # the interrupt arrived just before or after the handler
             report = raised(attempt, e)
         process_handlers.get().clear()
         return report
@@ -131,31 +133,34 @@ class _Child:
             try:
                 self._pipe.send(message)
             except OSError:
-                self._follow_the_worker()
+                self._exit_with_worker()
             finally:
                 self._mid_message = False
         if main:
             self._interrupt()
 
     def ask(self, verb: str, fence: int, subject: Any) -> Future[str]:
-        """Has the worker admit a step ("admit"), record one ("record"), or check the size of a result ("size")."""
+        """Sends the worker a request, and returns a future for the response.
+
+        `verb` is "admit" to admit a step, or "record" to record a step.
+        """
         if os.getpid() != self._pid:
             raise RuntimeError("steps belong to the handler's own process, not to its children")
         number = next(self._numbers)
         answer = self._answers[number] = Future()
-        answer.set_running_or_notify_cancel()  # a handler that stops does not take it back
+        answer.set_running_or_notify_cancel()  # a handler that stops cannot cancel the future
         self.tell(verb, fence, number, subject)
         return answer
 
     def _listen(self) -> None:
-        attempt: _Far | None = None
+        attempt: _PoolAttempt | None = None
         try:
             while True:
                 verb, *data = self._pipe.recv()
                 if verb == "prepare":
                     self._jobs.put((data[0], data[1]))
                 elif verb == "run":
-                    attempt = _Far(data[0], self)
+                    attempt = _PoolAttempt(data[0], self)
                     self._jobs.put(attempt)
                 elif verb == "answer":
                     self._answers.pop(data[0]).set_result(data[1])
@@ -165,10 +170,10 @@ class _Child:
                 elif verb == "exit":
                     self._jobs.put(None)
         except (EOFError, OSError):
-            self._follow_the_worker()
+            self._exit_with_worker()
 
-    def _follow_the_worker(self) -> NoReturn:
-        """Kills this process and its descendants: the worker has died, and the task will move."""
+    def _exit_with_worker(self) -> NoReturn:
+        """Kills this process and its descendants, because the worker has died and the task will be reassigned."""
         Tree(self._pid).kill()
         os._exit(1)
 
@@ -186,8 +191,8 @@ def _wake_main_thread() -> None:
         signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
 
-class _Far(Attempt):
-    """An attempt in the process that runs it: what its handler reports goes to the worker."""
+class _PoolAttempt(Attempt):
+    """The attempt object inside a pool process. It forwards everything that the handler reports to the worker."""
 
     def __init__(self, assignment: dict[str, Any], child: _Child) -> None:
         super().__init__(assignment)
@@ -198,7 +203,7 @@ class _Far(Attempt):
 
     def _note_step(self, name: str, running: bool) -> None:
         super()._note_step(name, running)
-        self._child.tell("step", self.fence, name, running)  # now, because the function may hold the GIL
+        self._child.tell("step", self.fence, name, running)  # send it now, because the step may hold the GIL later
 
     def _admit_step(self, is_in_saga: bool) -> bool:
         return self._child.ask("admit", self.fence, is_in_saga).result() == "yes"
@@ -217,8 +222,8 @@ class _Far(Attempt):
         return self._child.ask("record", self.fence, step)
 
 
-def _resident() -> int:
-    """Returns the bytes of memory that this process holds, or has held at most, or 0."""
+def _resident_bytes() -> int:
+    """Returns this process's resident memory in bytes. Without /proc it returns the peak instead, and on Windows 0."""
     if sys.platform == "win32":
         return 0
     with contextlib.suppress(OSError), open("/proc/self/statm", "rb") as f:

@@ -1,4 +1,4 @@
-"""Log records of a pool process whose own imports have not configured logging."""
+"""Forwards log records to the worker from a pool process whose imports have not configured logging."""
 
 from __future__ import annotations
 
@@ -44,9 +44,10 @@ class _Forward(Fallback):
 
 
 def deliver(fields: dict[str, Any]) -> None:
-    """Gives a forwarded record to the worker's handlers.
+    """Passes a forwarded record to the worker's log handlers.
 
-    Not through Logger.handle: error trackers hook into that, and have seen it in the pool process.
+    This function bypasses Logger.handle, because error trackers hook into that method and have already seen the record
+    in the pool process.
     """
     record = logging.makeLogRecord(fields)
     handlers: list[logging.Handler | None] = []

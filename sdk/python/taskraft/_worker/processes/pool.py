@@ -1,4 +1,4 @@
-"""The worker's side of the process pool."""
+"""Implements the worker's side of the process pool."""
 
 from __future__ import annotations
 
@@ -35,18 +35,18 @@ from .setup import Setup
 
 log = logging.getLogger("taskraft")
 
-LOOK = 0.05  # seconds between two looks at whether a handler has to stop, or its process has died
+LOOK = 0.05  # seconds between two checks of whether a handler has to stop, or its process has died
 EXIT_TIME = 5.0  # seconds for a retired process to run its exit handlers
 START_TIMEOUT = 600.0  # seconds for the imports and hooks of a process, unless its task's timeout is longer
-START_SHARE = 0.01  # of its timeout, an attempt may lose this much to the start of its process
+START_SHARE = 0.01  # the fraction of its timeout that an attempt may spend waiting for its process to start
 
-# Not fork: a copy of a process with threads may find a lock that nobody will open.
+# Use spawn instead of fork, because the fork of a threaded process may inherit a lock that is never released.
 _spawn = multiprocessing.get_context("spawn")
 
 
 @dataclass(frozen=True)
 class Limits:
-    """When a pool process is replaced, and how long a stopped handler may clean up."""
+    """The limits after which a pool process is replaced, and the time that a stopped handler has to clean up."""
 
     tasks: int  # 0: no limit
     memory: int  # bytes; 0: no limit
@@ -54,7 +54,7 @@ class Limits:
 
     @classmethod
     def of(cls, tasks: int, memory: int | str, grace: float) -> Limits:
-        """Checks the options of a Worker."""
+        """Validates the options of a Worker, and returns them as limits."""
         if tasks < 0:
             raise ValueError(f"max_tasks_per_process: got {tasks}, want 0 (no limit) or more")
         if not 0 <= grace < threading.TIMEOUT_MAX:
@@ -67,7 +67,7 @@ class Limits:
 
 
 class Processes:
-    """Processes that each run one handler at a time, and are kept for the next."""
+    """A pool of processes. Each process runs one handler at a time, and is reused for later attempts."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Processes:
         limits: Limits,
     ) -> None:
         self._tasks, self._finish, self._modules, self._limits = tasks, finish, modules, limits
-        self._threads = Threads("taskraft-process", sys.maxsize)  # also for those that start or retire
+        self._threads = Threads("taskraft-process", sys.maxsize)  # also runs the start and retirement of processes
         self._changed = threading.Condition()
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
@@ -85,7 +85,7 @@ class Processes:
         self._owner = this_process()
 
     def close(self) -> None:
-        """Ends all processes. The idle ones run their exit handlers first."""
+        """Stops all processes. Idle processes run their exit handlers first."""
         if self._owner != this_process():
             return
         atexit.unregister(self._kill_all)
@@ -113,7 +113,10 @@ class Processes:
         self._threads.run(*(functools.partial(self._run, attempt) for attempt in attempts))
 
     def _run(self, attempt: Attempt) -> None:
-        """Runs an attempt. A process that has died before the handler began costs it nothing."""
+        """Runs an attempt in a pool process.
+
+        If the process dies before the handler starts, another process is tried without failing the attempt.
+        """
         task, report, fresh = self._tasks[attempt.kind], None, 0
         while report is None:
             try:
@@ -126,7 +129,7 @@ class Processes:
             if _await_start(process, attempt):
                 report = process.run(task, attempt, self._limits.grace, last_try=fresh > 1)
             else:
-                report = released(attempt)  # the task comes back with its whole timeout, and the process is kept for it
+                report = released(attempt)  # the task is requeued with its full timeout, and the process is kept for it
             if report is None:
                 self._retire(process)
         kept = self._keep(process)
@@ -144,7 +147,8 @@ class Processes:
 
     def _take_idle(self, kind: str) -> _Process | None:
         with self._changed:
-            for process in [one for one in self._idle if not one.usable]:  # it has failed to start while it was idle
+            # these processes failed to start while they were idle
+            for process in [one for one in self._idle if not one.usable]:
                 self._idle.remove(process)
                 self._threads.run(functools.partial(self._retire, process))
             # The most recently used process wins a tie.
@@ -157,7 +161,7 @@ class Processes:
     def _add_process(self) -> _Process:
         process = _Process(Setup(self._modules))
         with self._changed:
-            if not self._all:  # this runs before multiprocessing's handler, which would wait
+            if not self._all:  # register again, to run before multiprocessing's exit handler, which would wait
                 atexit.unregister(self._kill_all)
                 atexit.register(self._kill_all)
             self._all.add(process)
@@ -185,11 +189,15 @@ class Processes:
 
 
 def _await_start(process: _Process, attempt: Attempt) -> bool:
-    """Waits for the preparation of a process. False: the attempt must be handed back, because the masters' timeout runs meanwhile."""
+    """Waits until a process is prepared.
+
+    Returns False if the attempt must be released instead, because the wait has used too much of the timeout that the
+    masters enforce, or the attempt was stopped.
+    """
     if process.prepared.is_set():
         return True
     began = time.monotonic()
-    # A task's deadline would not move with another attempt.
+    # If the timeout is the task's deadline, releasing the attempt would gain no time.
     timeout = math.inf if attempt.assignment.get("timeout_is_final") else attempt.deadline - began
     while not process.prepared.wait(min(LOOK, timeout / 4)):
         if attempt._stopping or time.monotonic() - began > timeout / 2:
@@ -198,7 +206,11 @@ def _await_start(process: _Process, attempt: Attempt) -> bool:
 
 
 class _Process:
-    """One pool process. One thread at a time uses it: until prepared is set, that is the thread of its preparation."""
+    """The worker's handle for one pool process.
+
+    Only one thread uses the handle at a time. Until `prepared` is set, that thread is the thread that watches the
+    preparation.
+    """
 
     def __init__(self, setup: Setup) -> None:
         if (python := interpreter()) and python != sys.executable:
@@ -209,15 +221,16 @@ class _Process:
             self._process.start()
         self.pid = self._process.pid or 0
         self.usable = True
-        self.tasks = 0  # that it was given
-        self.memory = 0  # bytes, after the last one
-        self.kinds: set[str] = set()  # for which it is prepared, or is being prepared
-        self.prepared = threading.Event()  # no preparation is under way
+        self.tasks = 0  # the number of attempts that the process has been given
+        self.memory = 0  # the resident memory in bytes after the last attempt
+        self.kinds: set[str] = set()  # the task kinds that the process is prepared for, or is being prepared for
+        self.prepared = threading.Event()  # set while no preparation is in progress
         self.start_error: ProcessDied | None = None
-        self._prepare_until = 0.0  # on the monotonic clock; 0 aborts the preparation
+        self._prepare_until = 0.0  # the preparation's deadline in monotonic time; 0 aborts the preparation
         self._tree = Tree(self.pid)
         self._ended = False
-        # A thread of its own writes, because a handler that holds the GIL keeps the pipe full.
+        # A separate thread writes to the pipe, because a write blocks while a handler holds the GIL and the pipe is
+        # full.
         self._outbox: queue.SimpleQueue[tuple[Any, ...] | None] = queue.SimpleQueue()
         self._writer = threading.Thread(target=self._write, name="taskraft-pipe", daemon=True)
         self._writer.start()
@@ -228,21 +241,27 @@ class _Process:
                 self._pipe.send(message)
 
     def _receive(self) -> tuple[Any, ...] | None:
-        """Returns the next message but a log record, or None after a moment. EOFError: it died."""
+        """Returns the next message, or None after a short wait or after delivering a log record.
+
+        Raises EOFError if the process has died.
+        """
         if not self._pipe.poll(LOOK):
-            # Its own forks may keep the pipe open.
+            # The process's own forks may keep the pipe open after the process has died.
             if not self._process.is_alive() and not self._pipe.poll():
                 raise EOFError
             return None
         message: tuple[Any, ...] = self._pipe.recv()
         if message[0] != "log":
             return message
-        with contextlib.suppress(Exception):  # of the application's filters
+        with contextlib.suppress(Exception):  # from the application's log filters
             forward.deliver(message[1])
         return None
 
     def begin_preparation(self, task: Task[Any, Any], timeout: float, threads: Threads) -> None:
-        """Has the process import a task's module and run its hooks. That can outlast the attempt which needs it."""
+        """Tells the process to import a task's module and run its hooks.
+
+        The preparation can outlast the attempt that needs it.
+        """
         self.kinds.add(task.kind)
         self.prepared.clear()
         self._prepare_until = time.monotonic() + timeout
@@ -273,20 +292,23 @@ class _Process:
                     return str(message[1])
                 if message is not None:
                     self._reject_stale(message[0], *message[2:])
-        except Exception:  # it has died, or an import has damaged the pipe
+        except Exception:  # the process has died, or an import has corrupted the pipe
             self._process.join(EXIT_TIME)
             return f"it ended with code {self._process.exitcode} before the handler began"
         return f"its imports and hooks have not finished in {timeout:.0f} s"
 
     def run(self, task: Task[Any, Any], attempt: Attempt, grace: float, last_try: bool) -> Report | None:
-        """Has the prepared process run a handler. None: it has died before the handler began."""
+        """Runs a handler in the prepared process, and returns the report.
+
+        Returns None if the process died before the handler started, so that the caller can try another process.
+        """
         if self.start_error is not None:
             return None if self.tasks else self._fail_unstarted(task, attempt, self.start_error)
         self.tasks += 1
         self._outbox.put(("run", {**attempt.assignment, "cluster": attempt.cluster, "feature_level": attempt._feature_level}))
         begun, ended, self.usable, kill_at = False, False, False, math.inf
         report: Report | None = None
-        with contextlib.suppress(Exception):  # it has died, or a handler has damaged the pipe
+        with contextlib.suppress(Exception):  # the process has died, or a handler has corrupted the pipe
             while report is None and time.monotonic() < kill_at:
                 if attempt._stopping and kill_at == math.inf:
                     kill_at = self._stop(attempt, grace)
@@ -298,12 +320,12 @@ class _Process:
                     _, fields, self.memory, interrupted = message
                     ended = self.usable = True
                     if self._tree.terminated and not interrupted:
-                        break  # it may take the output of a terminated program for the whole
+                        break  # the handler may have mistaken a terminated subprocess's output for complete
                     report = Report(*fields)
                 else:
                     self._relay(attempt, *message)
         attempt._stop_deferring()  # the process may have died in a saga's step
-        if kill_at < math.inf:  # the slot stays taken until all of the tree has gone
+        if kill_at < math.inf:  # the slot stays occupied until the whole process tree has exited
             self.end(kill_at)
         elif report is None:
             self.end(time.monotonic() + grace)
@@ -330,10 +352,10 @@ class _Process:
         return report
 
     def _stop(self, attempt: Attempt, grace: float) -> float:
-        """Tells the handler and its programs to stop, and returns when they are killed."""
+        """Tells the handler and its subprocesses to stop, and returns the monotonic time at which to kill them."""
         if attempt._stopping == "lost" and attempt.assignment.get("self_fence"):
             return 0.0  # another worker may start the task any moment
-        self._tree.members()  # before the handler's exit orphans any
+        self._tree.members()  # record the descendants before the handler's exit can orphan them
         self._outbox.put(("stop", attempt._stopping))
         self._tree.terminate()
         return time.monotonic() + grace
@@ -359,18 +381,18 @@ class _Process:
             attempt._write(*data)
 
     def _reject_stale(self, verb: str, *data: Any) -> None:
-        """Answers a thread that an earlier handler has left behind."""
+        """Responds to a request from a thread that has outlived an earlier handler."""
         if verb == "record":
             self._outbox.put(("answer", data[0], "STEP_VOID"))
         elif verb == "admit":
-            self._outbox.put(("answer", data[0], "yes"))  # its record is going to be rejected
+            self._outbox.put(("answer", data[0], "yes"))  # the step will be rejected when it is recorded
 
     def _answer(self, attempt: Attempt, number: int, advances: bool, answer: Future[str]) -> None:
         attempt._advanced |= advances and answer.result() == "STEP_RECORDED"  # for the observers, if the process dies
         self._outbox.put(("answer", number, answer.result()))
 
     def end(self, kill_at: float) -> None:
-        """Lets the process and its descendants exit, and kills what is left of them in time."""
+        """Asks the process and its descendants to exit, and kills any that remain at the monotonic time `kill_at`."""
         self.usable = False
         if self._ended:
             return
@@ -391,7 +413,7 @@ class _Process:
         self._pipe.close()
 
     def kill(self) -> None:
-        """Kills the process and its descendants. Any thread may call it."""
+        """Kills the process and its descendants. This method is thread-safe."""
         if not self._ended:
             self._tree.kill()
-            self._process.kill()  # it may not have its own session yet
+            self._process.kill()  # the process may not have its own session yet

@@ -1,4 +1,4 @@
-"""What a pool process takes over from the worker: modules, hooks, middleware and log levels."""
+"""Copies the worker's setup into a pool process: modules, hooks, middleware and log levels."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ log = logging.getLogger("taskraft")
 
 @dataclass
 class _Copy:
-    """A hook or a middleware of the worker. Importing may install it, or else pickle brings it."""
+    """A reference to one of the worker's hooks or middleware objects.
+
+    A pool process obtains the object by importing its module, if that installs the object, or else by unpickling it.
+    """
 
     module: str
     name: str
@@ -31,14 +34,17 @@ class _Copy:
     @classmethod
     def of(cls, original: Any) -> _Copy:
         try:
-            return cls(*_name(original), pickle.dumps(original))
+            return cls(*_qualified_name(original), pickle.dumps(original))
         except Exception:
-            return cls(*_name(original), None)
+            return cls(*_qualified_name(original), None)
 
     def among(self, installed: list[Any]) -> Any:
-        """Removes its counterpart from a list and returns it, or else a copy, or else None."""
+        """Removes the object with the same name from `installed`, and returns it.
+
+        If there is no such object, returns an unpickled copy, or None if the original could not be pickled.
+        """
         for i, one in enumerate(installed):
-            if _name(one) == (self.module, self.name):
+            if _qualified_name(one) == (self.module, self.name):
                 return installed.pop(i)
         if self.loaded is None and self.pickled is not None:
             self.loaded = pickle.loads(self.pickled)
@@ -49,13 +55,13 @@ class _Copy:
             importlib.import_module(self.module)
 
 
-def _name(thing: Any) -> tuple[str, str]:
+def _qualified_name(thing: Any) -> tuple[str, str]:
     named = thing if hasattr(thing, "__qualname__") else type(thing)
     return str(named.__module__).replace("__mp_main__", "__main__"), named.__qualname__
 
 
 class Setup:
-    """The worker's set-up, as it is when a pool process starts."""
+    """A snapshot of the worker's setup, taken when a pool process starts."""
 
     def __init__(self, modules: Sequence[str]) -> None:
         self.levels = forward.levels()
@@ -73,7 +79,10 @@ class Setup:
         self._call_hooks()
 
     def complete(self) -> None:
-        """Brings hooks and middleware in line with the worker's, after a module was imported."""
+        """Makes this process's hooks and middleware match the worker's.
+
+        Call this method after importing a task module.
+        """
         self._call_hooks()
         for copy in self._middleware:
             copy.import_module()
