@@ -1,1 +1,4 @@
-"""The connections to the masters: TLS, authentication, HTTP and WebSockets, failover, and the batching of submits."""
+"""Connects to the masters.
+
+This package implements TLS, authentication, HTTP, WebSockets, failover and the batching of submits.
+"""

@@ -1,7 +1,8 @@
-"""Large values, which travel as blobs: the rule that chooses them, and their transfer.
+"""Decides which payloads and results are too large to send inline, and uploads and downloads them as blobs.
 
-A message names a blob by its reference, in the field "payload_blob" or "result_blob". A download
-adds the plain field, so the rest of the package reads every value alike.
+A message names a blob by its reference (see `reference`), in the field "payload_blob" or "result_blob". A download adds
+the field "payload" or "result", so that the rest of the SDK reads blobs and inline values in the same way. A holder is
+a JSON object with such fields, for example a task's spec or a step.
 """
 
 from __future__ import annotations
@@ -18,49 +19,60 @@ from .size_limits import SEALED, blob_status, check_size
 
 Json = dict[str, Any]
 
-_ANSWER_TIME = 60.0  # seconds, in which the buffers on the way drain and a majority stores the blob
-_PREPARE_ABOVE = 768 << 10  # bytes; a proxy may reject a much larger request
-_TRIES = 4  # of an upload in parts
+# Seconds to wait for the response to an upload, while network buffers drain and a quorum stores the blob.
+_RESPONSE_TIMEOUT = 60.0
+# A larger blob is uploaded in parts, because a proxy may reject a much larger request.
+_MAX_SINGLE_REQUEST_BYTES = 768 << 10
+_MAX_UPLOAD_TRIES = 4  # how often an upload in parts is started before it fails
 
 
 async def is_needed(masters: Masters, field: str, size: int, content_type: str) -> bool:
-    """Reports whether a "payload" or "result" above 64 KiB has to be a blob. Raises Refused if it cannot be sent."""
+    """Returns True if a value is too large to send inline, so that it has to be a blob.
+
+    Call this function only for values above 64 KiB. `field` is "payload" or "result". Raises Refused if the value is
+    too large even for a blob.
+    """
     check_size(size, content_type, field)
     return size > int((await blob_status(masters)).get(f"max_{field}", 0))
 
 
 def reference(data: bytes) -> str:
-    """Returns the name of a blob."""
+    """Returns the reference that identifies a blob: its SHA-256 digest in hex, a hyphen, and its size in bytes."""
     return f"{hashlib.sha256(data).hexdigest()}-{len(data)}"
 
 
 async def upload(masters: Masters, blob: str, data: bytes, content_type: str, owner: Json, **options: Any) -> None:
-    """Stores a blob. owner has a queue, or the task and fence of an attempt."""
-    about = {**owner, "sha256": blob.partition("-")[0], "sealed": content_type == SEALED}
-    for _ in range(_TRIES - 1):
+    """Uploads `data` as the blob with the reference `blob`, and starts again if the masters lose the earlier parts.
+
+    `owner` has either the field "queue", or the fields "task" and "fence" of an attempt.
+    """
+    blob_fields = {**owner, "sha256": blob.partition("-")[0], "sealed": content_type == SEALED}
+    for _ in range(_MAX_UPLOAD_TRIES - 1):
         with contextlib.suppress(_PartRejected):
-            return await _upload(masters, about, data, options)
+            return await _upload_once(masters, blob_fields, data, options)
     try:
-        await _upload(masters, about, data, options)
+        await _upload_once(masters, blob_fields, data, options)
     except _PartRejected as e:
         raise e.args[0] from None
 
 
 class _PartRejected(Exception):
-    """The masters no longer have the earlier parts. It holds their Refused."""
+    """The masters rejected a part because they no longer have the earlier parts. `args[0]` is their Refused error."""
 
 
-async def _upload(masters: Masters, about: Json, data: bytes, options: Json) -> None:
-    async def send(part: bytes, **place: Any) -> Json:
-        path = f"/v1/blobs?{query(**about, **place)}"
-        answer = await masters.request("POST", path, part, content_type="application/octet-stream", answer_time=_ANSWER_TIME, **options)
+async def _upload_once(masters: Masters, blob_fields: Json, data: bytes, options: Json) -> None:
+    async def send(part: bytes, **part_fields: Any) -> Json:
+        path = f"/v1/blobs?{query(**blob_fields, **part_fields)}"
+        answer = await masters.request(
+            "POST", path, part, content_type="application/octet-stream", answer_time=_RESPONSE_TIMEOUT, **options
+        )
         return answer.json()
 
-    if len(data) <= _PREPARE_ABOVE:
+    if len(data) <= _MAX_SINGLE_REQUEST_BYTES:
         await send(data)
         return
-    # A rejection of this request costs no transfer.
-    progress = (await masters.request("POST", "/v1/blobs:prepare", {**about, "size": len(data)}, **options)).json()
+    # Announce the blob first, so that the masters can reject it before any data is transferred.
+    progress = (await masters.request("POST", "/v1/blobs:prepare", {**blob_fields, "size": len(data)}, **options)).json()
     part_size = progress["part_size"]
     while not progress.get("blob"):
         offset = progress.get("offset", 0)
@@ -73,7 +85,10 @@ async def _upload(masters: Masters, about: Json, data: bytes, options: Json) -> 
 
 
 async def download(masters: Masters, task: int | str, blob: str, of_input: str = "", **options: Any) -> str:
-    """Returns a blob of a task, or of one of its inputs or children, in base64."""
+    """Downloads a blob of a task, checks its digest, and returns its data in base64.
+
+    If the blob belongs to an input or a child task of the task, `of_input` identifies that input or child task.
+    """
     data = (await masters.request("GET", f"/v1/tasks/{task}/blobs/{blob}?{query(input=of_input)}", **options)).data
     if reference(data) != blob:
         raise TaskraftError(f"download blob {blob} of task {task}: got {len(data)} bytes with another digest")
@@ -81,19 +96,25 @@ async def download(masters: Masters, task: int | str, blob: str, of_input: str =
 
 
 def absent(holder: Json, field: str) -> str:
-    """Returns the reference of a value that has not been downloaded, or ""."""
+    """Returns the blob reference of `field` if its value has not been downloaded, and otherwise an empty string."""
     return "" if holder.get(field) else str(holder.get(field + "_blob", ""))
 
 
 def inline(holder: Json, field: str) -> str:
-    """Returns a value in base64 after fill, or raises Refused if the masters no longer had it."""
+    """Returns the value of `field` in base64. Call `fill` first.
+
+    Raises Refused if the value was a blob that the masters no longer have.
+    """
     if absent(holder, field):
         raise Refused(404, {"reason": "BLOB_GONE", "detail": f"the {field} was a blob, and retention has removed it"})
     return str(holder.get(field, ""))
 
 
 async def fill(masters: Masters, task: int | str, holder: Json, field: str, of_input: str = "") -> None:
-    """Downloads a value if it is a blob. One that is gone stays absent, so that the record can still be read."""
+    """Downloads the value of `field` into `holder`, if the value is a blob.
+
+    If the masters no longer have the blob, the field stays unset, so that the rest of the record can still be read.
+    """
     if blob := absent(holder, field):
         try:
             holder[field] = await download(masters, task, blob, of_input)
@@ -103,7 +124,7 @@ async def fill(masters: Masters, task: int | str, holder: Json, field: str, of_i
 
 
 async def fill_task(masters: Masters, record: Json) -> Json:
-    """Adds its payload, its result and the results of its own steps to a task's record."""
+    """Downloads a task's payload, its result and the results of its own steps into its record. Returns the record."""
     id = record.get("id", 0)
     await fill(masters, id, record.get("spec", {}), "payload")
     await fill(masters, id, record, "result")
@@ -114,22 +135,24 @@ async def fill_task(masters: Masters, record: Json) -> Json:
 
 
 def step_blobs(holder: Json) -> list[Json]:
-    """Returns what to download for the steps of a task or an assignment, without the results of its children.
+    """Returns the holders whose blobs contain the step results of a task or an assignment.
 
-    That is each step with a blob of its own, and a holder for each bundle of small results. Pass them to unbundle afterwards.
+    The list has each step with a blob of its own, and one new holder for each bundle. A bundle is a blob that contains
+    the small results of several steps. The results of child tasks are left out. After the download, the caller passes
+    each holder to `unbundle`.
     """
-    alone: list[Json] = []
+    unbundled: list[Json] = []
     bundles: dict[str, Json] = {}
     for step in holder.get("steps", ()):
         if bundle := step.get("bundle"):
             bundles.setdefault(bundle, {"result_blob": bundle, "bundled": []})["bundled"].append(step)
         elif "result_blob" in step and step["kind"] == "STEP_RUN":
-            alone.append(step)
-    return [*alone, *bundles.values()]
+            unbundled.append(step)
+    return [*unbundled, *bundles.values()]
 
 
 def unbundle(holder: Json) -> None:
-    """Gives the steps of a downloaded bundle their results."""
+    """Splits a downloaded bundle, and sets the result of each step in the bundle. Does nothing for other holders."""
     if "bundled" not in holder or "result" not in holder:
         return
     data = base64.b64decode(holder.pop("result"))

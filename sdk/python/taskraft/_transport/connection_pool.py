@@ -1,4 +1,8 @@
-"""A client's idle connections, its client id and its view of the masters."""
+"""Holds a client's idle connections, its client id, and its list of masters.
+
+Configured addresses come from the client's settings. Learned addresses come from the member lists in the masters'
+responses. A parameter named `at` is the index of an address in `Pool.addresses`.
+"""
 
 from __future__ import annotations
 
@@ -17,117 +21,127 @@ from .settings import Address
 from .websocket import WebSocket
 from .wire import Answer, Connection
 
-MAX_IDLE = 64  # connections that are kept for later calls
-REFRESH = 1.5  # seconds without a response before the members are asked for
-DORMANT = 120.0  # seconds without a call before a client stops holding connections for that
-REFRESH_DORMANT = 15.0
+MAX_IDLE = 64  # the most idle connections that a pool keeps for later calls
+REFRESH_INTERVAL = 1.5  # seconds without a response before the client requests the member list
+# A client without a call for this long is dormant, and closes its connections after each refresh.
+DORMANT_AFTER_SECONDS = 120.0
+DORMANT_REFRESH_INTERVAL = 15.0  # seconds between two requests for the member list while the client is dormant
 
-LOST = (OSError, NotTrusted)  # a request that got no answer
+LOST = (OSError, NotTrusted)  # the exceptions which mean that a request got no response
 
 
 class Pool:
-    """What a client has in one process: a fork must share no connection, lock or client id."""
+    """The connection state of one client in one process.
+
+    Each process has its own Pool, because a forked child must not share connections, locks or the client id with its
+    parent.
+    """
 
     def __init__(self, addresses: Sequence[Address], proof: Proof, learns: bool) -> None:
-        self.addresses = list(addresses)  # learned ones are appended, so that an index stays valid
+        self.addresses = list(addresses)  # Learned addresses are only appended, so that every index stays valid.
         self.roster = Roster()
-        self._configured = len(addresses)
-        self._learns = learns
-        self._learning = threading.RLock()
+        self._configured_count = len(addresses)
+        self._learns_members = learns
+        self._roster_lock = threading.RLock()
         self._refresher = refresher.get()
-        self._called = self._refreshed = time.monotonic()
+        self._last_call_time = self._last_refresh_time = time.monotonic()
         self.liveness = Liveness(len(addresses), self._probe)
         self._proof = proof
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
         self._numbers = Numbers()
         self._in_outage = False
-        self.passed_at = -math.inf  # when the latest request that a master has answered was sent
-        self._places = {str(address): i for i, address in enumerate(addresses)}
-        self.streams: dict[str, tuple[int, WebSocket]] = {}  # idle WebSockets by their paths
-        self.no_stream_until: dict[str, float] = {}  # by the paths that a master has not upgraded
+        self.passed_at = -math.inf  # the monotonic time at which the latest request that a master has answered was sent
+        self._index_by_address = {str(address): i for i, address in enumerate(addresses)}
+        # The idle WebSockets by request path, each with the index of its master.
+        self.streams: dict[str, tuple[int, WebSocket]] = {}
+        # For each path where a WebSocket upgrade has failed, the monotonic time before which no upgrade is tried again.
+        self.no_stream_until: dict[str, float] = {}
 
     @property
     def has_reached_master(self) -> bool:
-        """Whether a master has ever answered this client, also before a fork. Its addresses are then right."""
+        """Whether a master has ever answered this client, even before a fork, which proves that its addresses are right."""
         return self.passed_at > -math.inf or bool(self.roster.cluster)
 
     def answered(self, at: int, answer: Answer) -> None:
-        """Sends later calls to the leader that an answer names, or else to its master."""
+        """Records a response, and directs later calls to the leader that it names, or else to the responding master."""
         self._in_outage = False
         leader = answer.headers.get("Taskraft-Leader", "")
         self.liveness.note_leader(at, leader)
-        self.liveness.prefer(at, self._places.get(leader, at))
+        self.liveness.prefer(at, self._index_by_address.get(leader, at))
 
     def begin_outage(self) -> bool:
-        """Notes that no master answers. False: that is known since the last answer."""
+        """Records that no master responds. Returns True only for the first such call since the last response."""
         with self._lock:
             known = self._in_outage
             self._in_outage = True
         return not known
 
     def heard(self, at: int, answer: Answer, sent: float) -> None:
-        """Learns the members from a master's response to a call, and keeps them up to date from then on."""
+        """Learns the members from a master's response, and starts refreshing the member list in the background.
+
+        `sent` is the monotonic time at which the request was sent.
+        """
         self.passed_at = max(self.passed_at, sent)
-        self._learn(at, answer)
-        self._called = self._refreshed = time.monotonic()
+        self._learn_members(at, answer)
+        self._last_call_time = self._last_refresh_time = time.monotonic()
         if self.roster.cluster:
             self._refresher.add(self)
 
-    def _learn(self, at: int, answer: Answer) -> None:
-        if self._learns:
-            with self._learning:
-                self.adopt(self.roster.updated(answer.headers, self.addresses[at].tls, at < self._configured))
+    def _learn_members(self, at: int, answer: Answer) -> None:
+        if self._learns_members:
+            with self._roster_lock:
+                self.adopt(self.roster.updated(answer.headers, self.addresses[at].tls, at < self._configured_count))
 
     def adopt(self, roster: Roster) -> None:
-        """Replaces the learned members. The configured addresses stay."""
+        """Replaces the learned members by the members of `roster`. The configured addresses stay in use."""
         if roster == self.roster:
             return
-        with self._learning:
+        with self._roster_lock:
             self.roster = roster
             members = roster.addresses()
             for address in members:
                 if address not in self.addresses:
                     self.addresses.append(address)
-            places = {str(address): i for i, address in enumerate(self.addresses)}
-            self.liveness.set_members({places[str(address)] for address in members})
-            self._places = places
-            for address in self.addresses[self._configured :]:
+            index_by_address = {str(address): i for i, address in enumerate(self.addresses)}
+            self.liveness.set_members({index_by_address[str(address)] for address in members})
+            self._index_by_address = index_by_address
+            for address in self.addresses[self._configured_count :]:
                 if address not in members:
                     self.close_idle(address)
 
     def refresh(self) -> None:
-        """Asks for the members, unless a recent response has named them."""
+        """Probes the preferred master to get the current member list, unless a recent response has included the list."""
         now = time.monotonic()
-        dormant = now - self._called > DORMANT
-        if now - self._refreshed < (REFRESH_DORMANT if dormant else REFRESH):
+        dormant = now - self._last_call_time > DORMANT_AFTER_SECONDS
+        if now - self._last_refresh_time < (DORMANT_REFRESH_INTERVAL if dormant else REFRESH_INTERVAL):
             return
-        self._refreshed = now
+        self._last_refresh_time = now
         self.liveness.check_preferred()
-        if dormant:  # a master takes only so many connections
+        if dormant:  # a master accepts only a limited number of connections
             self.close_idle()
 
     def close(self) -> None:
-        """Closes the idle connections, and stops asking for the members until the next call."""
+        """Closes the idle connections, and stops refreshing the member list until the next call."""
         self._refresher.remove(self)
         self.close_idle()
 
     def numbers(self) -> Numbers:
-        """Returns the numbers for a new call."""
+        """Returns the current client id with its call numbers, and first replaces the id if it has expired."""
         if (numbers := self._numbers).expired():
             self.retire(numbers)
         return self._numbers
 
     def retire(self, numbers: Numbers) -> None:
-        """Gives new calls a new client id. Calls that are under way keep the old one."""
+        """Replaces the client id of `numbers` by a new id for later calls. Calls in progress keep the old id."""
         with self._lock:
             if self._numbers is numbers:
                 self._numbers = Numbers()
 
     def take(self, at: int) -> Connection:
-        """Returns an idle connection to a master, the one used last, or a new one."""
+        """Returns the most recently used idle connection to a master, or a new connection if none is idle."""
         connection = self._connection_to(self.addresses[at])
-        if at >= self._configured:
+        if at >= self._configured_count:
             connection.want_cluster = self.roster.cluster
         return connection
 
@@ -139,11 +153,11 @@ class Pool:
                     connection = self._idle.pop(i)
                     if connection.trust is trust:
                         return connection
-                    connection.close()  # the new token may be meant for another server
+                    connection.close()  # the token has changed, and the new token may be meant for another server
         return Connection(address, trust)
 
     def give(self, connection: Connection) -> None:
-        """Keeps a connection for a later call, or closes it."""
+        """Returns a connection to the pool for reuse. Closes the connection if it is unusable or the pool is full."""
         connection.waiting = None
         with self._lock:
             if connection.sock is not None and not connection.cut and len(self._idle) < MAX_IDLE:
@@ -152,17 +166,17 @@ class Pool:
         connection.close()
 
     def close_idle(self, only: Address | None = None) -> None:
-        """Closes the idle connections, or those to one master."""
+        """Closes all idle connections and WebSockets, or with `only`, just the idle HTTP connections to that address."""
         with self._lock:
-            gone = [c for c in self._idle if only is None or c.address is only]
-            self._idle = [c for c in self._idle if c not in gone]
+            to_close = [c for c in self._idle if only is None or c.address is only]
+            self._idle = [c for c in self._idle if c not in to_close]
         if only is None:
-            gone += [idle[1].connection for path in list(self.streams) if (idle := self.streams.pop(path, None))]
-        for connection in gone:
+            to_close += [idle[1].connection for path in list(self.streams) if (idle := self.streams.pop(path, None))]
+        for connection in to_close:
             connection.close()
 
     def _probe(self, at: int, timeout: float, waiting: Callable[[], float] | None, route: str) -> bool | None:
-        """Asks a master whether it is alive: see liveness.Probe."""
+        """Requests a master's /livez. `liveness.Probe` describes the arguments and the result."""
         token = self._proof.token()
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         headers["Taskraft-Route"] = route
@@ -174,11 +188,13 @@ class Pool:
                 connection.close()
                 self.close_idle(connection.address)
                 if connection.used and not isinstance(e, TimeoutError):
-                    continue  # the master may have closed it long ago
+                    continue  # the master may have closed the idle connection long ago, so retry on a new connection
                 return None
             self.give(connection)
-            if answer.status == 401 and not connection.sent:  # a learned address has not shown its cluster
+            # The server at a learned address has not shown that it belongs to this cluster, so the request was not
+            # sent.
+            if answer.status == 401 and not connection.sent:
                 return None
-            self._learn(at, answer)
+            self._learn_members(at, answer)
             self.liveness.note_leader(at, answer.headers.get("Taskraft-Leader", ""))
             return None if answer.status >= 500 else "Taskraft-Leaderless" not in answer.headers

@@ -1,4 +1,4 @@
-"""One call's search for a master that answers: whom to try next, when, and when to give up."""
+"""Fails a call over between masters: decides which master to try next, how long to back off, and when to stop."""
 
 from __future__ import annotations
 
@@ -18,22 +18,24 @@ from .wire import Answer, Connection, Interrupt
 
 log = logging.getLogger("taskraft")
 
-MAX_PAUSE = 1.0  # between two rounds of all masters
-WARN_AFTER = 3.0  # seconds without a master; an election takes less
-BLOCKED_AFTER = 3.0  # seconds for which a proxy or another server must refuse a request before that is final
-_PATIENT = 10.0  # seconds. A call with less patience soon raises NoMaster, which a worker logs.
+MAX_BACKOFF_SECONDS = 1.0  # the longest backoff between two rounds, each of which tries every master
+WARN_AFTER = 3.0  # Seconds without a master before a warning is logged. An election takes less time.
+BLOCKED_AFTER = 3.0  # seconds for which a proxy or another server must reject a request before the call fails
+# In seconds. A call with a shorter patience logs no warning, because it soon raises NoMaster, which a worker logs.
+_MIN_PATIENCE_TO_WARN = 10.0
 
-_NOT_CARRIED_OUT = {"NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"}
+_REASONS_WITHOUT_EFFECT = {"NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"}
 
 
 class Interrupted(Exception):
-    """The call was ended by its Interrupt."""
+    """The call was aborted through its Interrupt."""
 
 
 class Search:
-    """The state of one call across masters.
+    """The failover state of one call. `at` is the index of the address that the call tries next.
 
-    patience is how long it goes on after the first failure, and deadline the caller's timeout.
+    `patience` is the number of seconds for which the call is retried after its first failure. `deadline` is the
+    monotonic time at which the caller's timeout expires.
     """
 
     def __init__(
@@ -43,64 +45,72 @@ class Search:
         self.interrupt = interrupt
         self.deadline = deadline
         self.at = pool.liveness.preferred
-        self.maybe = False  # a master may have carried the call out
-        self.cuts = 0  # how often the call was ended because its master was found silent
-        self._forwarded = False  # as maybe, but a proxy that refuses a request is taken at its word
-        self._others_pass = False  # since the first failure, a master has answered another request
-        self.expired: Refused | None = None  # the last answer, if that was TOKEN_EXPIRED
+        self.maybe = False  # whether a master may have executed the call
+        self.cuts = 0  # how often the call was aborted because its master was unresponsive
+        # Whether the request may have reached a master. A proxy's rejection counts as proof that the request did not.
+        self._forwarded = False
+        # Whether a master has answered another request since this call's first failure.
+        self._other_requests_succeed = False
+        # The error of the latest response, if its reason was TOKEN_EXPIRED and the token can be renewed.
+        self.expired: Refused | None = None
         self.patience = patience
-        self._end = math.inf  # patience counts from the first failure: a master may let us wait
+        # When the patience runs out. The patience counts from the first failure, because a master may hold a call for
+        # long.
+        self._patience_deadline = math.inf
         self._first_failure = math.inf
-        self._why: dict[int, Exception] = {}  # by the place of the address
-        self._round: set[int] = set()  # the masters that were tried since the last pause
-        self._pause = 0.05
+        self._errors: dict[int, Exception] = {}  # the latest error of each address, by its index
+        self._tried_in_round: set[int] = set()  # the indexes of the masters that were tried since the last backoff
+        self._backoff = 0.05
 
     async def lost(self, connection: Connection, error: Exception) -> None:
-        """Goes on after a connection that could not be made, or broke."""
+        """Handles a connection that failed to open or broke. Returns when the caller should retry, and otherwise raises."""
         if self.interrupt is not None and self.interrupt.event.is_set():
             raise Interrupted
-        if connection.cut:  # the master was found silent
+        if connection.cut:  # the liveness check aborted the connection, because the master was unresponsive
             self.cuts += 1
             error = TimeoutError()
         if connection.sent:
             self.maybe = self._forwarded = True
-        if time.monotonic() >= self.deadline:  # the caller's haste is no fault of the master
+        # The caller's timeout has expired, so the master is not marked unreachable.
+        if time.monotonic() >= self.deadline:
             if not isinstance(error, TimeoutError):
-                self._why[self.at] = error
+                self._errors[self.at] = error
             raise self.timed_out()
-        if connection.used:  # the master may have closed it long ago
+        if connection.used:  # the master may have closed the idle connection long ago
             self.pool.close_idle(connection.address)
             if not isinstance(error, TimeoutError):
                 return
         self.pool.liveness.unreachable(self.at)
-        self._why[self.at] = error
+        self._errors[self.at] = error
         if isinstance(error, NotTrusted) and self.pool.liveness.explored():
-            if all(isinstance(self._why.get(i), NotTrusted) for i in self.pool.liveness.after(self.at)):
+            if all(isinstance(self._errors.get(i), NotTrusted) for i in self.pool.liveness.after(self.at)):
                 raise error
-        await self._next(0.0)
+        await self._advance(0.0)
 
     async def refused(self, answer: Answer, renewable: bool = False) -> None:
-        """Goes on after a master's error that another try may change, or raises what it says.
+        """Handles a master's error response. Returns when the caller should retry, and otherwise raises.
 
-        renewable means that there is a token file, which may get a new JWT.
+        `renewable` means that the client has a token file, so an expired JWT may still be replaced.
         """
         refusal = Refused(answer.status, answer.json())
         self.expired = refusal if renewable and refusal.reason == "TOKEN_EXPIRED" else None
         overloaded = refusal.reason == "OVERLOADED"
         if answer.status not in UNAVAILABLE and not overloaded and not self.expired:
             raise refusal
-        if refusal.reason not in _NOT_CARRIED_OUT:
+        if refusal.reason not in _REASONS_WITHOUT_EFFECT:
             self.maybe = self._forwarded = True
-        self._why[self.at] = refusal
+        self._errors[self.at] = refusal
         if not self.expired:
             self.pool.liveness.turn_route(self.at)
-        await self._next(_retry_after(answer) if overloaded else 0)
+        await self._advance(_retry_after(answer) if overloaded else 0)
 
     async def intercepted(self, answer: Answer, upgrades: bool, probe: Callable[[], Awaitable[None]]) -> None:
-        """Goes on after an answer that is not a master's, which is an outage whatever its status.
+        """Handles a response from a proxy or another server that is not a master. Returns when the caller should retry.
 
-        It raises if the request itself is at fault: it is too large, asks for a WebSocket (upgrades), or
-        is blocked (see _blocked). probe sends another request to the masters.
+        Such a response counts as an outage, whatever its status, unless the request itself is at fault. The method
+        raises if the request is too large, if a WebSocket upgrade (`upgrades`) is rejected, or if the request is
+        blocked (see `_blocked_error`). `probe` sends a different request, to find out whether the masters are reachable
+        at all.
         """
         status, reached = answer.status, self.pool.has_reached_master
         error = proxy_error(answer, self.pool.addresses[self.at])
@@ -110,77 +120,84 @@ class Search:
         if is_backend_failure(status) or (reached and status < 300):
             self._forwarded = True
         self.maybe = self.maybe or self._forwarded or reached
-        self._why[self.at] = error
+        self._errors[self.at] = error
         self.pool.liveness.turn_route(self.at)  # the route may lead to a master that is down
-        await self._next(_retry_after(answer) if status in BUSY else 0)
-        if not self._forwarded and not self._others_pass:
+        await self._advance(_retry_after(answer) if status in BUSY else 0)
+        if not self._forwarded and not self._other_requests_succeed:
             await probe()
-            self._others_pass = self.pool.passed_at > self._first_failure
+            self._other_requests_succeed = self.pool.passed_at > self._first_failure
 
     def timed_out(self) -> CallTimeout | Refused:
         """Returns the error for a call whose timeout has passed."""
         text = f"timed out waiting for {self.pool.addresses[self.at]}"
-        if self._why:
-            text = f"no master has answered within the timeout ({self._whys()})"
-        return self._rejection() or CallTimeout(text, self.maybe)
+        if self._errors:
+            text = f"no master has answered within the timeout ({self._describe_errors()})"
+        return self._rejection_error() or CallTimeout(text, self.maybe)
 
-    async def _next(self, after: float) -> None:
-        """Turns to the next master, after a pause if all were tried."""
+    async def _advance(self, after: float) -> None:
+        """Selects the next master and waits `after` seconds, or for the backoff if all masters were tried and that is
+        longer.
+
+        Raises if the call is blocked, or if its patience or its timeout runs out.
+        """
         now = time.monotonic()
-        self._end = min(self._end, now + self.patience)
+        self._patience_deadline = min(self._patience_deadline, now + self.patience)
         self._first_failure = min(self._first_failure, now)
         liveness, failed = self.pool.liveness, self.at
-        self._round.add(failed)
+        self._tried_in_round.add(failed)
         liveness.explore()
-        all_tried = self._round.issuperset(liveness.after(failed))
+        all_tried = self._tried_in_round.issuperset(liveness.after(failed))
         if all_tried:
-            self._round.clear()
-        self._turn_from(failed)
+            self._tried_in_round.clear()
+        self._choose_next_master(failed)
         if all_tried:
-            after = max(after, self._pause * random.uniform(0.75, 1.25))
-            self._pause = min(2 * self._pause, MAX_PAUSE)
-        if now - self._first_failure >= BLOCKED_AFTER and (blocked := self._blocked()):
+            after = max(after, self._backoff * random.uniform(0.75, 1.25))
+            self._backoff = min(2 * self._backoff, MAX_BACKOFF_SECONDS)
+        if now - self._first_failure >= BLOCKED_AFTER and (blocked := self._blocked_error()):
             raise blocked
-        if now + after >= self._end and self._end < self.deadline:
-            raise self._rejection() or NoMaster(f"no master has answered in time ({self._whys()})", self.maybe)
-        if all_tried and now - self._first_failure >= WARN_AFTER and self.patience >= _PATIENT:
-            self._warn()
+        if now + after >= self._patience_deadline and self._patience_deadline < self.deadline:
+            raise self._rejection_error() or NoMaster(f"no master has answered in time ({self._describe_errors()})", self.maybe)
+        if all_tried and now - self._first_failure >= WARN_AFTER and self.patience >= _MIN_PATIENCE_TO_WARN:
+            self._warn_of_outage()
         if (seconds := min(after, self.deadline - now)) > 0:
             await pause(seconds, self.interrupt.event if self.interrupt else None)
-            self._turn_from(failed)  # a learned member may have answered its probe meanwhile
+            self._choose_next_master(failed)  # a learned member may have answered its probe during the backoff
         if now + after >= self.deadline:
             raise self.timed_out()
 
-    def _warn(self) -> None:
-        """Says why calls hang, once for each outage."""
+    def _warn_of_outage(self) -> None:
+        """Logs why calls hang, once for each outage."""
         if self.pool.begin_outage():
-            log.warning("no master answers (%s); trying again", self._whys())
+            log.warning("no master answers (%s); trying again", self._describe_errors())
 
-    def _turn_from(self, failed: int) -> None:
+    def _choose_next_master(self, failed: int) -> None:
         liveness = self.pool.liveness
         usable = liveness.after(failed)
-        self.at = next((i for i in usable if i not in self._round), usable[0])
-        if liveness.preferred == failed:  # other calls need not find out for themselves
+        self.at = next((i for i in usable if i not in self._tried_in_round), usable[0])
+        if liveness.preferred == failed:  # other calls then skip the failed master too
             liveness.preferred = self.at
 
-    def _rejection(self) -> Refused | None:
-        """Returns the error for a JWT that stays expired, or a blocked request, unless the call may have taken effect."""
-        return (None if self.maybe else self.expired) or self._blocked()
+    def _rejection_error(self) -> Refused | None:
+        """Returns the error for a JWT that is still expired or for a blocked request.
 
-    def _blocked(self) -> Refused | None:
-        """Returns an error if other servers refuse this request at all addresses, and there is no outage.
-
-        Either no master has ever answered, so the addresses are wrong, or masters answer other
-        requests, so a proxy has a rule against this one.
+        Returns None if neither applies, or if the call may have taken effect.
         """
-        if self._forwarded or (self.pool.has_reached_master and not self._others_pass):
+        return (None if self.maybe else self.expired) or self._blocked_error()
+
+    def _blocked_error(self) -> Refused | None:
+        """Returns an error if the request is blocked: at every address, a server other than a master rejects it.
+
+        To rule out an outage, one of two conditions must also hold. Either no master has ever answered, so the
+        addresses are wrong. Or the masters answer other requests, so a proxy has a rule against this request.
+        """
+        if self._forwarded or (self.pool.has_reached_master and not self._other_requests_succeed):
             return None
-        errors = [self._why.get(i) for i in self.pool.liveness.after(self.at)]
+        errors = [self._errors.get(i) for i in self.pool.liveness.after(self.at)]
         refusals = [e for e in errors if isinstance(e, Refused) and not e.reason]
         return refusals[0] if len(refusals) == len(errors) else None
 
-    def _whys(self) -> str:
-        return "; ".join(f"{self.pool.addresses[i]}: {_said(e)}" for i, e in self._why.items())
+    def _describe_errors(self) -> str:
+        return "; ".join(f"{self.pool.addresses[i]}: {_describe_error(e)}" for i, e in self._errors.items())
 
 
 def _retry_after(answer: Answer) -> float:
@@ -188,8 +205,8 @@ def _retry_after(answer: Answer) -> float:
     return float(after) if after.isdigit() else 0
 
 
-def _said(error: Exception) -> str:
-    """Says what is wrong at an address."""
+def _describe_error(error: Exception) -> str:
+    """Describes the failure at one address, for an error message."""
     if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
         return "speaks plain text, but https, a token or a certificate asks for TLS"
     if isinstance(error, TimeoutError):

@@ -1,7 +1,7 @@
-"""Keeping idle clients up to date with the members of their cluster.
+"""Keeps the member lists of idle clients up to date.
 
-One thread serves all clients of a process. It ends with the last of them, and before a fork,
-because a child could inherit a lock that it holds. The next response starts it again.
+One thread serves all clients of a process. The thread exits when no client remains. It is also stopped before a fork,
+because the child could inherit a lock that the thread holds. The next response from a master starts the thread again.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from typing import Protocol
 
 from .._core.per_process import PerProcess, this_process
 
-PERIOD = 1.0  # seconds between two looks at the clients
-_STOP_TIME = 1.0  # seconds for which a fork waits for a probe to end
+PERIOD = 1.0  # seconds between two checks of the clients
+_STOP_TIMEOUT = 1.0  # seconds for which a fork waits for a running probe to finish
 
 
 class Refreshable(Protocol):
-    """A client's view of the masters."""
+    """A client's list of masters, which the Refresher keeps up to date."""
 
     def refresh(self) -> None:
-        """Asks for the members, unless a recent response has named them."""
+        """Requests the member list, unless a recent response has included the list."""
 
 
 class Refresher:
-    """The thread and its clients, which it does not keep alive."""
+    """Runs the thread that refreshes the clients. It refers to clients weakly, so that they can be garbage collected."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()  # a finalizer may close a client while the lock is held
@@ -35,7 +35,7 @@ class Refresher:
         self._stopped = threading.Event()
 
     def add(self, client: Refreshable) -> None:
-        """Has a client refreshed from now on."""
+        """Starts refreshing a client, and starts the thread if necessary."""
         if self._thread is not None and client in self._clients:
             return
         with self._lock:
@@ -48,21 +48,22 @@ class Refresher:
                     self._thread = thread
 
     def remove(self, client: Refreshable) -> None:
-        """Leaves a client alone."""
+        """Stops refreshing a client."""
         with self._lock:
             self._clients.discard(client)
 
     def stop(self) -> None:
-        """Ends the thread."""
+        """Stops the thread, and waits briefly for it to exit."""
         with self._lock:
             thread = self._thread
             self._thread = None
             self._stopped.set()
         if thread is not None:
-            thread.join(_STOP_TIME)
+            thread.join(_STOP_TIMEOUT)
 
     def _run(self, stopped: threading.Event) -> None:
-        process = this_process()  # under gevent, a fork in C copies this thread
+        # Under gevent, a fork from C code copies this thread into the child, where it must exit.
+        process = this_process()
         while not stopped.wait(PERIOD) and this_process() == process:
             self._refresh_all()
 

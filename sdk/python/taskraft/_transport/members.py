@@ -1,4 +1,4 @@
-"""The members of a cluster, as its masters name them in the headers of their responses."""
+"""Reads the member list of a cluster from the headers of its masters' responses."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 from .settings import Address, parse_address
 
-MAX_MEMBERS = 32  # bounds what a bad response can make a client connect to
+MAX_MEMBERS = 32  # this limit bounds the number of addresses that a bad response can make a client connect to
 
 
 class Roster(NamedTuple):
-    """A cluster's id, and its members' addresses as host:port, separated by commas.
+    """A cluster's id and member list. `members` has host:port addresses, separated by commas.
 
-    tls is taken from the connection that brought the list, so no list leads from TLS to plaintext.
+    `tls` is copied from the connection that delivered the list, so that a list cannot downgrade a client to plaintext.
     """
 
     cluster: str = ""
@@ -22,7 +22,10 @@ class Roster(NamedTuple):
     tls: bool = False
 
     def updated(self, headers: Mapping[str, str], tls: bool, configured: bool) -> Roster:
-        """Returns the roster after a response. Only a configured address can name another cluster."""
+        """Returns this roster, updated from the headers of a response.
+
+        The cluster id changes only if the response comes from a `configured` address.
+        """
         cluster = headers.get("Taskraft-Cluster") or self.cluster
         if cluster != self.cluster:
             return Roster(cluster, headers.get("Taskraft-Members", ""), tls) if configured else self

@@ -1,4 +1,4 @@
-"""Paths, queries and pages of the HTTP API."""
+"""Builds the paths and query strings of the HTTP API, and iterates over paginated lists."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .masters import Masters
 
 
 def segment(name: str, parameter: str = "name") -> str:
-    """Returns a name as one segment of a path."""
+    """Escapes a name for use as one segment of a URL path. `parameter` names the argument in error messages."""
     if not isinstance(name, bytes):
         name = to_text(name, parameter)
     if name in ("", ".", "..", b""):
@@ -23,7 +23,7 @@ def segment(name: str, parameter: str = "name") -> str:
 
 
 def query(**fields: Any) -> str:
-    """Returns a query string with the fields that are set. A list repeats its field."""
+    """Returns a query string with the non-empty fields. A list becomes one repeated field."""
     given = {name: value if isinstance(value, bytes) else to_json(value, name) for name, value in fields.items() if value}
     return urlencode({k: "true" if v is True else v for k, v in given.items()}, doseq=True)
 
@@ -37,9 +37,11 @@ async def listed[T](
     fill: Callable[[dict[str, Any]], Awaitable[object]] | None = None,
     **fields: Any,
 ) -> AsyncIterator[T]:
-    """Yields the items of all pages, with every change that was acknowledged before the call.
+    """Yields the items of all pages of a list. By default, they reflect every change that was acknowledged before the
+    call.
 
-    timeout is for each page, and for each call of fill, which downloads the large values of an item.
+    `key` is the field of a page that has the items, and `read` converts each item. `fill` downloads the large values of
+    an item. `timeout` applies separately to each page and to each call of `fill`.
     """
     fields = {"page_size": 200, "consistency": "LINEARIZABLE", **fields}
     first = query(**fields)
@@ -51,7 +53,7 @@ async def listed[T](
             warnings.warn(page["warning"], stacklevel=2)
         items = page.pop(key, [])[::-1]
         while items:
-            item = items.pop()  # so that the page does not keep large values in memory
+            item = items.pop()  # Remove the item, so that the page does not keep its large values in memory.
             if fill is not None:
                 with timeouts.timeout(timeout):
                     await fill(item)

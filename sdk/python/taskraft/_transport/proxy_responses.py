@@ -1,4 +1,4 @@
-"""Telling a master's answer from the answer of a proxy or another server."""
+"""Distinguishes a master's response from the response of a proxy or another server."""
 
 from __future__ import annotations
 
@@ -8,14 +8,18 @@ from ..errors import Refused
 from .settings import Address
 from .wire import Answer
 
-UNAVAILABLE = {502, 503, 504}  # another master, or the same one a little later, may do better
+UNAVAILABLE = {502, 503, 504}  # With these statuses, a retry at another master or after a delay may succeed.
 BUSY = {408, 429}
-TOO_LARGE = {413, 414, 431}  # the request exceeds a limit of the proxy, and always will
+TOO_LARGE = {413, 414, 431}  # With these statuses, the request exceeds a limit of the proxy, so no retry can succeed.
 _NOT_SUPPORTED = {501, 505}
 
 
 def is_from_master(answer: Answer, path: str) -> bool:
-    """Reports whether a master has sent an answer. A proxy may have removed the header that says so."""
+    """Returns True if a response comes from a master.
+
+    The function also inspects the body and the content type, because a proxy may have removed the Taskraft-Cluster
+    header.
+    """
     if answer.status >= 300:
         with contextlib.suppress(ValueError):
             body = answer.json()
@@ -27,12 +31,12 @@ def is_from_master(answer: Answer, path: str) -> bool:
 
 
 def is_backend_failure(status: int) -> bool:
-    """Reports whether a proxy's status says that there is a server behind it, which is down or busy."""
+    """Returns True if a proxy's status means that the server behind the proxy is down or busy."""
     return status in BUSY or (status >= 500 and status not in _NOT_SUPPORTED)
 
 
 def proxy_error(answer: Answer, who: Address) -> Refused:
-    """Describes the answer of anything but a master."""
+    """Returns the error for a response from the address `who` that does not come from a master."""
     detail = f"{who} is no master, or a proxy has answered for it: HTTP status {answer.status}"
     if answer.status in TOO_LARGE:
         detail += ", the request exceeds the proxy's size limit"

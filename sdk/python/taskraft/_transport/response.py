@@ -1,14 +1,14 @@
-"""One HTTP response, as httptools parses it from the bytes of a connection."""
+"""Parses one HTTP response from the bytes of a connection, with httptools."""
 
 from __future__ import annotations
 
 import httptools
 
-MAX_HEAD_BYTES = 64 << 10  # of the status line and headers, and of the framing between two chunks
+MAX_HEAD_BYTES = 64 << 10  # the size limit for the status line with the headers, and for the framing between two chunks
 
 
 class BadAnswer(OSError):
-    """The other end has closed the connection early, or does not speak the protocol."""
+    """The peer has closed the connection early, or has violated the protocol."""
 
 
 class Response:
@@ -18,13 +18,13 @@ class Response:
     """
 
     def __init__(self) -> None:
-        self.status = 0  # until the head of the final response has arrived
-        self.headers: dict[str, str] = {}  # with names in title case
+        self.status = 0  # the status is 0 until the head of the final response has arrived
+        self.headers: dict[str, str] = {}  # the header names are in title case
         self.is_complete = False
-        self.keeps_connection = False  # another request may follow on the connection
+        self.keeps_connection = False  # whether the connection can be reused for another request
         self._raw_headers: dict[bytes, bytes] = {}
         self._parts: list[bytes] = []
-        self._head_bytes = 0  # received since the last progress of the body
+        self._head_bytes = 0  # bytes received since the body last grew
         self.on_header = self._raw_headers.__setitem__
         self.on_body = self._parts.append
         self._parser = httptools.HttpResponseParser(self)
@@ -51,7 +51,7 @@ class Response:
             else:
                 raise BadAnswer("the answer is not HTTP") from None
         if self.is_complete:
-            del self._parser  # ends the reference cycle
+            del self._parser  # this breaks the reference cycle between the parser and this object
         elif len(self._parts) > parts_before:
             self._head_bytes = 0
         else:
@@ -74,7 +74,8 @@ class Response:
 
     def on_message_begin(self) -> None:
         if self.is_complete:
-            raise BadAnswer("a second response")  # stops the parser before it adds to the first
+            # The exception stops the parser before it adds data to the first response.
+            raise BadAnswer("a second response")
 
     def on_headers_complete(self) -> None:
         status = self._parser.get_status_code()

@@ -1,4 +1,4 @@
-"""Learning on one stream when many tasks finish."""
+"""Watches many tasks on one WebSocket, and reports each task when it finishes."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from .masters import Masters
 from .streams import Stream
 
 PATH = "/v1/tasks:watch"
-MAX_IDS = 10_000  # in one message
-MAX_WATCHED = 60_000  # on one stream, whose limit is 65,536
+MAX_IDS = 10_000  # the most task ids in one message
+MAX_WATCHED = 60_000  # The most tasks to watch on one stream. The masters' limit is 65,536.
 
-# The record of a finished task, or why there is none.
+# The record of a finished task, or the error that explains why there is no record.
 End = dict[str, Any] | Exception
 
 
@@ -24,59 +24,61 @@ class Watch:
     def __init__(self, masters: Masters) -> None:
         self._masters = masters
         self._stream = Stream(masters)
-        self._unsent: dict[int, None] = {}  # in the order of their arrival
-        self._watched: set[int] = set()  # on the present connection
-        self._forget: set[int] = set()
-        self._spoiled = False  # the end of a forgotten task may still arrive
+        # The tasks that the master has not been told about yet, in the order in which they were added.
+        self._unsent: dict[int, None] = {}
+        self._watched: set[int] = set()  # the tasks that the master watches on the current connection
+        self._to_unwatch: set[int] = set()
+        # Whether the record of a task that is no longer watched may still arrive on this connection.
+        self._may_get_stale_results = False
 
     def add(self, ids: Iterable[int]) -> None:
-        """Adds tasks. The master learns of them with the next flush."""
+        """Starts watching tasks. The next `flush` sends their ids to the master."""
         for id in ids:
-            if id in self._forget:
-                self._forget.remove(id)
+            if id in self._to_unwatch:
+                self._to_unwatch.remove(id)
                 self._watched.add(id)
             elif id not in self._watched:
                 self._unsent[id] = None
 
     def forget(self, id: int) -> None:
-        """Removes a task."""
+        """Stops watching a task."""
         self._unsent.pop(id, None)
         if id in self._watched:
             self._watched.remove(id)
-            self._forget.add(id)
-            self._spoiled = True
+            self._to_unwatch.add(id)
+            self._may_get_stale_results = True
 
     def close(self) -> None:
-        """Closes the connection. The next call of ends opens another."""
+        """Closes the connection. The next call of `ends` opens a new connection."""
         self._stream.close()
 
     def release(self) -> None:
-        """Leaves the connection to the next Watch, of any thread or loop, if nothing is watched."""
-        if not self._watched and not self._spoiled:
+        """Returns the connection to the pool if no task is watched, so that a Watch of any thread or loop can reuse it."""
+        if not self._watched and not self._may_get_stale_results:
             self._stream.release(PATH)
 
     async def flush(self) -> None:
-        """Tells the master what has changed, if there is a connection."""
+        """Sends the ids of added and removed tasks to the master, if the connection is open."""
         while self._stream.is_open:
-            forget = list(itertools.islice(self._forget, MAX_IDS))
-            room = 0 if forget else min(MAX_IDS, MAX_WATCHED - len(self._watched))
-            ids = list(itertools.islice(self._unsent, room))
+            forget = list(itertools.islice(self._to_unwatch, MAX_IDS))
+            capacity = 0 if forget else min(MAX_IDS, MAX_WATCHED - len(self._watched))
+            ids = list(itertools.islice(self._unsent, capacity))
             if not ids and not forget:
                 return
-            self._forget.difference_update(forget)
+            self._to_unwatch.difference_update(forget)
             self._watched.update(ids)
             for id in ids:
                 del self._unsent[id]
             await self._stream.send({"forget": forget} if forget else {"ids": ids})
 
     async def ends(self) -> dict[int, End]:
-        """Waits for news, and returns the tasks that have finished, which may be none.
+        """Waits for the next message, and returns the finished tasks by id. The result may be empty.
 
-        Raises NoStream if the caller has to poll.
+        Raises NoStream if the WebSocket is unavailable. The caller then has to poll.
         """
         if not self._stream.is_open:
             self._unsent = {**dict.fromkeys(self._watched), **self._unsent}
-            self._watched, self._forget, self._spoiled = set(), set(), False
+            self._watched, self._to_unwatch, self._may_get_stale_results = set(), set(), False
             await self._stream.open_socket(PATH)
         await self.flush()
         try:
@@ -84,20 +86,20 @@ class Watch:
         except Refused as e:
             if e.reason == "SLOW_CONSUMER":
                 return {}
-            # One bad id, or one that the token may not read, has closed the stream for all.
-            if e.status not in (400, 403) or not (found := await self._look_up(self._watched)):
+            # A single invalid id, or a task that the token may not read, closes the stream for all tasks.
+            if e.status not in (400, 403) or not (found := await self._find_rejected(self._watched)):
                 raise
         else:
             found = {int(task["id"]): task for task in message.get("ended", ())}
             if missing := [*message.get("unknown", ()), *message.get("forgotten", ())]:
-                found.update((int(id), _missing(id, message)) for id in missing)
+                found.update((int(id), _missing_task_error(id, message)) for id in missing)
         for id in found:
             self._watched.discard(id)
-            self._forget.discard(id)
+            self._to_unwatch.discard(id)
         return found
 
-    async def _look_up(self, ids: Iterable[int]) -> dict[int, End]:
-        """Asks for each task alone, and returns those that the masters reject."""
+    async def _find_rejected(self, ids: Iterable[int]) -> dict[int, End]:
+        """Requests each task individually, and returns the errors of the tasks that the masters reject."""
         found: dict[int, End] = {}
         for id in list(ids):
             try:
@@ -107,7 +109,7 @@ class Watch:
         return found
 
 
-def _missing(id: str, message: dict[str, Any]) -> Refused:
+def _missing_task_error(id: str, message: dict[str, Any]) -> Refused:
     if id in message.get("unknown", ()):
         return Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"there is no task {id}"})
     detail = f"task {id} has finished, and retention has removed its record, or it was deleted"

@@ -1,4 +1,8 @@
-"""Waiting for a task to finish. All waits of an event loop share one stream."""
+"""Waits for tasks to finish.
+
+All waits of an event loop share one stream. Blocking callers use long polls, as do event loops if the stream is
+unavailable.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +23,11 @@ from .result_stream import End, Watch
 from .streams import NoStream
 
 ENDED = ("SUCCEEDED", "DEAD", "CANCELLED")
-SHORT_WAIT = 1.0  # seconds that a master waits while other polls wait for their turn
-MAX_POLLS = 64  # long polls at a time without the stream, and as many again for new waits
-LAST_LOOK = 0.5  # seconds for an answer after the caller's timeout, so that timeout=0 is a look
+SHORT_WAIT = 1.0  # seconds for which a master holds a poll while other polls may be waiting for a slot
+# The most concurrent long polls without the stream. The first polls of new waits have as many slots again.
+MAX_POLLS = 64
+# Time allowed for a response after the caller's timeout, so that timeout=0 still checks the task once.
+RESPONSE_GRACE_SECONDS = 0.5
 
 
 async def finished(masters: Masters, id: int) -> dict[str, Any]:
@@ -30,14 +36,14 @@ async def finished(masters: Masters, id: int) -> dict[str, Any]:
     if is_blocking() or end <= time.monotonic():
         return await _poll_until(masters, id, end)
     key = masters, asyncio.get_running_loop()
-    hubs = _hubs.get()
-    return await (hubs.get(key) or hubs.setdefault(key, _Hub(*key))).wait(id, end)
+    waiters = _hubs.get()
+    return await (waiters.get(key) or waiters.setdefault(key, _SharedWaiter(*key))).wait(id, end)
 
 
 async def _poll_until(masters: Masters, id: int, end: float) -> dict[str, Any]:
     while True:
         search = masters.search()
-        search.deadline = end + LAST_LOOK
+        search.deadline = end + RESPONSE_GRACE_SECONDS
         wait = min(max(end - time.monotonic(), 0.001), LONG_WAIT)
         if (record := await _poll(masters, id, wait, search=search))["state"] in ENDED:
             return record
@@ -49,8 +55,8 @@ async def _poll(masters: Masters, id: int, wait: float, **options: Any) -> dict[
     return await masters.poll(lambda wait: f"/v1/tasks/{id}:wait?timeout={wait}", wait, **options)
 
 
-class _Hub:
-    """The waits of one event loop in one cluster. It exists while it has any."""
+class _SharedWaiter:
+    """Serves all waits of one event loop for tasks of one cluster. The object exists only while there are waits."""
 
     def __init__(self, masters: Masters, loop: asyncio.AbstractEventLoop) -> None:
         self._masters, self._loop = masters, loop
@@ -58,8 +64,9 @@ class _Hub:
         self._waiting: dict[int, set[asyncio.Future[dict[str, Any]]]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._flushing = False
-        self._polls: dict[int, asyncio.Task[None]] | None = None  # once there is no stream
-        self._first, self._later = asyncio.Semaphore(MAX_POLLS), asyncio.Semaphore(MAX_POLLS)
+        # The polls by task id, or None while the stream is used.
+        self._polls: dict[int, asyncio.Task[None]] | None = None
+        self._first_poll_slots, self._later_poll_slots = asyncio.Semaphore(MAX_POLLS), asyncio.Semaphore(MAX_POLLS)
         self._reader: asyncio.Task[None] | None = None
 
     async def wait(self, id: int, end: float) -> dict[str, Any]:
@@ -91,7 +98,7 @@ class _Hub:
         del self._waiting[id]
         self._watch.forget(id)
         if not self._waiting:
-            self._retire()
+            self._unregister()
             for task in self._tasks:
                 task.cancel()
             self._watch.close()
@@ -100,13 +107,13 @@ class _Hub:
         elif id in self._polls:
             self._polls.pop(id).cancel()
 
-    def _retire(self) -> None:
-        hubs, key = _hubs.get(), (self._masters, self._loop)
-        if hubs.get(key) is self:
-            del hubs[key]
+    def _unregister(self) -> None:
+        waiters, key = _hubs.get(), (self._masters, self._loop)
+        if waiters.get(key) is self:
+            del waiters[key]
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        # In a context of its own: it serves all callers, and has the timeout of none.
+        # Use an empty context, because the asyncio task serves all callers and must not inherit one caller's timeout.
         task = contextvars.Context().run(self._loop.create_task, work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -115,7 +122,7 @@ class _Hub:
     def _flush_soon(self) -> None:
         if not self._flushing:
             self._flushing = True
-            self._loop.call_soon(self._flush)  # once for all callers of this turn
+            self._loop.call_soon(self._flush)  # One flush serves all callers in this iteration of the event loop.
 
     def _flush(self) -> None:
         self._flushing = False
@@ -126,7 +133,7 @@ class _Hub:
         for future in self._waiting.pop(id, ()):
             settle(future, end)
         if not self._waiting:
-            self._retire()
+            self._unregister()
 
     async def _read(self) -> None:
         try:
@@ -141,8 +148,8 @@ class _Hub:
         except Exception as e:
             for id in list(self._waiting):
                 self._deliver(id, e)
-        except BaseException:  # cancelled from outside: no caller may wait for this hub
-            self._retire()
+        except BaseException:  # the reader was cancelled from outside, so no caller may keep waiting for it
+            self._unregister()
             for futures in self._waiting.values():
                 for future in futures:
                     future.cancel()
@@ -156,21 +163,21 @@ class _Hub:
             self._polls[id] = self._spawn(self._poll(id, self._polls))
 
     async def _poll(self, id: int, polls: dict[int, asyncio.Task[None]]) -> None:
-        """Polls for one task. The first poll has turns of its own, so slow tasks delay no other."""
-        turn = self._first
+        """Polls one task until it finishes. First polls have separate slots, so that slow tasks do not delay new waits."""
+        slots = self._first_poll_slots
         end: End
         try:
             while True:
-                async with turn:
-                    calm = turn is self._later and len(polls) <= MAX_POLLS
-                    end = await _poll(self._masters, id, LONG_WAIT if calm else SHORT_WAIT)
+                async with slots:
+                    is_uncontended = slots is self._later_poll_slots and len(polls) <= MAX_POLLS
+                    end = await _poll(self._masters, id, LONG_WAIT if is_uncontended else SHORT_WAIT)
                 if end["state"] in ENDED:
                     break
-                turn = self._later
+                slots = self._later_poll_slots
         except Exception as e:
             end = e
         polls.pop(id, None)
         self._deliver(id, end)
 
 
-_hubs: PerProcess[dict[tuple[Masters, asyncio.AbstractEventLoop], _Hub]] = PerProcess(dict)
+_hubs: PerProcess[dict[tuple[Masters, asyncio.AbstractEventLoop], _SharedWaiter]] = PerProcess(dict)

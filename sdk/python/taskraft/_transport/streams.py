@@ -1,4 +1,4 @@
-"""Streams of JSON messages, which fail over as single requests do."""
+"""Implements streams of JSON messages, which fail over between masters as single requests do."""
 
 from __future__ import annotations
 
@@ -17,24 +17,28 @@ from .response import BadAnswer
 from .version_check import TooOld
 from .wire import Answer, Connection, Interrupt
 
-# Seconds without a byte before a WebSocket is pinged, and again before it counts as lost. Behind a
-# proxy only the stream itself can show that its master has gone silent: other requests take other ways.
+# Seconds without a byte before a WebSocket is pinged. After the same time again, the WebSocket counts as lost. Behind a
+# proxy, only the stream itself can show that its master is unresponsive, because other requests may reach other
+# masters.
 QUIET = 2.0
-QUIET_WITHOUT_PINGS = 10.0  # for a response with lines, and for a master that reads nothing while it works
-HANDSHAKE_TIME = 4.0  # seconds, because a proxy may have chosen a silent master
-RETRY_UPGRADE = 60.0  # seconds of polling before the masters are asked for a WebSocket again
-_HEALTHY = 1.0  # seconds that a connection must last for patience and backoff to start again
+# The read timeout in seconds if pings cannot be used: for a line-delimited response, and for a master that does not
+# read while it works.
+QUIET_WITHOUT_PINGS = 10.0
+HANDSHAKE_TIMEOUT = 4.0  # In seconds. The timeout is short because a proxy may have chosen an unresponsive master.
+RETRY_UPGRADE = 60.0  # seconds of polling after a failed WebSocket upgrade, before the next upgrade is tried
+_HEALTHY_AFTER_SECONDS = 1.0  # a connection that lasts this long resets the stream's patience and backoff
 
 
 class NoStream(Exception):
-    """The masters, or a proxy before them, do not offer the WebSocket: poll instead."""
+    """The masters, or a proxy in front of them, do not offer the WebSocket. The caller has to poll instead."""
 
 
 class Stream:
-    """One stream across its connections. Its owner calls open whenever is_open is false.
+    """A stream of messages that outlasts its connections.
 
-    One caller receives, and any number may send. A send never raises: if the connection is lost,
-    the receiver finds out and repeats what it must after the next open.
+    The owner calls `open_socket` or `open_lines` whenever `is_open` is False. One caller receives, and any number of
+    callers may send. Sending never raises. If the connection is lost, `receive` returns None, and the owner has to
+    reopen the stream and resend the messages that still matter.
     """
 
     def __init__(
@@ -42,11 +46,12 @@ class Stream:
     ) -> None:
         self._masters, self._patience, self._interrupt = masters, patience, interrupt
         self._connection: Connection | None = None
-        self._socket: websocket.WebSocket | None = None  # on that connection, if it was upgraded
-        self._search: Search | None = None  # since the last sign of health
+        # The WebSocket on the connection, if the connection was upgraded.
+        self._socket: websocket.WebSocket | None = None
+        self._search: Search | None = None  # the failover state since the last healthy connection
         self._at = 0
         self._opened = 0.0
-        self._lines = bytearray()  # of a response body
+        self._lines = bytearray()  # the received bytes of a line-delimited response that are not parsed yet
 
     @property
     def is_open(self) -> bool:
@@ -54,7 +59,10 @@ class Stream:
         return self._connection is not None
 
     async def open_socket(self, path: str, quiet: float = QUIET) -> None:
-        """Opens a WebSocket, at the leader if that is within reach."""
+        """Opens a WebSocket, to the leader if the leader is reachable. Raises NoStream if the upgrade is rejected.
+
+        `quiet` is the number of seconds without data before a ping is sent.
+        """
         pool = self._masters.pool
         if time.monotonic() < pool.no_stream_until.get(path, 0.0):
             raise NoStream
@@ -65,11 +73,11 @@ class Stream:
                 return
             idle[1].connection.close()
         try:
-            status = await self._open(path, websocket.upgrade_headers(), HANDSHAKE_TIME, quiet)
+            status = await self._open(path, websocket.upgrade_headers(), HANDSHAKE_TIMEOUT, quiet)
             if status == 101 and pool.liveness.preferred != self._at:
                 self.close()
-                self._searching().at = pool.liveness.preferred
-                status = await self._open(path, websocket.upgrade_headers(), HANDSHAKE_TIME, quiet)
+                self._current_search().at = pool.liveness.preferred
+                status = await self._open(path, websocket.upgrade_headers(), HANDSHAKE_TIMEOUT, quiet)
         except Refused as e:
             if (e.status == 401 and e.reason) or isinstance(e, TooOld):
                 raise
@@ -80,10 +88,11 @@ class Stream:
             raise NoStream
 
     def release(self, path: str) -> None:
-        """Keeps an idle WebSocket for the next open_socket in this process."""
+        """Returns the idle WebSocket to the pool, for the next `open_socket` with this path in this process."""
         socket, self._socket, self._connection = self._socket, None, None
         if socket is not None:
-            socket.connection.used = True  # if it is lost, the master may have closed it long ago
+            # If this connection fails later, the master may simply have closed it while it was idle.
+            socket.connection.used = True
             idle = self._at, socket
             if self._masters.pool.streams.setdefault(path, idle) is not idle:
                 socket.connection.close()
@@ -94,22 +103,23 @@ class Stream:
         self._lines = bytearray()
 
     async def _open(self, path: str, headers: dict[str, str], answer_time: float, quiet: float) -> int:
-        search = self._searching()
+        search = self._current_search()
         search.deadline = deadline()
         try:
             answer = await self._masters.request("GET", path, search=search, stream=headers, answer_time=answer_time)
         except BaseException:
             self._search = None
             raise
-        assert answer.connection is not None  # a refusal was raised
-        answer.connection.used = False  # its loss is no longer that of a stale idle connection
+        assert answer.connection is not None  # a rejected request has already raised
+        # The connection has just worked, so a later failure is not caused by a stale idle connection.
+        answer.connection.used = False
         answer.connection.step_time = quiet
         if answer.status == 101:
             self._socket = websocket.WebSocket(answer.connection)
         self._connection, self._at, self._opened = answer.connection, search.at, time.monotonic()
         return answer.status
 
-    def _searching(self) -> Search:
+    def _current_search(self) -> Search:
         if self._search is None:
             self._search = self._masters.search(self._patience, self._interrupt)
         return self._search
@@ -122,12 +132,12 @@ class Stream:
             connection.close()
 
     def shut_down(self) -> None:
-        """Ends the connection from another thread. The receiver finds it lost."""
+        """Shuts the connection down from another thread. The receiver then sees a lost connection."""
         if (connection := self._connection) is not None:
             connection.shut_down()
 
     def post(self, message: dict[str, Any] | bytes) -> bool:
-        """Sends a message without ever waiting. False: a part of it awaits the next flush."""
+        """Sends a message without waiting. Returns False if some bytes are still buffered, so that `flush` is needed."""
         if (socket := self._socket) is not None:
             with contextlib.suppress(OSError):
                 return socket.post(message if isinstance(message, bytes) else encode(message))
@@ -139,7 +149,7 @@ class Stream:
             await self.flush()
 
     async def flush(self) -> None:
-        """Waits until what was posted is sent."""
+        """Waits until all buffered messages are sent."""
         if (connection := self._connection) is not None:
             try:
                 await connection.send(b"")
@@ -147,9 +157,10 @@ class Stream:
                 connection.shut_down()
 
     async def receive(self) -> dict[str, Any] | None:
-        """Returns the next message. None: the connection is lost, and another master is chosen.
+        """Returns the next message.
 
-        Raises what a request would: Refused, NoMaster, CallTimeout and Interrupted.
+        Returns None if the connection is lost. The master to try next has then been chosen, and the caller has to
+        reopen the stream. Raises the same errors as a request: Refused, NoMaster, CallTimeout and Interrupted.
         """
         connection, socket, interrupt = self._connection, self._socket, self._interrupt
         liveness = self._masters.pool.liveness
@@ -188,23 +199,23 @@ class Stream:
                 return message
         raise BadAnswer("a message is no JSON object")
 
-    async def _fail_over(self, connection: Connection, why: dict[str, Any] | Exception, has_pings: bool) -> None:
-        if time.monotonic() - self._opened > _HEALTHY:
+    async def _fail_over(self, connection: Connection, cause: dict[str, Any] | Exception, has_pings: bool) -> None:
+        if time.monotonic() - self._opened > _HEALTHY_AFTER_SECONDS:
             self._search = None
-        search = self._searching()
+        search = self._current_search()
         search.at, search.deadline = self._at, connection.end
         try:
-            if isinstance(why, dict):
-                problem = why["error"]
+            if isinstance(cause, dict):
+                problem = cause["error"]
                 if problem.get("reason") == "TOKEN_EXPIRED":
                     self._search = None
-                    return  # the next open has the new JWT, or waits for it
+                    return  # the next connection uses the new JWT, or waits for a new JWT
                 await search.refused(Answer(int(problem.get("status", 503)), {}, encode(problem)))
             else:
-                # A response without keep-alives is merely quiet: ask the same master again.
-                quiet = not has_pings and isinstance(why, TimeoutError)
+                # Without pings, a timeout only means that there were no messages, so reconnect to the same master.
+                quiet = not has_pings and isinstance(cause, TimeoutError)
                 if not quiet or time.monotonic() >= connection.end:
-                    await search.lost(connection, why)
+                    await search.lost(connection, cause)
         except BaseException:
             self._search = None
             raise

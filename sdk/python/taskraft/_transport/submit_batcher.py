@@ -1,4 +1,4 @@
-"""Sending tasks to the masters. Concurrent submits of one event loop share requests."""
+"""Submits tasks to the masters, and combines the concurrent submits of one event loop into shared requests."""
 
 from __future__ import annotations
 
@@ -21,19 +21,22 @@ from ..errors import CallTimeout, Refused
 from .masters import Masters
 from .version_check import TooOld
 
-MAX_TASKS = 1000  # in one message
-MAX_BYTES = 900 << 10  # of one message, which may have 1 MiB
-MAX_CALLS = 2  # of one event loop at a time, and only one while they are fast
-FAST = 0.01  # seconds
+MAX_TASKS = 1000  # the most tasks in one message
+MAX_BYTES = 900 << 10  # The most bytes of task specs in one message. The masters' limit for a message is 1 MiB.
+MAX_CALLS = 2  # The most concurrent requests of one event loop. Only one request is used while requests are fast.
+SLOW_REQUEST_SECONDS = 0.01  # a second request may start when the latest request has taken this long
 
-# No single task causes these, so halving a rejected request would not help.
-_FOR_ALL = {"", "DISK_LOW", "MEMORY_LOW", "TOO_MANY_CALLS", "CALL_FORGOTTEN", "CALL_ID_REUSED"}
+# No single task causes a rejection with one of these reasons, so splitting the request would not help.
+_REQUEST_REASONS = {"", "DISK_LOW", "MEMORY_LOW", "TOO_MANY_CALLS", "CALL_FORGOTTEN", "CALL_ID_REUSED"}
 
-Receipt = tuple[int, bool, bool]  # the task's id, and whether it existed and was replaced
+Receipt = tuple[int, bool, bool]  # the task's id, whether the task already existed, and whether it was replaced
 
 
 async def submit(masters: Masters, spec: bytes, alone: bool = False) -> Receipt:
-    """Submits one task. It has a verdict of its own even if it shares a request."""
+    """Submits one task, possibly in a request that it shares with other submits.
+
+    The task is accepted or rejected independently of the other tasks. With `alone`, the task gets a request of its own.
+    """
     if alone or is_blocking():
         return await _submit_one(masters, spec)
     key = masters, asyncio.get_running_loop()
@@ -43,7 +46,7 @@ async def submit(masters: Masters, spec: bytes, alone: bool = False) -> Receipt:
     try:
         return await waiting.receipt
     except BaseException:
-        waiting.give_up()
+        waiting.abandon()
         raise
 
 
@@ -56,7 +59,7 @@ async def _submit_one(masters: Masters, spec: bytes, **options: Any) -> Receipt:
 async def submit_together(
     masters: Masters, specs: Sequence[bytes], until: Time | None = None, **options: Any
 ) -> list[Receipt]:
-    """Submits tasks in one request: all are accepted or none."""
+    """Submits tasks atomically in one request: either all tasks are accepted, or none is."""
     body = message(specs)
     if until is not None:
         body = b'%s,"until":"%s"}' % (body[:-1], rfc3339(until, "until").encode())
@@ -68,12 +71,12 @@ async def submit_together(
 
 
 def message(specs: Sequence[bytes]) -> bytes:
-    """Returns the message that has these tasks."""
+    """Returns the JSON message that contains these encoded task specs."""
     return b'{"tasks":[%s]}' % b",".join(specs)
 
 
 def parts(specs: Iterable[bytes]) -> list[list[bytes]]:
-    """Divides tasks into messages that masters take."""
+    """Splits encoded task specs into groups that each fit into one message."""
     found: list[list[bytes]] = []
     size = 0
     for spec in specs:
@@ -86,21 +89,21 @@ def parts(specs: Iterable[bytes]) -> list[list[bytes]]:
 
 
 def may_be_one_task(error: Exception) -> bool:
-    """Reports whether a request with many tasks may be rejected because of one of them."""
-    return isinstance(error, Refused) and not isinstance(error, TooOld) and error.status != 401 and error.reason not in _FOR_ALL
+    """Returns True if a single task may have caused the rejection of a request with many tasks."""
+    return isinstance(error, Refused) and not isinstance(error, TooOld) and error.status != 401 and error.reason not in _REQUEST_REASONS
 
 
 @dataclass(slots=True)
 class _Request:
-    """A request under way. It is cancelled when its last caller has given up."""
+    """A request in progress. It is cancelled when all of its callers have stopped waiting."""
 
     sender: asyncio.Task[None]
     callers: int
 
 
 @dataclass(slots=True)
-class _Waiting:
-    """One caller's submit."""
+class _PendingSubmit:
+    """One caller's submit, from the time it is queued until its receipt or error arrives."""
 
     spec: bytes
     receipt: asyncio.Future[Receipt]
@@ -112,16 +115,16 @@ class _Waiting:
         text = "no master has answered within the timeout"
         settle(self.receipt, CallTimeout(text, maybe=self.request is not None))
 
-    def finish(self, verdict: Receipt | Exception) -> None:
+    def finish(self, outcome: Receipt | Exception) -> None:
         self.request = None
         self.stop_timer()
-        settle(self.receipt, verdict)
+        settle(self.receipt, outcome)
 
     def stop_timer(self) -> None:
         if self.timer is not None:
             self.timer.cancel()
 
-    def give_up(self) -> None:
+    def abandon(self) -> None:
         self.stop_timer()
         if (request := self.request) is not None:
             request.callers -= 1
@@ -130,58 +133,58 @@ class _Waiting:
 
 
 class _Batcher:
-    """The submits of one event loop to one cluster. It exists while it has any.
+    """Combines the submits of one event loop to one cluster. The object exists only while there are submits.
 
-    A request takes what has arrived while the one before was under way, so no submit waits for
-    company.
+    Each request takes the submits that were queued during the previous request. No submit is delayed to fill a batch.
     """
 
     def __init__(self, masters: Masters, loop: asyncio.AbstractEventLoop) -> None:
         self._masters, self._loop = masters, loop
-        self._queue: collections.deque[_Waiting] = collections.deque()
+        self._queue: collections.deque[_PendingSubmit] = collections.deque()
         self._senders: set[asyncio.Task[None]] = set()
-        self._began = 0.0  # the latest request
+        self._last_request_start = 0.0  # a monotonic time
 
-    def add(self, spec: bytes) -> _Waiting:
-        waiting = _Waiting(spec, self._loop.create_future(), deadline())
+    def add(self, spec: bytes) -> _PendingSubmit:
+        waiting = _PendingSubmit(spec, self._loop.create_future(), deadline())
         if waiting.end < math.inf:
             if (left := waiting.end - time.monotonic()) <= 0:
                 waiting.expire()
             waiting.timer = self._loop.call_later(left, waiting.expire)
         self._queue.append(waiting)
         calls = len(self._senders)
-        if not calls or (calls < MAX_CALLS and time.monotonic() - self._began > FAST):
-            self._start()
+        if not calls or (calls < MAX_CALLS and time.monotonic() - self._last_request_start > SLOW_REQUEST_SECONDS):
+            self._start_sender()
         return waiting
 
-    def _start(self) -> None:
-        self._began = time.monotonic()
-        # In a context of its own: it serves all callers, and has the timeout of none.
+    def _start_sender(self) -> None:
+        self._last_request_start = time.monotonic()
+        # Use an empty context, because the sender serves all callers and must not inherit one caller's timeout.
         sender = contextvars.Context().run(self._loop.create_task, self._run())
         self._senders.add(sender)
-        sender.add_done_callback(self._stopped)
+        sender.add_done_callback(self._on_sender_done)
 
-    def _stopped(self, sender: asyncio.Task[None]) -> None:
+    def _on_sender_done(self, sender: asyncio.Task[None]) -> None:
         self._senders.discard(sender)
         if any(not waiting.receipt.done() for waiting in self._queue):
-            self._start()
+            self._start_sender()
         elif not self._senders:
             _batchers.get().pop((self._masters, self._loop), None)
 
     async def _run(self) -> None:
-        if not self._senders:  # an eager task factory: let the other callers of this turn join
+        # An eager task factory has started this coroutine immediately, so let other callers queue their submits first.
+        if not self._senders:
             await asyncio.sleep(0)
-        while batch := self._take():
-            self._began = time.monotonic()
+        while batch := self._take_batch():
+            self._last_request_start = time.monotonic()
             try:
                 await self._send(batch)
             finally:
                 for waiting in batch:
-                    waiting.receipt.cancel()  # unless it has its verdict
+                    waiting.receipt.cancel()  # this has no effect on a submit that already has its outcome
             await asyncio.sleep(0)  # the callers that were just answered may submit again
 
-    def _take(self) -> list[_Waiting]:
-        batch: list[_Waiting] = []
+    def _take_batch(self) -> list[_PendingSubmit]:
+        batch: list[_PendingSubmit] = []
         queue, size = self._queue, 0
         while queue and len(batch) < MAX_TASKS:
             if batch and size + len(queue[0].spec) > MAX_BYTES:
@@ -197,18 +200,21 @@ class _Batcher:
                 waiting.request = request
         return batch
 
-    async def _send(self, batch: list[_Waiting]) -> None:
-        """Gives each submit its verdict. A rejected request is halved until the cause is alone."""
+    async def _send(self, batch: list[_PendingSubmit]) -> None:
+        """Sends a batch, and gives each submit its receipt or error.
+
+        A rejected request is split in half recursively, until the task that causes the rejection is isolated.
+        """
         if not (batch := [waiting for waiting in batch if not waiting.receipt.done()]):
             return
         end, timeout = max(waiting.end for waiting in batch), None
         if end < math.inf:
             timeout = end - time.monotonic()
             for waiting in batch:
-                if waiting.end == end:  # the request's own error names the cause
+                if waiting.end == end:  # the request times out at the same time, and its error names the cause
                     waiting.stop_timer()
         try:
-            if len(batch) == 1:  # its errors name fields without an index
+            if len(batch) == 1:  # a single submit's errors name fields without a list index
                 receipts = [await _submit_one(self._masters, batch[0].spec, timeout=timeout)]
             else:
                 specs = [waiting.spec for waiting in batch]

@@ -1,4 +1,4 @@
-"""The one check that the masters are recent enough for this SDK."""
+"""Checks once for each client that the masters are recent enough for this SDK."""
 
 from __future__ import annotations
 
@@ -26,20 +26,22 @@ class TooOld(Refused):
 
 
 class VersionCheck:
-    """Reads a master's status before a client's first call. Threads and event loops may share it.
+    """Reads a master's status before a client's first call. Threads and event loops may share one VersionCheck.
 
-    It caches only a pass, so that a client works once its masters are upgraded.
+    Only a successful check is cached, so that a client starts to work once its masters are upgraded.
     """
 
     def __init__(self) -> None:
         self.has_passed = False
-        self._reading = PerProcess(threading.Lock)  # held by the call that makes the request for all
+        # The call that requests the status on behalf of all calls holds this lock.
+        self._reading = PerProcess(threading.Lock)
 
     async def run(self, read_status: Callable[[], Awaitable[dict[str, Any]]], deadline: float, interrupt: Interrupt | None) -> None:
-        """Returns when the check has passed. Raises TooOld, or the error of read_status.
+        """Returns when the check has passed. Raises TooOld, or the error of `read_status`.
 
-        Concurrent calls share one request. If that request is slow, each call makes its own: it has its
-        own timeout and patience, and it may be blocking the event loop of the first call.
+        Concurrent calls share one request. If that request is slow, each waiting call sends its own request. There are
+        two reasons: each call has its own timeout and patience, and a waiting call may be blocking the event loop of
+        the first call.
         """
         reading = self._reading.get()
         until = min(deadline, time.monotonic() + SHARE_TIMEOUT)
@@ -69,9 +71,9 @@ class VersionCheck:
 
 
 def cluster_level(status: dict[str, Any]) -> int:
-    """Returns the cluster's feature level in a master's status, and raises TooOld if it is below the SDK's.
+    """Returns the cluster's feature level from a master's status. Raises TooOld if the level is too low for the SDK.
 
-    Only a serving leader's level counts for that, because any other master may still be replaying its log.
+    Only the status of a serving leader causes TooOld, because any other master may still be replaying its log.
     """
     level: int = status.get("feature_level", 1)
     if level < FLOOR and status.get("serving"):

@@ -1,4 +1,4 @@
-"""The client's side of a WebSocket: the sans-I/O protocol of websockets, on one of our connections."""
+"""Implements a WebSocket client by running the sans-I/O protocol of the `websockets` library on a Connection."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import logging
 import os
 import threading
 
-# Lazy, because the import takes longer than a short-lived producer needs for its submits.
+# The imports are lazy, because they take longer than all the submits of a short-lived producer.
 lazy from websockets.frames import Frame, Opcode
 lazy from websockets.protocol import Protocol, Side, State
 
@@ -32,13 +32,13 @@ def upgrade_headers() -> dict[str, str]:
 
 
 class WebSocket:
-    """The messages on a connection whose upgrade a master has accepted. One caller may read while others post."""
+    """Sends and receives messages on a connection that a master has upgraded. One caller may read while others post."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self._protocol = Protocol(Side.CLIENT, max_size=None, logger=_silent)
         self._lock = threading.Lock()  # guards the protocol, and keeps its output in order
-        self._fragments: list[bytes | bytearray | memoryview] = []  # of the message that is arriving
+        self._fragments: list[bytes | bytearray | memoryview] = []  # the received fragments of an incomplete message
         self._messages: collections.deque[bytes] = collections.deque()
         self._feed(connection.take_upgraded_bytes())
 
@@ -50,7 +50,7 @@ class WebSocket:
             return self._post_output()
 
     async def read_message(self) -> bytes:
-        """Returns the next message. A quiet connection is pinged, and a silent one times out."""
+        """Returns the next message. Sends a ping after one read timeout, and raises TimeoutError after a second timeout."""
         pinged = False
         while not self._messages:
             self._check_open()
@@ -72,7 +72,7 @@ class WebSocket:
         with self._lock:
             self._protocol.receive_data(data)
             for frame in self._protocol.events_received():
-                assert isinstance(frame, Frame)  # the handshake is not the protocol's job here
+                assert isinstance(frame, Frame)  # the HTTP handshake is already done, so every event is a frame
                 if frame.opcode < Opcode.CLOSE:  # a data frame
                     self._fragments.append(frame.data)
                     if frame.fin:
