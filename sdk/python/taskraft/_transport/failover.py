@@ -135,8 +135,7 @@ class Search:
         return self._rejection_error() or CallTimeout(text, self.maybe)
 
     async def _advance(self, after: float) -> None:
-        """Selects the next master and waits `after` seconds, or for the backoff if all masters were tried and that is
-        longer.
+        """Selects the next master, and waits `after` seconds. If all masters were tried, it waits at least the backoff.
 
         Raises if the call is blocked, or if its patience or its timeout runs out.
         """

@@ -377,9 +377,7 @@ class Liveness:
         return None if need_leader else leaderless
 
     def _switch_master(self, at: int, other: int) -> None:
-        """Aborts the calls that wait for the master `at`, and directs their retries and later calls to the master
-        `other`.
-        """
+        """Aborts the calls that wait for the master `at`, and makes `other` the preferred master."""
         master = self._masters[at]
         master.avoid_until = time.monotonic() + REMEMBER
         self.preferred = other

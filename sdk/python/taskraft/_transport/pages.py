@@ -37,8 +37,9 @@ async def listed[T](
     fill: Callable[[dict[str, Any]], Awaitable[object]] | None = None,
     **fields: Any,
 ) -> AsyncIterator[T]:
-    """Yields the items of all pages of a list. By default, they reflect every change that was acknowledged before the
-    call.
+    """Yields the items of all pages of a list.
+
+    By default, the items reflect every change that was acknowledged before the call.
 
     `key` is the field of a page that has the items, and `read` converts each item. `fill` downloads the large values of
     an item. `timeout` applies separately to each page and to each call of `fill`.
