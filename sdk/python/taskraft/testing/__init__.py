@@ -1,4 +1,9 @@
-"""Test your tasks: inline or recorded without a server, against a real master, or against an exported history."""
+"""Helps you test your tasks.
+
+- `inline` and `record` are the test modes, which keep tasks in memory and need no master.
+- `Master` starts a real master for a test.
+- `replay` runs a handler against an exported history.
+"""
 
 from .exports import CannotReplay
 from .local import LocalTask

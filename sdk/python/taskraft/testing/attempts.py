@@ -18,17 +18,18 @@ from .._worker.report import Report
 from .history import History
 from .lineage import Lineage
 
-_ANSWERS: dict[str, dict[str, Any]] = {
+_FIXED_RESPONSES: dict[str, dict[str, Any]] = {
     "level": {"level": COMPENSATIONS},
     "waits": {"outcome": "STEP_RECORDED"},
     "inputs": {"refused": "inputs need a master: use taskraft_master", "permanent": True},
 }
 
-_blocked: list[asyncio.AbstractEventLoop] = []  # in a blocking submit, so they cannot run a handler
+# The event loops that are blocked in a blocking submit, and therefore cannot run a handler.
+_blocked_loops: list[asyncio.AbstractEventLoop] = []
 
 
 class InlineAttempt(Attempt):
-    """An attempt whose requests go to a History instead of the masters."""
+    """An attempt in a test mode. It records its steps in an in-memory History instead of sending them to the masters."""
 
     inline = True
 
@@ -44,7 +45,7 @@ class InlineAttempt(Attempt):
             is_void = has_ended and step["ask"] == "waits"
             if not is_void:
                 self._history.change_waits(step.get("start", []), [])
-            answer.set_result(json.dumps({"outcome": "STEP_VOID"} if is_void else _ANSWERS[step["ask"]]))
+            answer.set_result(json.dumps({"outcome": "STEP_VOID"} if is_void else _FIXED_RESPONSES[step["ask"]]))
         elif has_ended and ("publish" in step or "answers" in step):
             answer.set_result("STEP_VOID")
         elif "publish" in step or "answers" in step:
@@ -60,26 +61,30 @@ class InlineAttempt(Attempt):
 async def run_handler(
     task: Task[Any, Any], attempt: Attempt, home: asyncio.AbstractEventLoop | None = None
 ) -> Report:
-    """Runs a handler. home is the event loop of the application's worker, if it has one."""
+    """Runs one attempt of a handler, and returns its report.
+
+    `home` is the event loop of the application's worker, if there is a worker. An async handler runs on that loop
+    unless the loop is blocked.
+    """
     here = asyncio._get_running_loop()
     if here is not None and is_blocking():
-        _blocked.append(here)
+        _blocked_loops.append(here)
     try:
-        if home is None or home is here or home in _blocked or not inspect.iscoroutinefunction(task.function):
+        if home is None or home is here or home in _blocked_loops or not inspect.iscoroutinefunction(task.function):
             return await _run_here(task, attempt)
         running = handler.run_async(task, attempt)
         done = contextvars.Context().run(asyncio.run_coroutine_threadsafe, running, home)
         return done.result() if is_blocking() else await asyncio.wrap_future(done)
     finally:
         if here is not None and is_blocking():
-            _blocked.remove(here)
+            _blocked_loops.remove(here)
 
 
 async def _run_here(task: Task[Any, Any], attempt: Attempt) -> Report:
-    """Runs a handler in an empty context, as a worker does.
+    """Runs a handler with empty context variables, as a worker does.
 
-    Where possible it runs in the test's thread, which owns the test's database transaction. In a
-    Django project, asgiref brings ORM calls back to that thread.
+    Where possible, the handler runs in the test's thread, which owns the test's database transaction. In a Django
+    project, asgiref routes ORM calls back to that thread.
     """
     asgiref = sys.modules.get("asgiref.sync")
     context = contextvars.Context()
@@ -95,7 +100,7 @@ async def _run_here(task: Task[Any, Any], attempt: Attempt) -> Report:
         return await asyncio.to_thread(run)
     if not is_blocking():
         return await context.run(asyncio.create_task, handler.run_async(task, attempt))
-    if _has_running_loop():  # which this call blocks
+    if _has_running_loop():  # this call blocks the running loop, so the handler needs another thread
         with ThreadPoolExecutor(1) as thread:
             return thread.submit(asyncio.run, handler.run_async(task, attempt)).result()
     if asgiref:

@@ -1,4 +1,4 @@
-"""Reading a task's record as people save it, and checking that it has all that a replay needs."""
+"""Reads an exported task record, and checks that the record has all the data that a replay needs."""
 
 from __future__ import annotations
 
@@ -20,25 +20,25 @@ Export = Mapping[str, Any] | str | bytes | os.PathLike[str]
 
 RESTART = "STEP_RESTART"
 
-_HOW = "export it with `taskraft task get ID -o json`"
-_WITH_RESULTS = (RUN, CALL, RESTART, "STEP_SIGNAL", "STEP_REPEATED_SIGNAL")
+_EXPORT_ADVICE = "export it with `taskraft task get ID -o json`"
+_RESULT_KINDS = (RUN, CALL, RESTART, "STEP_SIGNAL", "STEP_REPEATED_SIGNAL")
 
 
 class CannotReplay(TaskraftError, ValueError):
-    """A history is not a task's full record, or does not belong to the definition."""
+    """Raised by `replay` if the history is not a task's complete record, or does not belong to the task's definition."""
 
 
 def read(export: Export) -> Json:
-    """Returns a copy of a record in the form of the HTTP API, which omits empty fields."""
+    """Parses an export, and returns a copy of its record in the form of the HTTP API, which omits empty fields."""
     found: Any = copy.deepcopy(dict(export)) if isinstance(export, Mapping) else _parse(export)
     if isinstance(found, dict):
         found = found.get("task", found.get("tasks", found))
     if isinstance(found, list):
         if len(found) != 1:
-            raise CannotReplay(f"the history has {len(found)} tasks, want one: {_HOW}")
+            raise CannotReplay(f"the history has {len(found)} tasks, want one: {_EXPORT_ADVICE}")
         found = found[0]
     if not isinstance(found, dict) or not isinstance(found.get("spec"), dict) or "id" not in found:
-        raise CannotReplay(f"the history is not the record of a task: {_HOW}")
+        raise CannotReplay(f"the history is not the record of a task: {_EXPORT_ADVICE}")
     record = _without_empty(found)
     record["spec"] = _without_empty(found["spec"])
     for field in ("steps", "waits"):
@@ -58,7 +58,7 @@ def _parse(export: str | bytes | os.PathLike[str]) -> Any:
     try:
         return json.loads(text)
     except ValueError as e:
-        raise CannotReplay(f"the history is not JSON ({e}): {_HOW}") from None
+        raise CannotReplay(f"the history is not JSON ({e}): {_EXPORT_ADVICE}") from None
 
 
 def _without_empty(message: Json) -> Json:
@@ -66,16 +66,16 @@ def _without_empty(message: Json) -> Json:
 
 
 def check_whole(record: Json) -> None:
-    """Raises CannotReplay if the masters have left the payload or the results out of a record."""
+    """Raises CannotReplay if the masters have omitted the payload or the step results from a record."""
     task, queue = f"task {record['id']}", record["spec"].get("queue", "default")
     if record.get("payload_removed"):
         raise CannotReplay(f"{task} was archived without its payload and steps")
     if _is_stripped(record):
-        row = f"it is a row of a list: {_HOW}"
+        row = f"it is a row of a list: {_EXPORT_ADVICE}"
         role = f"it was exported with a token that lacks the role read on queue {queue}"
-        why = row if "summary" in record else role if "result_restricted" in record else f"{role}, or {row}"
-        raise CannotReplay(f"the record of {task} lacks its payload and step results: {why}")
-    steps = [step for step in record["steps"] if step["kind"] in _WITH_RESULTS and not step.get("error") and not step.get("unreceived")]
+        reason = row if "summary" in record else role if "result_restricted" in record else f"{role}, or {row}"
+        raise CannotReplay(f"the record of {task} lacks its payload and step results: {reason}")
+    steps = [step for step in record["steps"] if step["kind"] in _RESULT_KINDS and not step.get("error") and not step.get("unreceived")]
     dropped = not any(map(_has_data, steps)) and any(step["kind"] == RESTART or is_replayed(step) for step in steps)
     if record.get("state") == "SUCCEEDED" and dropped:
         advice = f"export an unfinished task, or run `taskraft queue set {queue} --keep-steps` before the next one succeeds"
@@ -94,7 +94,10 @@ def _has_data(holder: Json) -> bool:
 
 
 def check_large_values(record: Json, can_download: bool) -> None:
-    """Raises CannotReplay if a value that the handler gets is only referred to. A replay downloads child results itself."""
+    """Raises CannotReplay if the record has only a blob reference for a value that the handler needs.
+
+    With `can_download`, the results of child tasks may be missing, because the replay downloads them when needed.
+    """
     restarted = any(step["kind"] == RESTART for step in record["steps"])
     missing = [] if restarted or not blobs.absent(record["spec"], "payload") else ["the payload"]
     for step in record["steps"]:

@@ -1,4 +1,8 @@
-"""Ending a chain of tasks that submit their successors, which would never end in a mode that skips delays."""
+"""Limits chains of tasks that submit their own successors.
+
+A successor is a task with the same kind as one of the tasks that led to its submit. A polling job that resubmits itself
+would otherwise run forever in a test mode, which skips delays.
+"""
 
 from __future__ import annotations
 
@@ -10,22 +14,24 @@ from typing import Any
 from .._tasks.call import Call
 from ..errors import TaskDead
 
-_MAX_DELAYED_SUCCESSORS = 20  # as of a polling job
-_MAX_SUCCESSORS = 500  # as of a job that reads page after page
+_MAX_DELAYED_SUCCESSORS = 20  # the limit for successors with a delay, as in a polling job
+_MAX_SUCCESSORS = 500  # the limit for successors without a delay, as in a job that reads page after page
 
 
 @dataclass(frozen=True)
 class Lineage:
-    """The tasks that have led to a task, back to a submit from outside any handler."""
+    """The ancestry of a task: the chain of tasks that led to its submit, back to a submit from outside any handler."""
 
-    kinds: frozenset[str]  # with the task's own kind
-    # Shared by all descendants of that submit, so that branches and retries do not multiply the limits.
+    kinds: frozenset[str]  # the kinds of the task and of all its ancestors
+    # Counts the successors. All descendants of the first submit share the counter, so that branches and retries do not
+    # multiply the limits.
     successors: Iterator[int] = field(default_factory=lambda: itertools.count(1))
-    dead_successors: dict[int, TaskDead] = field(default_factory=dict)  # shared too: by id, until their errors are raised
-    is_successor: bool = False  # an earlier task has the task's kind
+    # The errors of DEAD successors by task id, until the errors are raised. All descendants share this dictionary.
+    dead_successors: dict[int, TaskDead] = field(default_factory=dict)
+    is_successor: bool = False  # whether an ancestor has the same kind as the task
 
     def extend(self, call: Call[Any]) -> Lineage | None:
-        """Returns the lineage of a task that this task submits, or None if that is a successor too many."""
+        """Returns the lineage of a task that this task submits, or None if the new task exceeds the limit of successors."""
         is_delayed = call.options.get("delay") or call.options.get("run_at")
         limit = _MAX_DELAYED_SUCCESSORS if is_delayed else _MAX_SUCCESSORS
         is_successor = call.kind in self.kinds

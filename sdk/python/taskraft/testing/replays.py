@@ -1,4 +1,4 @@
-"""Replay testing: running a handler against an exported history, without effects."""
+"""Implements replay testing, which runs a handler against an exported history without running its steps."""
 
 from __future__ import annotations
 
@@ -25,30 +25,38 @@ from .attempts import run_handler
 from .exports import CannotReplay, Export, Json
 from .history import History, now
 
-_MAX_RUNS = 100  # each cancelled child task can cost one
+_MAX_RUNS = 100  # The most runs of the handler in one replay test. Each cancelled child task can need one more run.
 
 
 @dataclass
 class ReplayReport[R]:
-    """What a handler did with a history."""
+    """The result of `replay`, which describes how a handler behaved when it ran against a history."""
 
     outcome: Literal["returned", "failed", "restarted", "pending", "compensated"] = "pending"
-    """"pending": it has reached a step or a wait whose result the history does not have.
+    """How the replay ended.
 
-    "compensated": its task was cancelled inside a saga, and the history has all compensations.
+    - `"returned"`: The handler returned a result.
+    - `"failed"`: The handler failed, and `error` has the reason.
+    - `"restarted"`: The handler restarted its workflow.
+    - `"pending"`: The handler reached a step or a wait whose result is not in the history.
+    - `"compensated"`: The task was cancelled inside a saga, and the history has all compensations.
     """
     result: R | None = None
-    """What it returned."""
+    """The handler's return value, if the outcome is `"returned"`."""
     error: str = ""
-    """Why it failed, with the stack trace."""
+    """The handler's error with its stack trace, if the outcome is `"failed"`."""
     would_run: list[str] = field(default_factory=list)
-    """The steps whose functions it would call."""
+    """The names of the steps whose functions the handler would call, because the history lacks their results."""
     would_wait: list[str] = field(default_factory=list)
-    """The sleeps, signal waits and child tasks that it would newly start."""
+    """The names of the new sleeps, signal waits and child tasks that the handler would start."""
     would_publish: list[str] = field(default_factory=list)
-    """The names under which it would publish new values."""
+    """The names under which the handler would publish new values."""
     unused: list[str] = field(default_factory=list)
-    """The recorded steps, sleeps and child tasks that it did not reach, and the received signals and requests that it did not ask for."""
+    """The names of the history's entries that the handler did not use.
+
+    These are recorded steps, sleeps and child tasks that the handler did not reach, and received signals and requests
+    that it did not wait for.
+    """
 
     @property
     def ok(self) -> bool:
@@ -57,13 +65,44 @@ class ReplayReport[R]:
 
 
 async def replay[R](definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
-    """Runs a handler against a task's history, to test new code before you deploy it.
+    """Runs a handler against a task's history, so that you can test new code before you deploy it.
 
-    It calls no step's function, submits no child task and publishes nothing. Middleware and the code between the steps do run.
+    The replay calls no step's function, submits no child task and publishes nothing. Middleware and the code between
+    the steps do run.
 
-    history is the output of `taskraft task get ID -o json`, as a path or as JSON, or a TaskRecord, or a task's id.
-    client reads that task, and the large values that an export lacks. definition can also be a task of django.tasks.
-    Raises CannotReplay if the history is incomplete.
+    Args:
+        definition: The task whose handler to run: a function with `@taskraft.task`, or a task of `django.tasks`.
+        history: A `TaskRecord`, a task's id, or the output of `taskraft task get ID -o json` as a path or as JSON.
+        client: The client that reads the task for an id, and downloads the large values that an export lacks. For an
+            id, the default is the default client. Otherwise, nothing is downloaded by default.
+
+    Returns:
+        A report of the handler's behaviour. A failure of the handler appears in the report, and is not raised.
+
+    Raises:
+        CannotReplay: If the history is incomplete, or does not belong to the definition.
+        TypeError: If `definition` is not a task.
+
+    Example:
+        ```python
+        import asyncio
+
+        import taskraft
+        import taskraft.testing
+
+        async def charge(order: int) -> str:
+            return f"receipt-{order}"
+
+        @taskraft.task
+        async def checkout(order: int) -> str:
+            return await taskraft.step("charge", charge, order)
+
+        with taskraft.testing.inline():
+            history = checkout.submit_sync(7).record_sync()  # or the path of an exported history
+
+        report = asyncio.run(taskraft.testing.replay(checkout, history))
+        assert report.ok and report.result == "receipt-7"
+        ```
     """
     task = _handler_of(definition)
     if isinstance(history, int):
@@ -79,7 +118,10 @@ async def replay[R](definition: Task[..., R], history: Export | int, client: Cli
 
 
 def replay_sync[R](definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
-    """Runs a handler against a task's history, as replay does."""
+    """Runs a handler against a task's history, and blocks until the report is ready.
+
+    The arguments, the result and the errors are the same as for `replay`.
+    """
     return block(replay(definition, history, client))
 
 
@@ -106,23 +148,24 @@ async def _download(client: Client, record: Json) -> None:
 
 
 class _Replay:
-    """Stands in for the masters during one replay test."""
+    """Takes the role of the masters during one replay test."""
 
     def __init__(self, task: Task[Any, Any], record: Json, client: Client | None) -> None:
         self.report: ReplayReport[Any] = ReplayReport()
         self._task, self._record, self._client = task, record, client
         self._history = History.of_export(record["steps"], record["waits"])
-        self._problem: Exception | None = None  # for the test, not for the handler
+        # An error that is raised to the test, instead of being reported as the handler's failure.
+        self._error_for_test: Exception | None = None
 
     async def run(self) -> ReplayReport[Any]:
         for _ in range(_MAX_RUNS):
             attempt = _DryAttempt(self._assignment(), self)
             ended = await run_handler(self._task, attempt)
-            if self._problem is not None:
-                raise self._problem
-            if not self._catch_up(ended.body):
+            if self._error_for_test is not None:
+                raise self._error_for_test
+            if not self._apply_suspension(ended.body):
                 break
-        self._conclude(attempt, ended)
+        self._complete_report(attempt, ended)
         return self.report
 
     def _assignment(self) -> Json:
@@ -135,8 +178,11 @@ class _Replay:
         assignment |= {"task": str(record["id"]), "fence": "1", "submit_time": record.get("submit_time", now())}
         return {**assignment, **self._history.assignment()}
 
-    def _catch_up(self, report: Json) -> bool:
-        """Applies a suspension. True: the SDK has only suspended the task for a moment, and the handler would continue."""
+    def _apply_suspension(self, report: Json) -> bool:
+        """Applies the suspension in a handler's report to the history.
+
+        Returns True if the SDK has suspended the task only to record a marker, so that the handler has to run again.
+        """
         waits = report.get("suspend", {"start": []})
         self.start_waits(waits["start"])
         markers = [wait for wait in waits["start"] if wait["kind"] == SLEEP and is_marker(wait["name"])]
@@ -152,13 +198,13 @@ class _Replay:
         return True
 
     def start_waits(self, waits: list[Json]) -> None:
-        """Notes new waits. A step that a dry run skips looks like one."""
+        """Adds new waits to `would_wait`. Ignores markers, and the waits that represent steps which the replay skips."""
         for wait in waits:
             if wait["kind"] != RUN and not is_marker(wait["name"]):
-                _note(self.report.would_wait, wait["name"])
+                _append_unique(self.report.would_wait, wait["name"])
 
     def answer(self, request: Json) -> Json:
-        """Answers a request of _worker/workflow_requests.py."""
+        """Returns the response to an attempt's request. _worker/workflow_requests.py defines the requests."""
         if request["ask"] == "level":
             return {"level": COMPENSATIONS}
         if request["ask"] == "waits":
@@ -167,7 +213,7 @@ class _Replay:
         try:
             return self._read_input(request)
         except Exception as e:
-            self._problem = e
+            self._error_for_test = e
             return {"refused": str(e), "permanent": True}
 
     def _read_input(self, request: Json) -> Json:
@@ -181,7 +227,7 @@ class _Replay:
         which = urlencode({"page_size": 1000, "children": request["children"], "page_token": request["page_token"]}, doseq=True)
         return masters.get(f"/v1/tasks/{id}/inputs?{which}")
 
-    def _conclude(self, attempt: Attempt, ended: Report) -> None:
+    def _complete_report(self, attempt: Attempt, ended: Report) -> None:
         report, body = self.report, ended.body
         history = attempt.steps.history
         skipped = [key[1] for key in exports.received_signals(self._record) if key not in history.asked]
@@ -215,16 +261,16 @@ class _DryAttempt(Attempt):
         self._replay = replay
 
     def _note_skipped(self, name: str) -> None:
-        _note(self._replay.report.would_run, name)
+        _append_unique(self._replay.report.would_run, name)
 
     def record(self, step: Json) -> Future[str]:
         answer: Future[str] = Future()
         if "publish" in step:
-            _note(self._replay.report.would_publish, step["name"])
+            _append_unique(self._replay.report.would_publish, step["name"])
         answer.set_result(json.dumps(self._replay.answer(step)) if "ask" in step else "STEP_RECORDED")
         return answer
 
 
-def _note(names: list[str], name: str) -> None:
+def _append_unique(names: list[str], name: str) -> None:
     if name not in names:
         names.append(name)

@@ -1,4 +1,4 @@
-"""Room on the stack for tasks that run inside the submits of other tasks."""
+"""Raises the recursion limit for inline tasks, which run nested inside the submits of other tasks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ class _RecursionLimit:
 
     @contextlib.contextmanager
     def counted_from_here(self) -> Iterator[None]:
-        """Raises the limit by the caller's depth, so that a handler has as much room as on a worker."""
+        """Raises the limit by the caller's stack depth during the block.
+
+        A handler can then recurse as deeply as on a worker.
+        """
         depth = sum(1 for _ in traceback.walk_stack(sys._getframe()))
         with self._lock:
             if not self._users:
