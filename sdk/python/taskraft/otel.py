@@ -1,8 +1,7 @@
-"""OpenTelemetry: one trace from a submit to its handler. Needs the extra `otel`.
+"""Traces tasks with OpenTelemetry, so that one trace leads from a submit to its handler. It needs the extra `otel`.
 
-    taskraft.otel.instrument()  # in producers and in workers
-
-The spans and attributes are those of the Go SDK. docs/operate/tracing.md describes the trace.
+Call `taskraft.otel.instrument()` in both producers and workers. The spans and attributes are the same as in the Go SDK.
+docs/operate/tracing.md describes the trace.
 """
 
 from __future__ import annotations
@@ -29,13 +28,29 @@ _W3C = TraceContextTextMapPropagator()
 
 
 def instrument(tracer_provider: trace.TracerProvider | None = None) -> None:
-    """Traces the submits and handlers of this process, by default with the global provider."""
+    """Creates OpenTelemetry spans for the submits and handlers of this process.
+
+    Call this function in both producers and workers. A second call replaces the first.
+
+    Args:
+        tracer_provider: The provider of the spans. The default is the global provider. A pool process always uses its
+            own global provider.
+
+    Example:
+        ```python
+        import taskraft
+        import taskraft.otel
+
+        taskraft.otel.instrument()
+        taskraft.client().submit_sync(taskraft.call("welcome", {"to": "ada@example.org"}))
+        ```
+    """
     uninstrument()
     middleware.add_middleware(_Tracing(tracer_provider))
 
 
 def uninstrument() -> None:
-    """Undoes instrument."""
+    """Stops the tracing that `instrument` has started. Does nothing if tracing is off."""
     for installed in list(middleware.installed):
         if isinstance(installed, _Tracing):
             middleware.remove_middleware(installed)
@@ -48,14 +63,14 @@ class _Tracing(middleware.Middleware):
         self._tracer = trace.get_tracer("github.com/taskraft/taskraft", VERSION, provider)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _Tracing, ()  # a pool process has a global provider of its own
+        return _Tracing, ()  # a pool process uses its own global provider
 
     def submit(self, call: Call[Any]) -> Generator[Call[Any] | None, Submitted[Any]]:
         attributes = {
             "taskraft.queue": call.options.get("queue") or "default",
             "taskraft.kind": call.kind,
         }
-        parent = _extract(call) if call.traceparent else None
+        parent = _extract_context(call) if call.traceparent else None
         with self._tracer.start_as_current_span(
             "taskraft.submit", parent, trace.SpanKind.PRODUCER, attributes
         ) as span:
@@ -64,7 +79,7 @@ class _Tracing(middleware.Middleware):
             task = yield dataclasses.replace(
                 call, traceparent=headers["traceparent"], tracestate=headers["tracestate"]
             )
-            if task.id:  # a row of the outbox has no id yet
+            if task.id:  # a task in the outbox has no id yet
                 span.set_attribute("taskraft.task", task.id)
 
     def handle(self, attempt: Attempt) -> Generator[None, Any]:
@@ -77,7 +92,7 @@ class _Tracing(middleware.Middleware):
         }
         with self._tracer.start_as_current_span(
             "taskraft.run",
-            _extract(attempt),
+            _extract_context(attempt),
             trace.SpanKind.CONSUMER,
             attributes,
             record_exception=False,
@@ -87,15 +102,15 @@ class _Tracing(middleware.Middleware):
                 yield
             except BaseException as e:
                 if _is_failure(attempt, e):
-                    _record(span, e)
-                    why = attempt._stopping if isinstance(e, asyncio.CancelledError) else text_of(e)
-                    span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {why}")
+                    _record_exception(span, e)
+                    reason = attempt._stopping if isinstance(e, asyncio.CancelledError) else text_of(e)
+                    span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {reason}")
                 raise
 
     @contextlib.asynccontextmanager
     async def _around_collector_call(self, attempts: Sequence[Attempt], count: int) -> AsyncIterator[None]:
-        # A call serves many traces, so its span begins a new one.
-        linked = (trace.get_current_span(_extract(attempt)).get_span_context() for attempt in attempts)
+        # One call of a collector serves tasks from many traces, so its span starts a new trace that links to them.
+        linked = (trace.get_current_span(_extract_context(attempt)).get_span_context() for attempt in attempts)
         with self._tracer.start_as_current_span(
             "taskraft.collect",
             context.Context(),
@@ -109,27 +124,27 @@ class _Tracing(middleware.Middleware):
                 yield
             except BaseException as e:
                 if not isinstance(intention_in(e), Snooze):
-                    _record(span, e)
+                    _record_exception(span, e)
                     span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {text_of(e)}")
                 raise
 
 
-def _record(span: trace.Span, error: BaseException) -> None:
-    """Never raises: the outer middleware would get that error in place of the handler's."""
+def _record_exception(span: trace.Span, error: BaseException) -> None:
+    """Records an exception on a span. Never raises, because that error would replace the handler's for outer middleware."""
     try:
         span.record_exception(error)
-    except Exception:  # from the error's __str__
+    except Exception:  # the error's __str__ has raised
         fields = {"exception.type": type(error).__name__, "exception.message": text_of(error)}
         span.add_event("exception", fields)
 
 
-def _extract(carrier: Call[Any] | Attempt) -> context.Context:
-    """Returns a context without the current span, which a worker may inherit from its starter."""
+def _extract_context(carrier: Call[Any] | Attempt) -> context.Context:
+    """Returns the trace context of a call or attempt. It excludes the current span, which a worker may have inherited."""
     headers = {"traceparent": carrier.traceparent, "tracestate": carrier.tracestate}
     return _W3C.extract(headers, context.Context())
 
 
 def _is_failure(attempt: Attempt, error: BaseException) -> bool:
-    """A handler also raises to wait, and when its worker requeues the task."""
+    """Returns False for an exception that only suspends or snoozes the task, or stops it so that it can be requeued."""
     waits = (bool(attempt.steps.park) and attempt.steps.error is None) or isinstance(intention_in(error), Snooze)
     return not waits and attempt._stopping not in ("draining", "lost")

@@ -1,7 +1,7 @@
-"""Reports failures to Sentry. A worker installs this if the application has imported sentry_sdk.
+"""Reports task failures to Sentry. A worker installs this integration if the application has imported `sentry_sdk`.
 
-Failures are logged with their exception, but since version 3 the Sentry SDK no longer turns log
-records into events by default.
+The worker also logs each failure with its exception. That is not enough, because since version 3 the Sentry SDK no
+longer turns log records into events by default.
 """
 
 from __future__ import annotations
@@ -22,18 +22,25 @@ from .errors import CannotRun, RetryAfter, Snooze, Unwell
 
 
 def install() -> None:
-    """Installs the middleware and the log filter, also in pool processes. It can be called again."""
-    if not hasattr(sentry_sdk, "isolation_scope"):  # version 1, which reports the log records
+    """Installs the Sentry middleware and log filter, in this process and in pool processes.
+
+    A worker calls this function by itself if `sentry_sdk` is imported. Calling it again is harmless.
+    """
+    # Version 1 of the Sentry SDK has no isolation scopes, and reports the log records by itself.
+    if not hasattr(sentry_sdk, "isolation_scope"):
         return
     if not any(isinstance(m, Reporting) for m in middleware.installed):
         middleware.replace_all([Reporting(), *middleware.installed])
-        sentry_sdk.get_global_scope().add_event_processor(_name_the_task)
+        sentry_sdk.get_global_scope().add_event_processor(_add_task_to_event)
     logging.getLogger("taskraft").addFilter(_report_errors)
     hooks.on_process_start(install)
 
 
 class Reporting(middleware.Middleware):
-    """Gives each attempt its own scope, so that tags and breadcrumbs stay with their task."""
+    """Middleware that reports failed attempts to Sentry.
+
+    Each attempt gets its own Sentry scope, so that tags and breadcrumbs stay with their task.
+    """
 
     observer = True
 
@@ -61,12 +68,15 @@ class Reporting(middleware.Middleware):
 
 
 def _capture(error: BaseException) -> None:
-    """Reports an attempt's error, even if the same object has failed another attempt, as the error of a collector's batch does."""
-    marks = vars(error)
-    if marks.get("_taskraft_reported"):
-        marks.pop("_handled_by_sentry", None)  # Sentry drops an exception that has this attribute
+    """Reports an attempt's error, even if the same exception object was already reported for another attempt.
+
+    All tasks of a collector's failed batch share one exception object.
+    """
+    attributes = vars(error)
+    if attributes.get("_taskraft_reported"):
+        attributes.pop("_handled_by_sentry", None)  # Sentry drops an exception that has this attribute
     sentry_sdk.capture_exception(error)
-    marks["_taskraft_reported"] = True
+    attributes["_taskraft_reported"] = True
 
 
 def _tags(attempt: Attempt) -> dict[str, str]:
@@ -77,8 +87,8 @@ def _context(attempt: Attempt) -> dict[str, Any]:
     return {"task": attempt.task, "attempt": attempt.number}
 
 
-def _name_the_task(event: Any, hint: Any) -> Any:
-    """Completes the events of failures that the worker logs outside the scope of their attempt."""
+def _add_task_to_event(event: Any, hint: Any) -> Any:
+    """Adds the task's tags and context to an event. The worker logs some failures outside the attempt's Sentry scope."""
     if (attempt := current.get(None)) is not None:
         event["tags"] = {**_tags(attempt), **event.get("tags", {})}
         event.setdefault("contexts", {}).setdefault("taskraft", _context(attempt))
@@ -86,10 +96,11 @@ def _name_the_task(event: Any, hint: Any) -> Any:
 
 
 def _report_errors(record: logging.LogRecord) -> bool:
-    """Reports the errors that no handler has raised, such as a pool process that cannot start.
+    """A log filter that reports errors which no handler has raised, such as a pool process that cannot start.
 
-    It is a filter because a handler would count as the application's logging set-up. Sentry drops
-    the second event of an exception.
+    A logging handler cannot do this, because it would count as the application's own logging configuration. An
+    exception that the middleware has reported is not duplicated, because Sentry drops the second event for an
+    exception.
     """
     if record.levelno >= logging.ERROR and not _reports_log_records():
         EventHandler().handle(record)

@@ -1,23 +1,29 @@
-"""Taskraft for Django. Needs the extra `django`. docs/sdks/django.md is the manual.
+"""Integrates Taskraft with Django. It needs the extra `django`, and its manual is docs/sdks/django.md.
+
+Add these lines to your settings:
 
     INSTALLED_APPS = [..., "taskraft.django"]
     TASKS = {"default": {"BACKEND": "taskraft.django.backend.TaskraftBackend"}}
 
+The package has these modules:
+
     apps.py        reads the setting TASKRAFT
-    lifecycle.py   treats connections in a task as in a request
+    lifecycle.py   manages a task's database connections as Django manages a request's
+    workflows.py   manages connections and transactions around a workflow's steps and waits
     pools.py       checks the connections of PostgreSQL connection pools
-    databases.py   gives a pool process the databases of its worker
-    commit.py      has submits wait for the open transactions
-    submit.py      submit_on_commit and submit_to_outbox
-    outbox.py      the outbox table
-    options.py     Taskraft's options on a task of django.tasks
+    queries.py     cancels the PostgreSQL query of a stopped handler
+    databases.py   gives a pool process the database settings of its worker
+    commit.py      delays submits until the open transactions commit
+    submit.py      defines submit_on_commit and submit_to_outbox
+    outbox.py      creates, writes and searches the outbox table
+    options.py     sets Taskraft's options on a task of django.tasks
 
-These need django.tasks, and so Django 6:
+The following modules need django.tasks, and therefore Django 6:
 
-    backend.py     the backend
-    handlers.py    a Django task as a call and as a handler
-    results.py     a task record as a TaskResult
-    testing.py     the backend for tests
+    backend.py     defines the task backend
+    handlers.py    converts a Django task to a call and to a handler
+    results.py     converts a task record to a TaskResult
+    testing.py     defines the task backend for tests
 """
 
 from .options import options

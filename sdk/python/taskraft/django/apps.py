@@ -1,4 +1,4 @@
-"""The Django application, which reads the setting TASKRAFT."""
+"""Defines the Django application, which reads the setting TASKRAFT."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from . import lifecycle
 
 
 class TaskraftConfig(AppConfig):
-    """Provides manage.py taskraft_worker, and connects to the masters that TASKRAFT names."""
+    """The application `taskraft.django`.
+
+    It provides `manage.py taskraft_worker`, and configures the default client from the setting `TASKRAFT`.
+    """
 
     name = "taskraft.django"
     label = "taskraft"
@@ -31,7 +34,7 @@ class TaskraftConfig(AppConfig):
 
 
 def _client(configured: Mapping[str, Any]) -> Client | None:
-    """Returns the client for the setting TASKRAFT, or None if the environment decides."""
+    """Returns the client that the setting TASKRAFT describes, or None if environment variables configure the client."""
     known = [*(field.name.upper() for field in dataclasses.fields(Settings)), "INLINE", "SUBMIT"]
     fields: dict[str, Any] = {}
     for key, value in configured.items():
@@ -42,10 +45,12 @@ def _client(configured: Mapping[str, Any]) -> Client | None:
     if mode not in ("on_commit", "immediately"):
         raise ImproperlyConfigured(f"TASKRAFT: SUBMIT: got {mode!r}, want 'on_commit' or 'immediately'")
     inline = fields.pop("inline", False)
-    if inline and not isinstance(inline, int):  # such as "False" from an environment variable
+    # Reject a string such as "False" from an environment variable, which would count as true.
+    if inline and not isinstance(inline, int):
         raise ImproperlyConfigured(f"TASKRAFT: INLINE: got {inline!r}, want True or False")
     if inline:
-        return LocalClient(inline=True, raise_errors=False)  # as with a worker, a failure does not reach the submitter
+        # As with a real worker, a task's failure does not reach the submitter.
+        return LocalClient(inline=True, raise_errors=False)
     if not fields:
         return None
     try:

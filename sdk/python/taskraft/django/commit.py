@@ -1,8 +1,8 @@
-"""Submits that wait until the transactions of their thread have committed.
+"""Delays submits until the database transactions of their thread have committed.
 
-Some atomic blocks outlast the code that submits, and a submit must not wait for them: those of a
-TestCase never commit, and those around a workflow step or an inline handler belong to its caller.
-Inside such a block, the release of the outermost savepoint stands for the commit.
+A submit must not wait for an atomic block that belongs to surrounding code. The blocks of a TestCase never commit, and
+the blocks around a workflow step or an inline handler belong to the caller. Inside such a block, a submit waits for the
+release of the outermost savepoint that was created within the block, instead of a commit.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ log = logging.getLogger("taskraft")
 
 R = TypeVar("R")
 
-# For each connection in a transaction, how many of its atomic blocks were entered before the current step or inline handler.
+# For each connection in a transaction: the number of its atomic blocks that were entered before the current step or
+# inline handler.
 _outer_depths: contextvars.ContextVar[dict[Any, int] | None] = contextvars.ContextVar("taskraft_outer_depths", default=None)
 
 
@@ -40,25 +41,27 @@ class Transaction(NamedTuple):
     """An open transaction that a submit waits for."""
 
     connection: Any
-    savepoint: str | None  # the savepoint whose release stands for the commit, or None for a real commit
+    # The savepoint whose release the submit waits for, or None if the submit waits for a real commit.
+    savepoint: str | None
 
 
 def default_mode() -> str:
-    """Returns the key SUBMIT of the setting TASKRAFT."""
+    """Returns the value of SUBMIT in the setting TASKRAFT, which defaults to "on_commit"."""
     return str((getattr(settings, "TASKRAFT", None) or {}).get("SUBMIT", "on_commit"))
 
 
 def open_transactions(alias: str | None = None) -> list[Transaction]:
-    """Returns the transactions that a submit on this thread waits for, in one database or in all.
+    """Returns the transactions that a submit on this thread waits for, in the database `alias` or in all databases.
 
-    Like Django's on_commit, it raises if autocommit is off. Such a connection may never commit, so a waiting submit could be lost.
+    Like Django's on_commit, this function raises TransactionManagementError if autocommit is off. Such a connection may
+    never commit, so a waiting submit could be lost.
     """
     found = []
     outer_depths = _outer_depths.get() or {}
     for connection in connections.all(initialized_only=True):
         if alias not in (None, connection.alias):
             continue
-        if _is_manual(connection) and connection not in outer_depths:
+        if _commits_manually(connection) and connection not in outer_depths:
             raise TransactionManagementError(
                 f"a submit cannot wait for the commit, because autocommit is off in database {connection.alias!r}: use "
                 "taskraft.django.submit_to_outbox(task.call(…)), or taskraft.client().submit_sync(task.call(…)) after the commit"
@@ -78,8 +81,8 @@ def open_transactions(alias: str | None = None) -> list[Transaction]:
     return found
 
 
-def _is_manual(connection: Any) -> bool:
-    """Reports whether the application has turned autocommit off, and so commits by itself."""
+def _commits_manually(connection: Any) -> bool:
+    """Returns True if the application has turned autocommit off, and therefore commits by itself."""
     if connection.in_atomic_block:
         return not connection.commit_on_exit
     return connection.connection is not None and not connection.autocommit
@@ -88,7 +91,7 @@ def _is_manual(connection: Any) -> bool:
 @contextlib.contextmanager
 def ignoring_open_transactions() -> Iterator[None]:
     """Keeps the submits inside the block from waiting for the transactions that are open now."""
-    in_transaction = [one for one in connections.all(initialized_only=True) if one.in_atomic_block or _is_manual(one)]
+    in_transaction = [one for one in connections.all(initialized_only=True) if one.in_atomic_block or _commits_manually(one)]
     depths = {connection: len(connection.atomic_blocks) for connection in in_transaction}
     before = _outer_depths.set(depths)
     try:
@@ -108,9 +111,12 @@ def submit[R](to: Client, call: Call[R]) -> Submitted[R]:
 
 
 def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callable[[], None]:
-    """Returns a callback that calls send after a commit. It raises now what is known to be wrong with the call."""
+    """Validates a call now, and returns a callback for `after_commits` that calls `send`.
+
+    An invalid call raises here where possible, while the transaction can still roll back.
+    """
     options = call.options.copy()
-    options.pop("after", None)  # a dependency from the same transaction has no id yet
+    options.pop("after", None)  # a dependency that was submitted in the same transaction has no id yet
     checked = dataclasses.replace(call, options=options)
     checked.encoded()
     size = len(call.payload)
@@ -118,8 +124,8 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
         size_limits.check_size(size, call.content_type)
         check_spec(checked.spec(), size_limits.MAX_SIZE)
 
-    # Middleware needs the submit's context variables, such as its trace. Its time limit counts from
-    # the commit, or a slow transaction would lose the task although the cluster is healthy.
+    # Middleware needs the submit's context variables, such as its trace. The submit's timeout starts only at the
+    # commit. Otherwise a slow transaction would lose the task although the cluster is healthy.
     context = contextvars.copy_context()
     seconds = timeouts.enclosing_timeout()
 
@@ -128,7 +134,8 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
         try:
             with timeouts.timeout(seconds):
                 send()
-        except TaskraftError as e:  # without DEBUG, Django sends its own record only to ADMINS
+        # Log the error here, because without DEBUG, Django sends its own log record only to ADMINS.
+        except TaskraftError as e:
             log.error("the submit of a task of kind %s failed after its transaction had committed: %s", call.kind, e)
             raise
 
@@ -136,9 +143,9 @@ def postponed(to: Client, call: Call[Any], send: Callable[[], object]) -> Callab
 
 
 def after_commits(transactions: Sequence[Transaction], send: Callable[[], None], robust: bool = False) -> None:
-    """Calls send after the last of the commits. A rollback of any of the transactions drops the call.
+    """Calls `send` after all the transactions have committed. If any of them rolls back, `send` is never called.
 
-    With robust, Django logs an error of send instead of raising it.
+    With `robust`, Django logs an exception from `send` instead of raising it.
     """
     uncommitted = set(transactions)
 
@@ -150,14 +157,18 @@ def after_commits(transactions: Sequence[Transaction], send: Callable[[], None],
     for transaction in transactions:
         connection = transaction.connection
         hooks = vars(connection).get("_taskraft_hooks") or _ConnectionHooks(connection)
-        connection.on_commit(_Callback(hooks, transaction.savepoint, functools.partial(committed, transaction), robust), robust)
+        connection.on_commit(_CommitCallback(hooks, transaction.savepoint, functools.partial(committed, transaction), robust), robust)
 
 
 class _ConnectionHooks:
-    """Wraps two methods of a connection, because Django has no hook after its callbacks or after a savepoint."""
+    """Wraps two methods of a connection, to run code after its commit callbacks and after a savepoint is released.
+
+    Django has no hook for either moment.
+    """
 
     def __init__(self, connection: Any) -> None:
-        self.errors: list[Exception] | None = None  # a list while the connection runs its callbacks
+        # The errors of failed submits while the connection runs its callbacks, and None at other times.
+        self.errors: list[Exception] | None = None
         self._connection = connection
         self._release_savepoint = connection.savepoint_commit
         self._run_commit_hooks = connection.run_and_clear_commit_hooks
@@ -166,7 +177,10 @@ class _ConnectionHooks:
         connection._taskraft_hooks = self
 
     def _run_all(self, callbacks: Sequence[Callable[[], None]]) -> None:
-        """Raises the first failed submit only at the end, because Django skips the callbacks after an exception."""
+        """Runs all callbacks, and only then raises the error of the first failed submit.
+
+        Raising earlier would make Django skip the remaining callbacks.
+        """
         outer_errors = self.errors
         errors: list[Exception] = []
         self.errors = errors
@@ -179,27 +193,27 @@ class _ConnectionHooks:
             raise errors[0]
 
     def _after_commit(self) -> None:
-        """Runs Django's callbacks. If one of the application's raises, the submits behind it still happen."""
-        entries = self._connection.run_on_commit  # Django removes each entry before it calls it
+        """Runs Django's commit callbacks. If an application's callback raises, the remaining submits are still sent."""
+        entries = self._connection.run_on_commit  # Django removes each entry from this list before it calls the entry.
         try:
             self._run_commit_hooks()
         except Exception:
             for _, callback, _ in entries:
-                if isinstance(callback, _Callback):
-                    with contextlib.suppress(TaskraftError):  # postponed has logged it
+                if isinstance(callback, _CommitCallback):
+                    with contextlib.suppress(TaskraftError):  # `postponed` has already logged the error.
                         callback()
             raise
 
     def _savepoint_commit(self, savepoint: str) -> None:
         self._release_savepoint(savepoint)
         entries = self._connection.run_on_commit
-        due = [entry[1] for entry in entries if isinstance(entry[1], _Callback) and entry[1].savepoint == savepoint]
+        due = [entry[1] for entry in entries if isinstance(entry[1], _CommitCallback) and entry[1].savepoint == savepoint]
         if due:
             entries[:] = [entry for entry in entries if entry[1] not in due]
             self._run_all(due)
 
 
-class _Callback:
+class _CommitCallback:
     """One submit's entry in a connection's on_commit list."""
 
     def __init__(self, hooks: _ConnectionHooks, savepoint: str | None, committed: Callable[[], None], robust: bool) -> None:
@@ -212,19 +226,23 @@ class _Callback:
         try:
             self._committed()
         except Exception as e:
-            if self._robust or self._hooks.errors is None:  # captureOnCommitCallbacks calls it directly
+            # `errors` is None when Django's captureOnCommitCallbacks calls this callback directly.
+            if self._robust or self._hooks.errors is None:
                 raise
             self._hooks.errors.append(e)
 
 
 class _Uncommitted(Submitted[R]):
-    """The handle of a task that waits for a commit."""
+    """The handle of a task whose submit waits for a commit. Using the handle before the commit raises TaskraftError."""
 
     def __init__(self, kind: str) -> None:
         self._kind = kind
 
     def _become(self, task: Submitted[R]) -> None:
-        """Turns this object into the handle that the submit has returned, which a test mode subclasses."""
+        """Turns this object into the handle that the submit has returned.
+
+        The class is copied too, as test modes use a subclass.
+        """
         self.__dict__ = task.__dict__
         self.__class__ = type(task)  # type: ignore[assignment]
 

@@ -1,8 +1,8 @@
-"""A task of django.tasks as a call for producers, and as a handler for workers.
+"""Converts a task of django.tasks to a call for producers, and to a handler for workers.
 
-The kind is the task's module path. The payload has "args" and "kwargs", and optionally what else a
-TaskResult shows. A worker runs only functions that are declared as tasks, and imports nothing that
-a payload names.
+The task's kind is its module path. The payload has "args" and "kwargs", and optionally the other fields that a
+TaskResult shows. A worker runs only functions that are declared as tasks, and never imports a module that a payload
+names.
 """
 
 from __future__ import annotations
@@ -39,14 +39,15 @@ from .._worker.handler import read_arguments
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
 from . import results
 
-ID_LABEL = "django_id"  # finds a task whose result had to have an id before the submit
+# The label that stores a result's random id. A result gets such an id if it is returned before its task is submitted.
+ID_LABEL = "django_id"
 
-declared: dict[str, DjangoTask] = {}  # by kind
+declared: dict[str, DjangoTask] = {}  # the registered Django tasks, by kind
 _started: weakref.WeakKeyDictionary[Attempt, TaskResult] = weakref.WeakKeyDictionary()
 
 
 def register(task: DjangoTask) -> None:
-    """Lets the workers of this process run a task. Variants made by using() change nothing."""
+    """Registers a task for the workers of this process. A variant that `using()` has created is ignored."""
     kind = task.module_path
     if kind in declared and declared[kind].func is task.func and kind in registry:
         return
@@ -66,20 +67,20 @@ def discover() -> None:
     """Imports the module `tasks` of each installed application, and registers its tasks."""
     autodiscover_modules("tasks")
     for app in apps.get_app_configs():
-        # A task that is declared for another backend can still reach this one with using().
+        # Register the tasks of other backends too, because `using()` can still send them to this backend.
         for member in list(getattr(sys.modules.get(f"{app.name}.tasks"), "__dict__", {}).values()):
             if issubclass(type(member), DjangoTask):
                 register(member)
 
 
 def options_of(task: DjangoTask) -> dict[str, Any]:
-    """Returns Taskraft's options for a task."""
-    of_backend = getattr(task.get_backend(), "task_options", {})
-    of_task = getattr(task.func, "taskraft_options", {})
+    """Returns the Taskraft options of a task, merged from its backend, its decorator and its Django attributes."""
+    backend_options = getattr(task.get_backend(), "task_options", {})
+    task_options = getattr(task.func, "taskraft_options", {})
     return {
-        **merged(of_backend, of_task),
+        **merged(backend_options, task_options),
         "queue": task.queue_name,
-        "priority": int(task.priority) or None,  # the queue's setting, unless the task has one
+        "priority": int(task.priority) or None,  # With None, the queue's priority applies.
         "run_at": task.run_after and results.aware(task.run_after),
     }
 
@@ -91,7 +92,7 @@ def call_of(
     enqueued_at: datetime.datetime | None = None,
     id: str = "",
 ) -> Call[Any]:
-    """Returns the call for a task. id is that of its result, if that is not the task's own id."""
+    """Returns the Call that submits a task. `id` is the result's random id, or empty if the result uses the task's id."""
     options = options_of(task)
     if id:
         options["labels"] = {**options.get("labels", {}), ID_LABEL: id}
@@ -104,7 +105,8 @@ def call_of(
     }
     payload = {"args": normalize_json(args), "kwargs": normalize_json(kwargs)}
     try:
-        check_arrives_equal(payload, remedy="convert it to a string")  # Django keeps keys that JSON does not
+        # normalize_json keeps dictionary keys that JSON would change.
+        check_arrives_equal(payload, remedy="convert it to a string")
     except ValueError as e:
         raise values.EncodeError(str(e)) from None
     payload |= {key: value for key, value in extras.items() if value}
@@ -113,21 +115,22 @@ def call_of(
 
 def _run(task: DjangoTask, payload: Any, /) -> Any:
     result = _start(task, payload, attempt())
-    return _checked(task, task.func(*_arguments(result), **result.kwargs))
+    return _to_json_result(task, task.func(*_positional_arguments(result), **result.kwargs))
 
 
 async def _run_async(task: DjangoTask, payload: Any, /) -> Any:
-    result = await sync_to_async(_start)(task, payload, attempt())  # receivers may use the ORM
-    return _checked(task, await task.func(*_arguments(result), **result.kwargs))
+    # Use a thread, because signal receivers may use the ORM.
+    result = await sync_to_async(_start)(task, payload, attempt())
+    return _to_json_result(task, await task.func(*_positional_arguments(result), **result.kwargs))
 
 
 def _start(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
-    result = _started[running] = _begin(task, payload, running)
-    _send(signals.task_started, result)
+    result = _started[running] = _create_running_result(task, payload, running)
+    _send_signal(signals.task_started, result)
     return result
 
 
-def _begin(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
+def _create_running_result(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
     try:
         result = results.enqueued(task, str(running.task), running.queue, payload)
     except ValueError as e:
@@ -144,12 +147,12 @@ def _begin(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
         worker_ids=workers,
     )
     if running.number > 1:
-        _add_history(result, running)
+        _add_earlier_attempts(result, running)
     return result
 
 
-def _add_history(result: TaskResult, running: Attempt) -> None:
-    """Adds what only the task's record tells of earlier attempts, if the worker can read it."""
+def _add_earlier_attempts(result: TaskResult, running: Attempt) -> None:
+    """Adds the errors, workers and start time of earlier attempts to a result, if the worker can read the task's record."""
     with contextlib.suppress(TaskraftError, ValueError):
         if running.link is not None:
             task: Submitted[Any] = Submitted(running.link.me.masters, running.task)
@@ -162,43 +165,48 @@ def _add_history(result: TaskResult, running: Attempt) -> None:
         results.update(result, errors=earlier.errors, started_at=earlier.started_at or result.started_at)
 
 
-def _arguments(result: TaskResult) -> list[Any]:
+def _positional_arguments(result: TaskResult) -> list[Any]:
     context = [TaskContext(task_result=result)] if result.task.takes_context else []
     return [*context, *result.args]
 
 
-def _checked(task: DjangoTask, value: Any) -> Any:
-    """Returns a return value as plain JSON.
+def _to_json_result(task: DjangoTask, value: Any) -> Any:
+    """Converts a task's return value to JSON values.
 
-    Django's own backends fail a task that returns a Decimal or the like. But the work is done, and a retry would repeat it.
+    Django's own backends fail a task that returns a value such as a Decimal. This function converts the value and logs
+    a warning instead, because the work is done and a retry would repeat it.
     """
     try:
         value = normalize_json(value)
     except (TypeError, ValueError, RecursionError) as error:
         try:
-            value = received(_loosened(value))
+            value = received(_convert_leniently(value))
         except (values.EncodeError, RecursionError):
             raise error from None
         warn_once(f"the result of {task.module_path} is converted to JSON, but Django's own backends would reject it: {error}")
-    values.encode(value)  # here, so that the error in the result has its own class
+    # Encode the value here, so that an encoding error appears in the TaskResult with its own class.
+    values.encode(value)
     return value
 
 
-def _loosened(value: Any) -> Any:
-    """Converts the parts that normalize_json knows as it does, and the other parts as in a result of @taskraft.task."""
+def _convert_leniently(value: Any) -> Any:
+    """Converts bytes, mappings and sequences as normalize_json does, and other values as for a `@taskraft.task` result."""
     value = unwrap(value)
     if isinstance(value, bytes):
         with contextlib.suppress(UnicodeDecodeError):
             return value.decode()
     elif isinstance(value, Mapping):
-        return {_loosened(key): _loosened(item) for key, item in value.items()}
+        return {_convert_leniently(key): _convert_leniently(item) for key, item in value.items()}
     elif isinstance(value, Sequence) and not isinstance(value, str):
-        return [_loosened(item) for item in value]
+        return [_convert_leniently(item) for item in value]
     return loosened(value)
 
 
 class Finished(middleware.Middleware):
-    """Sends task_finished. It is an observer because a task can still fail after it has returned."""
+    """Middleware that sends Django's signal task_finished.
+
+    The middleware is an observer, because a task can still fail after its function has returned.
+    """
 
     observer = True
 
@@ -206,7 +214,8 @@ class Finished(middleware.Middleware):
         try:
             value = yield
         except BaseException as e:
-            _fail(attempt, e)  # here, because Django's receiver logs the current exception
+            # Send the signal inside the except block, because Django's receiver logs the current exception.
+            _fail(attempt, e)
             raise
         _succeed(attempt, value)
 
@@ -215,7 +224,7 @@ class Finished(middleware.Middleware):
             value = yield
         except BaseException as e:
             if attempt in _started:
-                await sync_to_async(_fail)(attempt, e)  # asgiref passes the current exception on
+                await sync_to_async(_fail)(attempt, e)  # asgiref passes the current exception on to the thread.
             raise
         if attempt in _started:
             await sync_to_async(_succeed)(attempt, value)
@@ -225,28 +234,32 @@ def _succeed(running: Attempt, value: Any) -> None:
     if (result := _started.pop(running, None)) is not None:
         status = TaskResultStatus.SUCCESSFUL
         results.update(result, status=status, finished_at=timezone.now(), _return_value=value)
-        _send(signals.task_finished, result)
+        _send_signal(signals.task_finished, result)
 
 
 def _fail(running: Attempt, error: BaseException) -> None:
-    """Records an exception in the result, which has failed if the task will not run again."""
+    """Adds an exception to the attempt's result.
+
+    If the task will not run again, marks it FAILED and sends task_finished.
+    """
     result = _started.pop(running, None)
     again = (running.steps.failure and not is_permanent(error)) or running._stopping in ("draining", "lost")
     if again or isinstance(intention_in(error), (Snooze, CannotRun, Unwell)):
         return
     if result is None and running.kind in declared and isinstance(error, (ProcessDied, Stopped)):
-        with contextlib.suppress(Permanent):  # it had started in a pool process, which is gone
+        # The task had started in a pool process that has exited, so its result has to be rebuilt here.
+        with contextlib.suppress(Permanent):
             (payload,), _ = read_arguments(running.handler, running)
-            result = _begin(declared[running.kind], payload, running)
+            result = _create_running_result(declared[running.kind], payload, running)
     if result is None:
         return
     stopping = "cancelled" if running.steps.has_compensated else running._stopping
     result.errors.append(results.stop_error(stopping) or results.error_of(error))
     if running.is_last or is_permanent(error) or stopping == "cancelled":
         results.update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
-        _send(signals.task_finished, result)
+        _send_signal(signals.task_finished, result)
 
 
-def _send(signal: Any, result: TaskResult) -> None:
-    """A receiver that raises is logged, and does not change the task's outcome."""
+def _send_signal(signal: Any, result: TaskResult) -> None:
+    """Sends a Django signal. An exception from a receiver is logged, and does not change the task's outcome."""
     signal.send_robust(type(result.task.get_backend()), task_result=result)

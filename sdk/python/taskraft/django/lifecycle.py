@@ -1,4 +1,7 @@
-"""Treats a task as Django treats a request: it gets working connections, and leaves none broken."""
+"""Manages database connections around a task as Django does around a request.
+
+Each task starts with working connections, and broken connections are closed when the task finishes.
+"""
 
 from __future__ import annotations
 
@@ -19,53 +22,56 @@ from .._worker import Attempt, middleware
 from .._worker.attempt import Host
 from . import commit, databases, pools, queries, workflows
 
-_inherit = databases.Inherit()
-_idle: dict[Any, Host] = {}  # the persistent connections of threads that are between two tasks
+_inherit_databases = databases.Inherit()
+# The persistent connections of threads that are between two tasks, each with the link of its worker.
+_idle_connections: dict[Any, Host] = {}
 
 
 def install() -> None:
-    """Installs the middleware, and has pool processes set Django up. It can be called again."""
+    """Installs the middleware, and the hooks that set Django up in pool processes. Calling it again is harmless."""
     if not any(isinstance(m, Connections) for m in middleware.installed):
-        # Outermost, because the application's middleware may use the database too.
+        # This middleware is the outermost, because the application's middleware may use the database too.
         middleware.replace_all([Connections(), *middleware.installed])
     workflows.install()
     hooks.on_process_start(set_up)
     hooks.on_process_start(workflows.install)
     hooks.on_process_start(queries.cancel_when_stopped)
     hooks.on_worker_start(_set_up_worker)
-    hooks.on_worker_stop(_close_idle)
+    hooks.on_worker_stop(_close_idle_connections)
 
 
 def set_up() -> None:
-    """Calls django.setup(), unless the application has, or configures its settings in code."""
+    """Calls django.setup(), unless Django is already set up or the application configures its settings in code."""
     if not apps.ready and os.environ.get("DJANGO_SETTINGS_MODULE"):
         django.setup()
 
 
 def _set_up_worker(worker: object) -> None:
     set_up()
-    if _inherit not in hooks.process_start:
-        hooks.process_start.insert(0, _inherit)  # first, because other hooks may query
+    if _inherit_databases not in hooks.process_start:
+        # This hook runs first, because other hooks may query the database.
+        hooks.process_start.insert(0, _inherit_databases)
 
 
-def _close_idle(worker: object) -> None:
-    """Closes the connections of the threads of workers that have stopped."""
-    for connection, link in _idle.copy().items():
-        if link.closed and _idle.pop(connection, None) is not None:
+def _close_idle_connections(worker: object) -> None:
+    """Closes the persistent connections that belong to stopped workers."""
+    for connection, link in _idle_connections.copy().items():
+        if link.closed and _idle_connections.pop(connection, None) is not None:
             workflows.close_shared(connection)
 
 
 class Connections(middleware.Middleware):
-    """Does for connections what the signals request_started and request_finished do.
+    """Middleware that prepares and cleans up connections, as Django's signals request_started and request_finished do.
 
-    An inline attempt belongs to a test, whose transaction must stay open.
+    The connections of an inline attempt are left alone, because the test's transaction must stay open.
     """
 
-    observer = True  # other observers may use the database too
+    observer = True  # other observers may use the database too, so this middleware has to surround them
 
     def handle(self, attempt: Attempt) -> Generator[None, Any]:
         if attempt.inline:
-            with commit.ignoring_open_transactions():  # in a worker, the handler would have a connection of its own
+            # In a worker, the handler would have its own connection, and would not see the caller's transactions.
+            with commit.ignoring_open_transactions():
                 yield
             return
         _prepare_thread()
@@ -102,27 +108,27 @@ def _prepare_thread() -> None:
     reset_queries()
     close_old_connections()
     for connection in connections.all(initialized_only=True):
-        _idle.pop(connection, None)
-        # As with CONN_HEALTH_CHECKS. Otherwise, after a restart of the database, a task could
-        # spend all its attempts on the stale connections of different threads.
+        _idle_connections.pop(connection, None)
+        # Check each connection before its use, as CONN_HEALTH_CHECKS does. Otherwise, after a restart of the database,
+        # a task could spend all its attempts on the stale connections of different threads.
         connection.health_check_enabled = True
 
 
 def _clean_up_thread(link: Host | None) -> None:
-    """Closes this thread's broken and expired connections. The others are closed when the link's worker stops."""
+    """Closes this thread's broken and expired connections. The remaining connections are closed when the worker stops."""
     workflows.drop_open_transactions()
-    if has_left_pool():  # the thread exits
+    if has_left_pool():  # the thread is about to exit
         connections.close_all()
     close_old_connections()
     close_caches()
     for connection in connections.all(initialized_only=True):
         if link is not None and connection.connection is not None:
-            _idle[connection] = link
+            _idle_connections[connection] = link
 
 
 @contextlib.asynccontextmanager
 async def _own_orm_thread() -> AsyncIterator[None]:
-    """As under ASGI, gives the ORM calls inside it a thread, whose connections end with it."""
+    """Runs the ORM calls inside the block on a dedicated thread, as under ASGI, and closes its connections afterwards."""
     pools.check_connections()
     async with ThreadSensitiveContext():
         try:

@@ -1,4 +1,4 @@
-"""Taskraft's options on a task of django.tasks."""
+"""Sets Taskraft's options on a task of `django.tasks`."""
 
 from __future__ import annotations
 
@@ -10,13 +10,44 @@ from .._tasks.call import Options, check_names, normalized
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_OF_DJANGO = {"queue": "queue_name", "priority": "priority", "run_at": "run_after", "delay": "run_after"}
+_DJANGO_OPTION_NAMES = {"queue": "queue_name", "priority": "priority", "run_at": "run_after", "delay": "run_after"}
 
 
 def options(*, process: bool = False, **options: Unpack[Options]) -> Callable[[F], F]:
-    """Sets options such as max_attempts or timeout. It goes below Django's @task.
+    """Returns a decorator that sets Taskraft's options on a Django task. Put the decorator below Django's `@task`.
 
-    Other backends ignore it, so the task stays portable.
+    Other backends ignore the options, so the task stays portable.
+
+    Args:
+        process: Whether the task runs in a pool process instead of a thread. The default is `False`.
+        **options: Task options, such as `max_attempts` or `timeout`. Instead of `queue`, `priority`, `run_at` and
+            `delay`, use Django's `queue_name`, `priority` and `run_after`.
+
+    Raises:
+        TypeError: If an option is unknown or has a Django equivalent, if the decorator is above `@task`, or if
+            `process` is set for an async function.
+
+    Example:
+        ```python
+        import django
+        from django.conf import settings
+        from django.tasks import task
+
+        import taskraft.django
+
+        settings.configure(
+            INSTALLED_APPS=["taskraft.django"],
+            TASKS={"default": {"BACKEND": "taskraft.django.backend.TaskraftBackend"}},
+        )
+        django.setup()
+
+        @task
+        @taskraft.django.options(max_attempts=5, timeout="30s")
+        def welcome(to):
+            print(f"Welcome, {to}")
+
+        welcome.enqueue("ada@example.org")
+        ```
     """
     check_options(options)
 
@@ -32,8 +63,8 @@ def options(*, process: bool = False, **options: Unpack[Options]) -> Callable[[F
 
 
 def check_options(options: Mapping[str, Any]) -> None:
-    """Raises TypeError for an unknown option, and for one that django.tasks has its own name for."""
+    """Raises TypeError if an option is unknown, or if django.tasks has an equivalent option."""
     check_names(cast(Options, options))
     for name in options:
-        if name in _OF_DJANGO:
-            raise TypeError(f"option {name!r}: use Django's {_OF_DJANGO[name]} instead")
+        if name in _DJANGO_OPTION_NAMES:
+            raise TypeError(f"option {name!r}: use Django's {_DJANGO_OPTION_NAMES[name]} instead")

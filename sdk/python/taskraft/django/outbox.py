@@ -1,4 +1,4 @@
-"""The table of the transactional outbox in a database of Django."""
+"""Creates, writes and searches the table of the transactional outbox in a Django database."""
 
 from __future__ import annotations
 
@@ -19,10 +19,14 @@ def schema(vendor: str) -> str:
 
 
 class CreateOutbox(Operation):
-    """A migration operation that creates the outbox table, if it does not exist."""
+    """A migration operation that creates the table `taskraft_outbox`, if the table does not exist.
+
+    Add `CreateOutbox()` to the `operations` of a migration. Reversing the migration drops the table. The operation
+    supports PostgreSQL, MySQL and SQLite, and raises `NotSupportedError` for other databases.
+    """
 
     def state_forwards(self, app_label: str, state: Any) -> None:
-        """The table has no model."""
+        """Does nothing, because the table has no model."""
 
     def database_forwards(self, app_label: str, schema_editor: Any, *states: Any) -> None:
         if router.allow_migrate(schema_editor.connection.alias, app_label):
@@ -37,19 +41,22 @@ class CreateOutbox(Operation):
 
 
 def insert(task: str, using: str | None) -> None:
-    """Adds a task, in the API's JSON, to the outbox."""
+    """Inserts a task into the outbox of the database `using`. `task` is the task's spec in the API's JSON."""
     with connections[using or DEFAULT_DB_ALIAS].cursor() as cursor:
         cursor.execute("INSERT INTO taskraft_outbox (task) VALUES (%s)", [task])
 
 
 def find(label: str, value: str, using: str | None) -> tuple[dict[str, Any], str] | None:
-    """Returns the task in the outbox that has the label, and why it was rejected, if it was."""
+    """Returns the spec of the unsent outbox task whose `label` has this `value`, and its rejection reason.
+
+    The reason is empty unless the task was rejected. Returns None if there is no such task.
+    """
     connection = connections[using or DEFAULT_DB_ALIAS]
     task = "task::text" if connection.vendor == "postgresql" else "task"
     query = f"SELECT {task}, refused FROM taskraft_outbox WHERE sent_ids IS NULL AND {task} LIKE %s"
     with connection.cursor() as cursor:
         cursor.execute(query, [f"%{value}%"])
-        for text, refused in cursor:  # other tasks may mention the value
+        for text, refused in cursor:  # LIKE also matches other tasks that merely contain the value.
             spec = json.loads(text)
             if (spec.get("labels") or {}).get(label) == value:
                 return spec, refused or ""

@@ -11,31 +11,32 @@ from django.db import connections
 
 
 def check_connections() -> None:
-    """Has each pool check a connection before it lends it. It can be called again.
+    """Makes each connection pool check a connection before lending it. Calling this function again is harmless.
 
-    CONN_HEALTH_CHECKS comes too late for a pool that exists, and waits longer after each stale
-    connection, so that a large pool times out.
+    CONN_HEALTH_CHECKS cannot be used instead. It has no effect on a pool that already exists, and it backs off after
+    each stale connection, so that a large pool times out.
     """
     for alias, database in connections.settings.items():
         options = database["OPTIONS"].get("pool")
         if not options or database["CONN_HEALTH_CHECKS"]:
             continue
-        if isinstance(options, dict) and "check" in options:  # the application has decided
+        if isinstance(options, dict) and "check" in options:  # the application has configured its own check
             continue
-        with contextlib.suppress(ImproperlyConfigured):  # a task that uses this database gets it
+        # A task that uses this database gets the configuration error itself.
+        with contextlib.suppress(ImproperlyConfigured):
             pool: Any = getattr(connections[alias], "pool", None)
             if hasattr(pool, "check_connection") and "getconn" not in vars(pool):
-                pool.getconn = functools.partial(_working_connection, pool)
+                pool.getconn = functools.partial(_get_working_connection, pool)
 
 
-def _working_connection(pool: Any, timeout: float | None = None) -> Any:
+def _get_working_connection(pool: Any, timeout: float | None = None) -> Any:
     for _ in range(pool.max_size):
         connection = type(pool).getconn(pool, timeout)
         try:
             pool.check_connection(connection)
         except BaseException as e:
             connection.close()
-            pool.putconn(connection)  # which replaces it
+            pool.putconn(connection)  # the pool replaces a closed connection
             if not isinstance(e, Exception):
                 raise
         else:

@@ -1,7 +1,7 @@
 """Cancels the PostgreSQL query of a handler that is stopped in a pool process.
 
-By default PostgreSQL notices a closed connection only when the query ends. Until then the query
-holds its locks, which block the task's next attempt, and outside a transaction it still commits.
+By default, PostgreSQL notices a closed connection only when the query finishes. Until then the query holds its locks,
+which block the task's next attempt. Outside a transaction, the query would also still commit.
 """
 
 from __future__ import annotations
@@ -18,25 +18,31 @@ from ..errors import Stopped
 
 
 def cancel_when_stopped() -> None:
-    """Watches the present and future connections of this process."""
-    connection_created.connect(_watch)
-    if settings.configured:  # otherwise the handler's module configures them later
+    """Makes all current and future connections of this process cancel their query when the handler is stopped."""
+    connection_created.connect(_add_execute_wrapper)
+    # Without settings there are no connections yet. The handler's module configures Django later.
+    if settings.configured:
         for connection in connections.all(initialized_only=True):
-            _watch(connection)
+            _add_execute_wrapper(connection)
 
 
-def _watch(connection: Any, **signal: Any) -> None:
-    if connection.vendor == "postgresql" and _execute not in connection.execute_wrappers:
-        connection.execute_wrappers.insert(0, _execute)  # an execute_wrapper block pops the last one
+def _add_execute_wrapper(connection: Any, **signal: Any) -> None:
+    if connection.vendor == "postgresql" and _execute_cancellably not in connection.execute_wrappers:
+        # Insert at the front, because an execute_wrapper block removes the last wrapper when it exits.
+        connection.execute_wrappers.insert(0, _execute_cancellably)
 
 
-def _execute(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
-    """Cancels here, because an atomic block closes the connection before middleware sees Stopped."""
+def _execute_cancellably(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
+    """Executes a query, and cancels it on Stopped.
+
+    Middleware could not do this, because an atomic block closes the connection before middleware sees the exception.
+    """
     try:
         return execute(sql, params, many, context)
     except Stopped:
         connection = context["connection"]
         with contextlib.suppress(connection.Database.Error):
             connection.connection.cancel()
-            connection.close()  # it still awaits the result; the handler's clean-up gets a new one
+            # The connection still awaits the query's result. The handler's cleanup code gets a new connection.
+            connection.close()
         raise

@@ -1,4 +1,4 @@
-"""A task record as a TaskResult of django.tasks."""
+"""Converts Taskraft's task records and errors to the TaskResult and TaskError of django.tasks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from django.utils import timezone
 from .. import _values as values
 from .._values.shapes import shape_of
 
-_STATUS = {
+_STATUS_BY_STATE = {
     "SCHEDULED": TaskResultStatus.READY,
     "READY": TaskResultStatus.READY,
     "RUNNING": TaskResultStatus.RUNNING,
@@ -26,16 +26,20 @@ _STATUS = {
     "DEAD": TaskResultStatus.FAILED,
     "CANCELLED": TaskResultStatus.FAILED,
 }
-_CLASS_NOTE = "Exception class: "  # a task's error has only the last part of the name
+# The prefix of an exception note with the full class paths. A task's error text has only the class name.
+_CLASS_NOTE = "Exception class: "
 
 
 def aware(time: datetime.datetime) -> datetime.datetime:
-    """Reads a naive time as one of TIME_ZONE, as Django does without USE_TZ."""
+    """Returns an aware datetime. A naive time is interpreted in TIME_ZONE, as Django does without USE_TZ."""
     return time if time.tzinfo else time.replace(tzinfo=timezone.get_default_timezone())
 
 
 def time_of(text: str | None) -> datetime.datetime | None:
-    """Parses a time of the API, to what timezone.now() would have returned."""
+    """Parses a timestamp of the API.
+
+    Like timezone.now(), the result is aware with USE_TZ, and otherwise naive local time.
+    """
     if not text:
         return None
     time: datetime.datetime = shape_of(datetime.datetime).read(text)
@@ -69,7 +73,10 @@ def new(task: Task, id: str, args: Any, kwargs: Any, at: datetime.datetime | Non
 
 
 def enqueued(declared: Task, id: str, queue: str, payload: Any) -> TaskResult:
-    """Returns the result that enqueue returned for a payload, or raises ValueError."""
+    """Rebuilds the result that `enqueue` has returned, from the task's payload.
+
+    Raises ValueError if the payload is invalid.
+    """
     payload = {} if payload is None else payload
     if not isinstance(payload, dict) or payload and not {"args", "kwargs"} & payload.keys():
         raise ValueError('want an object with "args" and "kwargs"')
@@ -77,7 +84,7 @@ def enqueued(declared: Task, id: str, queue: str, payload: Any) -> TaskResult:
     if not isinstance(args, list) or not isinstance(kwargs, dict):
         raise ValueError('want a list in "args" and an object in "kwargs"')
     backend = payload.get("backend")
-    # Not using(), which would reject a queue that the settings no longer list.
+    # Copy the task by hand, because using() would reject a queue that the settings no longer list.
     task = object.__new__(type(declared))
     update(task, **{name: getattr(declared, name) for name in declared.__dataclass_fields__})
     update(
@@ -91,19 +98,19 @@ def enqueued(declared: Task, id: str, queue: str, payload: Any) -> TaskResult:
 
 
 def from_record(declared: Task, record: dict[str, Any]) -> TaskResult:
-    """Converts a task in the API's JSON."""
+    """Converts a task record in the API's JSON to a TaskResult."""
     spec = record["spec"]
     payload = values.decode(base64.b64decode(spec.get("payload", "")), spec.get("content_type", ""))
     result = enqueued(declared, str(record["id"]), spec["queue"], payload)
     enqueued_at = result.enqueued_at or time_of(record.get("submit_time"))
 
     def time(text: str | None) -> datetime.datetime | None:
-        found = time_of(text)  # by the leader's clock, which may be behind the producer's
+        found = time_of(text)  # the time comes from the leader's clock, which may be behind the producer's clock
         return max(found, enqueued_at) if found and enqueued_at else found
 
     attempts = [*record.get("ended", ()), *filter(None, [record.get("attempt")])]
-    forgotten = max(record.get("attempts", 0) - len(attempts), 0)  # a record lists the last 16
-    status = _STATUS[record["state"]]
+    forgotten = max(record.get("attempts", 0) - len(attempts), 0)  # a record lists only the last 16 attempts
+    status = _STATUS_BY_STATE[record["state"]]
     failures = [a for a in attempts if a.get("cause") in ("failed", "timed_out")]
     errors = [_parse_error(a.get("error", ""), a["cause"]) for a in failures]
     if status == TaskResultStatus.FAILED:
@@ -127,7 +134,7 @@ def from_record(declared: Task, record: dict[str, Any]) -> TaskResult:
 def _with_final_error(
     errors: list[TaskError], record: dict[str, Any], last_attempt_failed: bool
 ) -> list[TaskError]:
-    """Makes the last error the reason why the task has failed."""
+    """Returns the errors of a failed task, with the reason for the task's failure as the last error."""
     why = record.get("error") or record.get("reason", "")
     if record["state"] == "CANCELLED":
         return [*errors, _error("taskraft.errors.TaskCancelled", record.get("reason", ""))]
@@ -135,11 +142,15 @@ def _with_final_error(
         return [*errors, _error("taskraft.errors.TaskDead", why)]
     if errors[-1].exception_class_path == "builtins.TimeoutError":
         return errors
-    return [*errors[:-1], _parse_error(why, "failed")]  # the record has the complete text
+    return [*errors[:-1], _parse_error(why, "failed")]  # the record has the complete text of the last error
 
 
 def error_of(exception: BaseException) -> TaskError:
-    """Converts an exception in a worker, and notes its class on it for _parse_error."""
+    """Converts an exception in a worker to a TaskError.
+
+    The function also adds a note with the class paths to the exception, from which `_parse_error` later restores the
+    class.
+    """
     paths = _class_paths(type(exception))
     error = TaskError(
         exception_class_path=paths[0], traceback="".join(traceback.format_exception(exception))
@@ -151,9 +162,9 @@ def error_of(exception: BaseException) -> TaskError:
 
 
 def _class_paths(cls: type[BaseException]) -> list[str]:
-    """Returns the paths of a class and its bases, up to the first built-in one.
+    """Returns the import paths of an exception class and its bases, up to the first built-in class.
 
-    It omits nested classes such as Order.DoesNotExist, which TaskError cannot import.
+    Nested classes such as Order.DoesNotExist are omitted, because TaskError cannot import them.
     """
     paths = []
     for base in cls.__mro__:
@@ -165,21 +176,25 @@ def _class_paths(cls: type[BaseException]) -> list[str]:
 
 
 def stop_error(why: str) -> TaskError | None:
-    """Returns the error that the record will have for an attempt with this Attempt.stopping."""
+    """Returns the error that the task's record will show for a stopped attempt, or None if it will show no such error.
+
+    `why` is the value of `Attempt.stopping`.
+    """
     if why == "cancelled":
         return _error("taskraft.errors.TaskCancelled", "")
     return _parse_error("", why) if why == "timed_out" else None
 
 
 def _parse_error(text: str, cause: str) -> TaskError:
-    """Converts the error of an attempt, which has the message first and the frames after it."""
+    """Converts the error text of an attempt to a TaskError. The text has the message first, and then the stack frames."""
     if cause == "timed_out":
         return _error("builtins.TimeoutError", "the attempt exceeded its timeout")
     head, has_frames, rest = text.partition('\n\n  File "')
     name = re.split("[:\n]", head)[0]
     path = f"builtins.{name}" if _is_exception(f"builtins.{name}") else "builtins.Exception"
     for noted in re.findall(f"^{_CLASS_NOTE}(.+)$", head, re.MULTILINE):
-        # TaskError.exception_class imports the path, and a message may contain anyone's text.
+        # Accept only loaded exception classes: TaskError.exception_class imports the path, and the message may contain
+        # untrusted text.
         if known := next(filter(_is_exception, noted.split(", ")), None):
             path, head = known, head.replace(f"\n{_CLASS_NOTE}{noted}", "")
     if has_frames:

@@ -1,4 +1,4 @@
-"""The backend for tests, which needs no server."""
+"""Provides a backend of `django.tasks` for tests, which needs no master."""
 
 from __future__ import annotations
 
@@ -14,23 +14,48 @@ from ..testing import LocalClient, LocalTask
 from . import handlers, results
 from .backend import TaskraftBackend
 
-_clients: dict[str, LocalClient] = {}  # by alias, because Django has a backend for each thread
+# The clients by backend alias. They are global because Django creates a backend for each thread.
+_clients: dict[str, LocalClient] = {}
 
 
 @receiver(setting_changed)  # type: ignore[untyped-decorator]
-def _forget(*, setting: str, **_: Any) -> None:
+def _reset_clients(*, setting: str, **_: Any) -> None:
     if setting == "TASKS":
         _clients.clear()
 
 
 class TestBackend(TaskraftBackend):
-    """Keeps tasks in memory, and runs them in the test's thread and transaction.
+    """A backend for tests that keeps tasks in memory, and runs them in the test's thread and transaction.
 
-    Tasks run when you call drain, or at their submit if OPTIONS has "INLINE": True. Serialization,
-    retries, middleware and signals work as in a worker. The mode "outbox" acts like "on_commit".
+    Tasks run when you call `drain`. Serialization, retries, middleware and signals work as in a worker. The mode
+    `"outbox"` acts like `"on_commit"`. In addition to the `OPTIONS` of `TaskraftBackend`, there are these keys:
+
+    - `INLINE`: With `True`, each task runs when it is submitted. The default is `False`.
+    - `MAX_PAYLOAD`: The size limit for the payloads of callbacks, in bytes. The default is 64 KiB.
+
+    Example:
+        ```python
+        import django
+        from django.conf import settings
+        from django.tasks import default_task_backend, task
+
+        settings.configure(
+            INSTALLED_APPS=["taskraft.django"],
+            TASKS={"default": {"BACKEND": "taskraft.django.testing.TestBackend"}},
+        )
+        django.setup()
+
+        @task
+        def add(a, b):
+            return a + b
+
+        add.enqueue(2, 3)
+        default_task_backend.drain()
+        assert default_task_backend.results[0].return_value == 5
+        ```
     """
 
-    __test__ = False  # pytest would collect the class
+    __test__ = False  # this keeps pytest from collecting the class as a test
     _local = True
 
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
@@ -41,22 +66,22 @@ class TestBackend(TaskraftBackend):
 
     @property
     def client(self) -> LocalClient:
-        """The client that has the tasks."""
+        """The in-memory client that stores this backend's tasks."""
         return _clients.setdefault(self.alias, LocalClient(self._inline, False, self._max_payload))
 
     @property
     def results(self) -> list[TaskResult]:
         """The current results of all tasks, in the order of their submits."""
-        return [_result(task) for task in self.client.submitted if task.kind in handlers.declared]
+        return [_to_result(task) for task in self.client.submitted if task.kind in handlers.declared]
 
     def drain(self) -> None:
         """Runs the unfinished tasks, and the tasks that they enqueue."""
         self.client.drain_sync()
 
     def clear(self) -> None:
-        """Forgets all tasks. Call it in setUp."""
+        """Deletes all tasks. Call this method in `setUp`, so that each test starts without tasks."""
         self.client.clear()
 
 
-def _result(task: LocalTask[Any]) -> TaskResult:
+def _to_result(task: LocalTask[Any]) -> TaskResult:
     return results.from_record(handlers.declared[task.kind], task.record_sync())

@@ -1,17 +1,17 @@
-"""Durable Pydantic AI agents: each model request and tool call is a step of the running task.
+"""Makes Pydantic AI agents durable: each model request and each tool call is a step of the running task.
 
-    agent = Agent(model, name="reader", capabilities=[taskraft.pydantic_ai.Durability()])
-
-It needs the extra taskraft[pydantic-ai]. docs/guides/agents.md is the manual.
+Add `Durability` to an agent's capabilities. This package needs the extra `taskraft[pydantic-ai]`, and its manual is
+docs/guides/agents.md. In its comments, "the library" is Pydantic AI. The package has these modules:
 
     operations.py  runs a model request or a tool call as a step
-    outputs.py     output functions
-    runs.py        step names, and which recorded run a run continues, by the digests of digests.py
-    notes.py       what a step records besides its result
-    usage.py       the usage of a tool call
-    failures.py    retries, and rebuilt errors
-    objects.py     values together with their classes
-    streaming.py   responses that the handler reads as they arrive
+    outputs.py     runs output functions as steps
+    runs.py        names the steps, and matches each agent run to a recorded run
+    digests.py     computes the digests of the inputs by which runs are matched
+    notes.py       stores the metadata that a step records in addition to its result
+    usage.py       measures the usage of a tool call
+    failures.py    decides about retries, and rebuilds recorded errors
+    objects.py     serializes values together with their classes
+    streaming.py   passes a streamed response to the handler as it arrives
 """
 
 from __future__ import annotations
@@ -39,14 +39,15 @@ from .streaming import LiveModel, current_relay
 
 __all__ = ["Durability", "write_tokens"]
 
-_DEFAULT = StepPolicy()
+_DEFAULT_POLICY = StepPolicy()
 
-# Whether a response is streamed only for the event_stream_handler in its step, so that a retry needs no replay.
+# True if a response is streamed only to the event_stream_handler inside its step. The task's handler then sees no
+# events, so a retry of the request needs no replay.
 _has_no_reader = contextvars.ContextVar("taskraft_no_reader", default=False)
 
 
 class _Codec(durable_exec.DurabilityCodec):
-    """A JSON codec that keeps aliases, because the model sees a tool's result with them."""
+    """A JSON codec that serializes fields by alias, because the model sees a tool's result with its aliases."""
 
     def __init__(self) -> None:
         self._adapter: Callable[[Any], TypeAdapter[Any]] = functools.cache(TypeAdapter)
@@ -59,10 +60,37 @@ class _Codec(durable_exec.DurabilityCodec):
 
 
 class Durability(durable_exec.BaseDurabilityCapability[Any]):
-    """The capability that makes an agent durable in a handler. Elsewhere, and inside a step, it has no effect.
+    """A Pydantic AI capability that runs an agent's model requests and tool calls as steps of the current task.
 
-    model_policy is the retry policy of model requests, and tool_policy that of all other steps.
-    models has the further models that a run may select, and name replaces the agent's name.
+    When the task is replayed, finished steps return their recorded results instead of running again. Outside a task's
+    handler, and inside a step, the capability has no effect.
+
+    Args:
+        model_policy: The retry policy of model requests. The default is `StepPolicy()`, which makes 3 tries.
+        tool_policy: The retry policy of all other steps, such as tool calls. The default is `StepPolicy()`.
+        event_stream_handler: A function that receives the agent's streamed events, such as `write_tokens`. By default
+            there is none.
+        models: Additional models that a run may select, by name. By default there are none.
+        name: The name to use in the names of steps. The default is the agent's name.
+
+    Example:
+        ```python
+        from pydantic_ai import Agent
+        from pydantic_ai.models.test import TestModel
+
+        import taskraft
+        import taskraft.testing
+        from taskraft.pydantic_ai import Durability
+
+        agent = Agent(TestModel(), name="reader", capabilities=[Durability()])
+
+        @taskraft.task
+        async def summarize(text: str) -> str:
+            return (await agent.run(f"Summarize: {text}")).output
+
+        with taskraft.testing.inline():
+            print(summarize.submit_sync("A long story").result_sync())
+        ```
     """
 
     engine_spec = durable_exec.DurabilityEngineSpec(
@@ -79,8 +107,8 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
     def __init__(
         self,
         *,
-        model_policy: StepPolicy = _DEFAULT,
-        tool_policy: StepPolicy = _DEFAULT,
+        model_policy: StepPolicy = _DEFAULT_POLICY,
+        tool_policy: StepPolicy = _DEFAULT_POLICY,
         event_stream_handler: EventStreamHandler[Any] | None = None,
         models: Mapping[str, Model] | None = None,
         name: str | None = None,
@@ -88,14 +116,15 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
         self._tool_policy = tool_policy
         self._handles_events = event_stream_handler is not None
-        # Every step has a policy, because agents catch errors, and only a policy records them for a replay.
+        # Every step needs a policy, because agents catch errors, and only a step with a policy records its error for a
+        # replay.
         self._policies = durable_exec.RoleBasedOperationConfig(
             model=model_policy, tool=tool_policy, event=tool_policy, capability=tool_policy
         )
 
     @property
     def in_durable_context(self) -> bool:
-        """Whether a handler runs here, outside its steps."""
+        """Whether the calling code runs in a task's handler, and outside any step."""
         return current.get(None) is not None and not inside.get()
 
     def get_durable_operation_backend(self) -> durable_exec.DurableOperationBackend[StepPolicy]:
@@ -103,11 +132,17 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
         return Backend(agent_name=self.name, default_model_id=self.default_model_id, config=self._policies)
 
     def get_default_run_id(self) -> str | None:
-        """Numbers the runs of this agent, so that a replay gets the same ids."""
+        """Returns an id for a new run of this agent, or `None` outside a durable context.
+
+        Runs are numbered, so that a replay gets the same ids.
+        """
         return current_runs().start(self.name) if self.in_durable_context else None
 
     def get_default_conversation_id(self, run_id: str) -> str | None:
-        """Derives the id from the run's, so that a replay gets the same."""
+        """Returns a conversation id, or `None` outside a durable context.
+
+        The id is derived from `run_id`, so that a replay gets the same id.
+        """
         return durable_exec.conversation_id_from_run_id(run_id) if self.in_durable_context else None
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
@@ -122,7 +157,11 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
         return await process_output(ctx, f"{self.name}__output", functools.partial(handler, output), self._tool_policy)
 
     async def wrap_node_run(self, ctx: RunContext[Any], *, node: Any, handler: Any) -> Any:
-        """Tells Agent.run, which streams inside this hook, from Agent.run_stream, which streams outside it."""
+        """Runs a node of the agent's graph, and records whether the task's handler can read the node's stream.
+
+        `Agent.run` streams inside this hook, only to the `event_stream_handler`. `Agent.run_stream` streams outside
+        this hook, to its caller.
+        """
         before = _has_no_reader.set(self._handles_events)
         try:
             return await handler(node)
@@ -140,7 +179,15 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
 
 
 async def write_tokens(ctx: RunContext[Any], events: AsyncIterable[messages.AgentStreamEvent]) -> None:
-    """An event_stream_handler that writes the model's text to the task's live output, which is never encrypted."""
+    """Writes the model's text to the task's live output as the text arrives.
+
+    Pass this function as the `event_stream_handler` of `Durability`. Outside a task, it discards the events. The live
+    output is never encrypted, even if the task's payload is.
+
+    Args:
+        ctx: The context of the agent run, which Pydantic AI passes.
+        events: The streamed events, which Pydantic AI passes.
+    """
     running = current.get(None)
     async for event in events:
         if running is None:

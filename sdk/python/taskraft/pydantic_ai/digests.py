@@ -1,4 +1,4 @@
-"""Digests of what an agent is asked."""
+"""Computes digests of an agent's input, with which a replay recognizes a recorded run or request."""
 
 from __future__ import annotations
 
@@ -16,29 +16,35 @@ from pydantic_core import to_jsonable_python
 
 from .._workflow.digests import input_digest
 
-# Dates, times of day, and Unix times in seconds or their fractions.
-_TIME = re.compile(r"\d{4}-\d\d-\d\d|\d\d?:\d\d(:\d\d)?(\.\d+)?|\b[12]\d{9}(\d{3}){0,3}(\.\d+)?\b")
+# Matches dates, times of day, and Unix times in seconds, milliseconds, microseconds or nanoseconds.
+_TIMESTAMP_PATTERN = re.compile(r"\d{4}-\d\d-\d\d|\d\d?:\d\d(:\d\d)?(\.\d+)?|\b[12]\d{9}(\d{3}){0,3}(\.\d+)?\b")
 
 
 class Digests(NamedTuple):
-    """The digest of an input, and that of the input without its timestamps."""
+    """Two digests of one input: `exact` covers the complete input, and `timeless` omits its timestamps."""
 
     exact: int
     timeless: int
 
 
 def digests_of(history: Iterable[messages.ModelMessage], *more: Any) -> Digests:
-    """Digests the contents of messages, without the times and ids that the library adds, and further values."""
+    """Returns the digests of the messages' contents and of the values `more`.
+
+    The timestamps and ids that the library adds to messages are left out.
+    """
     contents = list(more)
     for message in history:
         contents.append(getattr(message, "instructions", None))
         contents += [getattr(part, field, None) for part in message.parts for field in ("tool_name", "args", "content")]
     text = json.dumps(to_jsonable_python(contents, bytes_mode="base64", fallback=lambda value: type(value).__name__), sort_keys=True)
-    return Digests(input_digest("", text.encode()), input_digest("", _TIME.sub("", text).encode()))
+    return Digests(input_digest("", text.encode()), input_digest("", _TIMESTAMP_PATTERN.sub("", text).encode()))
 
 
 def outline(deps: Any, depth: int = 2) -> Any:
-    """Returns the plain values near the top of a run's dependencies, which can also have clients and generators."""
+    """Returns the scalar values in the top `depth` levels of a run's dependencies, for use in a digest.
+
+    Deeper levels are ignored, because dependencies can also contain objects such as clients and generators.
+    """
     if deps is None or isinstance(deps, (str, int, float, uuid.UUID, datetime.date, pathlib.PurePath, enum.Enum)):
         return str(deps)
     if not depth:

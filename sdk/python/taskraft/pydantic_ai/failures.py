@@ -1,4 +1,4 @@
-"""The errors of an agent's steps: whether they are retried, and what the handler gets after the last try."""
+"""Decides whether a failed step of an agent is retried, and rebuilds its error for the handler after the last try."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ from .._workflow.step_runner import StepPolicy
 from ..errors import Permanent, RetryAfter, StepFailed
 from . import objects
 
-PARTIAL_RESPONSE = "_pydantic_ai_streamed_before_failing"  # the library's attribute of an error in the middle of a stream
+# The attribute in which the library stores the partial response on an error that has interrupted a stream.
+PARTIAL_RESPONSE = "_pydantic_ai_streamed_before_failing"
 
 _MODEL_ERROR = re.compile(r"(?:ModelAPIError: )?(\w+) from model (.*?)(?: with status (\d+))?: (.*)", re.DOTALL)
 
 
 def classify(error: Exception, policy: StepPolicy) -> Exception:
-    """Returns the error that tells a step whether and when to try again."""
+    """Returns the error that the step should raise: Permanent to stop, RetryAfter to set the delay, or another to retry."""
     final = durable_exec.is_non_retryable(error)
     if not isinstance(error, exceptions.ModelAPIError):
         return Permanent(f"{type(error).__name__}: {error}") if final else error
@@ -37,9 +38,10 @@ def classify(error: Exception, policy: StepPolicy) -> Exception:
 
 
 def rebuild(failure: StepFailed, notes: Json) -> Exception | None:
-    """Returns the original error of a step, if it can be rebuilt.
+    """Rebuilds the original error of a failed step from its notes. Returns None if that is impossible.
 
-    It is also a StepFailed, or for a model a Permanent, because another attempt would only replay it.
+    The rebuilt error also inherits from StepFailed, or from Permanent for a model's error, because another attempt of
+    the task would only replay the same failure.
     """
     encoded = notes.get("error")
     if encoded is None and (found := _MODEL_ERROR.fullmatch(failure.error)):
@@ -52,10 +54,10 @@ def rebuild(failure: StepFailed, notes: Json) -> Exception | None:
             return None
         base = Permanent if issubclass(kind, exceptions.ModelAPIError) else StepFailed
         error = objects.build_error(type(kind.__name__, (kind, base), {}), encoded["state"])
-        str(error)  # it may need a field that was left out
+        str(error)  # Check that __str__ works, because it may need a field that was not recorded.
         if notes.get("partial"):
             setattr(error, PARTIAL_RESPONSE, objects.decode(notes["partial"]))
-    except Exception:  # the class is gone, is a base of StepFailed, or allows no subclass
+    except Exception:  # the class no longer exists, is a base of StepFailed, or cannot be subclassed
         return None
     vars(error).setdefault("step", failure.step)
     vars(error).setdefault("error", failure.error)
@@ -66,7 +68,7 @@ def _to_model_error(kind: str, model: str, status: str | None, message: str) -> 
     """Rebuilds a model's error from the text that earlier SDKs have recorded."""
     category: Any = getattr(exceptions, kind, None)
     if status:
-        with contextlib.suppress(KeyError, TypeError, ValueError):  # it is no category of HTTP errors
+        with contextlib.suppress(KeyError, TypeError, ValueError):  # `kind` may not name a category of HTTP errors.
             return exceptions.ModelHTTPError.for_category(category, status_code=int(status), model_name=model, body=message)
         return exceptions.ModelHTTPError(int(status), model, message)
     with contextlib.suppress(TypeError):  # the class is unknown, or needs more arguments

@@ -1,13 +1,15 @@
-"""The notes that an agent's step records besides its result or its error. Unfinished tasks have them, so keep their form.
+"""Stores notes: the metadata that an agent's step records in addition to its result or its error.
 
-    run        in the first model request of a run: how a replay recognises that run
+The histories of unfinished tasks contain notes, so their format must not change. These notes exist:
+
+    run        in the first model request of an agent run: the data by which a replay recognizes that run
     request    the digests of a model request
-    usage      what a try has added to the run's usage
+    usage      the amount that a try has added to the run's usage
     error      the exception of a failed try
-    partial    the response that a failed try has streamed to the handler
-    opened_at  the length of the history when a response began to stream to the handler
+    partial    the partial response that a failed try has streamed to the handler
+    opened_at  the length of the history when a response started to stream to the handler
 
-Notes are sealed like results. The steps of earlier SDKs have none.
+Notes are encrypted if results are. Steps that earlier SDK versions have recorded have no notes.
 """
 
 from __future__ import annotations
@@ -22,17 +24,17 @@ from .._workflow.history import FAILURE, Json
 from .._workflow.state import Steps
 from .._workflow.step_runner import MAX_DETAILS, details_of, open_result
 
-_KEY = "__taskraft__"  # a further field of the result, which earlier SDKs ignore
+_NOTES_KEY = "__taskraft__"  # The extra field of a result that holds the notes. Earlier SDK versions ignore the field.
 
 
 def attach(result: Any, notes: Json) -> Any:
-    """Returns a result with notes."""
-    return {**result, _KEY: notes} if notes else result
+    """Returns a step's result with the notes added as an extra field."""
+    return {**result, _NOTES_KEY: notes} if notes else result
 
 
 def detach(result: Any) -> Json:
     """Removes and returns the notes of a result."""
-    notes: Json = result.pop(_KEY, {}) if isinstance(result, dict) else {}
+    notes: Json = result.pop(_NOTES_KEY, {}) if isinstance(result, dict) else {}
     return notes
 
 
@@ -44,23 +46,27 @@ def of_step(steps: Steps, step: Json) -> Json:
 
 
 def pack(steps: Steps, notes: Json) -> str:
-    """Returns notes as the details of a failed try. The error's longest texts and lists are cut until they fit."""
+    """Encodes notes as the details text of a failed try.
+
+    The texts and lists in the notes "error" and "partial" are truncated until the text fits. If it never fits, both
+    notes are dropped.
+    """
     for length in (None, 1024, 256, 48):
-        text = _pack(steps, notes | {key: _cut(notes[key], length) for key in ("error", "partial") if key in notes})
+        text = _compress_and_seal(steps, notes | {key: _truncate(notes[key], length) for key in ("error", "partial") if key in notes})
         if len(text) <= MAX_DETAILS:
             return text
-    return _pack(steps, {key: note for key, note in notes.items() if key not in ("error", "partial")})
+    return _compress_and_seal(steps, {key: note for key, note in notes.items() if key not in ("error", "partial")})
 
 
-def _cut(data: Any, length: int | None) -> Any:
+def _truncate(data: Any, length: int | None) -> Any:
     if isinstance(data, dict):
-        return {key: item if key == "class" else _cut(item, length) for key, item in data.items()}
+        return {key: item if key == "class" else _truncate(item, length) for key, item in data.items()}
     if isinstance(data, list):
-        return [_cut(item, length) for item in data[:length]]
+        return [_truncate(item, length) for item in data[:length]]
     return data[:length] if isinstance(data, str) else data
 
 
-def _pack(steps: Steps, notes: Json) -> str:
+def _compress_and_seal(steps: Steps, notes: Json) -> str:
     data, content_type = zlib.compress(json.dumps(notes).encode()), "application/zlib"
     if steps.keys is not None:
         data, content_type = steps.keys.seal_result(steps.attempt, data, content_type)
@@ -68,7 +74,7 @@ def _pack(steps: Steps, notes: Json) -> str:
 
 
 def unpack(steps: Steps, details: str) -> Json:
-    """Undoes pack."""
+    """Decodes the notes from a details text that `pack` has returned."""
     if not details:
         return {}
     content_type, _, result = details.partition(" ")

@@ -1,6 +1,7 @@
-"""Values as JSON together with their classes, for errors and outputs, which have no annotation to be read by.
+"""Serializes values to JSON together with their classes.
 
-Decoding imports nothing, and builds only exceptions, models, dataclasses, enums and the types listed here.
+Errors and outputs need this encoding, because they have no type annotation from which to decode them. Decoding never
+imports a module. It builds only exceptions, Pydantic models, dataclasses, enums and the types that this module lists.
 """
 
 from __future__ import annotations
@@ -25,11 +26,12 @@ _SCALARS = (datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, u
 _COLLECTIONS = (tuple, set, frozenset)
 _MAPPINGS = (dict, frozendict)
 
-UNRECORDABLE = (TypeError, ValueError, RecursionError)  # what encode raises
+# The exceptions that `encode` raises for a value that it cannot encode.
+UNRECORDABLE = (TypeError, ValueError, RecursionError)
 
 
 def encode(value: Any) -> Any:
-    """Returns a value as JSON values. Every JSON object has a class and its state."""
+    """Converts a value to JSON values. Anything but a JSON scalar or a list becomes an object with "class" and "state"."""
     kind = type(value)
     if value is None or kind in (bool, int, str) or (kind is float and math.isfinite(value)):
         return value
@@ -62,9 +64,10 @@ def _state_of(value: Any) -> Any:
 
 
 def _state_of_error(error: Exception) -> dict[str, Any]:
-    """Leaves out the fields that cannot be recorded, such as a connection."""
+    """Returns the arguments and attributes of an exception, without unrecordable attributes such as a connection."""
     args, fields = [], {}
-    for arg in _builtin_base(type(error)).__reduce__(error)[1]:  # unlike args, it has the file name of an OSError
+    # Unlike error.args, the result of __reduce__ includes the file name of an OSError.
+    for arg in _builtin_base(type(error)).__reduce__(error)[1]:
         try:
             args.append(encode(arg))
         except UNRECORDABLE:
@@ -77,7 +80,7 @@ def _state_of_error(error: Exception) -> dict[str, Any]:
 
 
 def decode(data: Any) -> Any:
-    """Undoes encode. Raises LookupError for a class that the program does not have."""
+    """Rebuilds a value from the result of `encode`. Raises LookupError if one of its classes is not loaded."""
     if isinstance(data, list):
         return [decode(item) for item in data]
     if not isinstance(data, dict):
@@ -108,7 +111,7 @@ def decode(data: Any) -> Any:
 
 
 def build_error(kind: type[Exception], state: dict[str, Any]) -> Exception:
-    """Rebuilds an exception without its own constructor, whose parameters are unknown."""
+    """Rebuilds an exception without calling its class's constructor, whose parameters are unknown."""
     base, args = _builtin_base(kind), decode(state["args"])
     error: Exception = base.__new__(kind, *args)
     base.__init__(error, *args)
@@ -121,18 +124,22 @@ def _builtin_base(kind: type) -> Any:
 
 
 def _name_of(kind: type) -> str:
-    """Returns "MODULE:NAME:BASES". The library has errors that differ only in their number of bases."""
+    """Returns the recorded name of a class, "MODULE:NAME:BASES".
+
+    BASES is the number of an exception's base classes, because the library has errors that differ only in that number.
+    """
     return f"{kind.__module__}:{kind.__qualname__}:{len(kind.__bases__) if issubclass(kind, Exception) else ''}"
 
 
 def find_class(name: str) -> Any:
-    """Returns the loaded class with a recorded name."""
+    """Returns the loaded class whose recorded name is `name`. Raises LookupError if there is no such class."""
     module, _, path = name.rpartition(":")[0].partition(":")
     with contextlib.suppress(KeyError, AttributeError):
         found: Any = functools.reduce(getattr, path.split("."), sys.modules[module])
         if isinstance(found, type) and _name_of(found) == name:
             return found
-    pending: list[type] = [object]  # for local and generic classes, the newest first
+    # Local and generic classes cannot be found by their path, so search all classes, the newest first.
+    pending: list[type] = [object]
     while pending:
         kind = pending.pop()
         if kind.__qualname__ == path and _name_of(kind) == name:

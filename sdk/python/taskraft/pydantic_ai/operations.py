@@ -1,4 +1,4 @@
-"""Running one operation of an agent as a step with notes."""
+"""Runs one operation of an agent, such as a model request or a tool call, as a step with notes (see notes.py)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Body = Callable[[], Awaitable[Any]]
 
 
 class Backend(durable_exec.JournalCallableOperationBackend[StepPolicy]):
-    """Runs the library's durable operations."""
+    """The backend to which the library passes its durable operations. It runs each operation as a step."""
 
     def execution_attempt(self) -> int:
         return int(current().attempt.assignment.get("attempt", 1))
@@ -36,7 +36,7 @@ class Backend(durable_exec.JournalCallableOperationBackend[StepPolicy]):
         runs = current_runs()
         ctx = next((one for one in cache_key if isinstance(one, RunContext)), None)
         if ctx is not None and isinstance(operation_id, durable_exec.ModelRequestId):
-            return await _request(ctx, name, cache_key[1], body, config)
+            return await _run_model_request(ctx, name, cache_key[1], body, config)
         if ctx is not None and (run := runs.of(ctx)).numbered and run.record is None:
             await runs.claim(run, digests_of(ctx.messages, ctx.prompt, run.concurrent and outline(ctx.deps)))
         # The library records the usage of a capability's operation by itself.
@@ -44,13 +44,13 @@ class Backend(durable_exec.JournalCallableOperationBackend[StepPolicy]):
         return await Operation(runs.step_name(name, cache_key), body, config, metered=metered).run()
 
 
-async def _request(ctx: RunContext[Any], name: str, history: list[Any], body: Body, policy: StepPolicy) -> Any:
-    """Runs a model request."""
+async def _run_model_request(ctx: RunContext[Any], name: str, history: list[Any], body: Body, policy: StepPolicy) -> Any:
+    """Runs a model request as a step. In a replay, also compares the request with the recorded request."""
     runs = current_runs()
     run = runs.of(ctx)
     run.requests += 1
     is_first = run.requests == 1
-    # The earlier messages of a later request are in the digests before it.
+    # A later request digests only its last message, because the digests of earlier requests cover the other messages.
     digests = digests_of(history, run.concurrent and outline(ctx.deps)) if is_first else digests_of(history[-1:])
     if run.numbered:
         await runs.claim(run, digests)
@@ -70,12 +70,16 @@ async def _request(ctx: RunContext[Any], name: str, history: list[Any], body: Bo
 
 
 class Operation:
-    """One step. It records what its body adds to metered."""
+    """One operation of an agent, which runs as one step.
+
+    If `metered` is set, the step records the usage that `body` adds to that object, so that a replay can add the usage
+    again. `relay` passes a streamed response to its reader.
+    """
 
     def __init__(
         self, name: str, body: Body, policy: StepPolicy, *, metered: RunUsage | None = None, relay: Relay | None = None
     ) -> None:
-        self.notes: Json = {}  # for every try
+        self.notes: Json = {}  # the notes that every try records
         self.relay = relay
         self._name = name
         self._body = body
@@ -83,15 +87,15 @@ class Operation:
         self._metered = metered
         self._steps = current()
         self._executed = False
-        self._spent = RunUsage()  # by the latest try
-        self._error: Exception | None = None  # of the latest try
-        self._failed_tries: list[Json] = []  # their notes
+        self._spent = RunUsage()  # the usage of the latest try
+        self._error: Exception | None = None  # the exception of the latest try
+        self._failed_tries: list[Json] = []  # the notes of each failed try
         while failure := self._steps.history.find((FAILURE, name, len(self._failed_tries))):
             self._failed_tries.append(notes.of_step(self._steps, failure))
 
     @property
     def is_recorded(self) -> bool:
-        """Whether an earlier attempt has recorded its result."""
+        """Whether the history already has the result of this step."""
         return self._steps.history.has((RUN, self._name, 0))
 
     def recorded_notes(self) -> Json | None:
@@ -101,13 +105,14 @@ class Operation:
         return self._failed_tries[-1] if self._failed_tries else None
 
     async def run(self) -> Any:
-        """Returns the recorded result, or raises the recorded error."""
+        """Runs or replays the step, and returns its result. Raises its error if the last try has failed."""
         for failed in self._failed_tries:
             self._replay_usage(failed)
         try:
-            with self._steps.suspending_promptly():  # for a backoff: the tasks of the library never look idle
-                do = functools.partial(self._try)
-                result = await step_runner.run(self._name, do, self._policy, blocking=False, details=self._note_failure)
+            # Suspend immediately for a backoff, because the library's asyncio tasks never appear idle.
+            with self._steps.suspending_promptly():
+                do = functools.partial(self._run_try)
+                result = await step_runner.run(self._name, do, self._policy, blocking=False, details=self._record_failure)
         except StepFailed as e:
             error = failures.rebuild(e, self._failed_tries[-1])
             if error is None:
@@ -121,9 +126,10 @@ class Operation:
         return result
 
     async def skip_failed_streams(self, opened_at: int | None) -> None:
-        """Stops the replay from waiting for the steps of the readers of failed tries, which need a stream first.
+        """Makes the replay skip the steps that the handler ran while it read the streams of failed tries.
 
-        opened_at is the note of the try that has succeeded.
+        The handler cannot reach those steps before it gets a stream, so the replay must not wait for them. `opened_at`
+        is the note of that name from the successful try, if there is such a note.
         """
         start = next((failed["opened_at"] for failed in self._failed_tries if "opened_at" in failed), None)
         if start is None:
@@ -139,7 +145,10 @@ class Operation:
             history.skip_to(end if opened_at is None else min(opened_at, end))
 
     async def reopen(self, relay: Relay, opened_at: int) -> Any:
-        """Returns a recorded response ahead of its turn, because its reader may have made steps while it streamed."""
+        """Returns a recorded response at the history position where its stream opened, before the step's own position.
+
+        The reader may have run steps while the response streamed, and those steps precede this step in the history.
+        """
         history, key = self._steps.history, (RUN, self._name, 0)
         position = history.positions[key]
         history.asked.add(key)
@@ -154,7 +163,7 @@ class Operation:
     def _opened_at(self) -> int | None:
         return None if self.relay is None else self.relay.opened_at
 
-    async def _try(self) -> Any:
+    async def _run_try(self) -> Any:
         self._executed = True
         self._spent = RunUsage()
         self._error = None
@@ -177,10 +186,12 @@ class Operation:
             noted["opened_at"] = self._opened_at
         return noted
 
-    def _note_failure(self) -> str:
-        """Notes that a try has just failed, and returns its packed notes."""
+    def _record_failure(self) -> str:
+        """Records the notes of the try that has just failed, and returns them packed for the history."""
         if self._opened_at is not None:
-            self._steps.keepable = False  # events cannot be taken back, so the backoff must end in a replay
+            # The reader has already seen events of this try, so the handler must be replayed after the backoff instead
+            # of being kept.
+            self._steps.keepable = False
         failed = self._notes_of_try()
         if self._error is not None:
             with contextlib.suppress(*objects.UNRECORDABLE):
@@ -188,7 +199,8 @@ class Operation:
                 if self._opened_at is not None:
                     failed["partial"] = objects.encode(getattr(self._error, failures.PARTIAL_RESPONSE, None))
         details = notes.pack(self._steps, failed)
-        self._failed_tries.append(notes.unpack(self._steps, details))  # as a replay will read them
+        # Unpack the notes again, so that this run sees exactly the notes that a replay will see.
+        self._failed_tries.append(notes.unpack(self._steps, details))
         return details
 
     def _replay_usage(self, recorded: Json) -> None:

@@ -1,4 +1,4 @@
-"""Output functions as steps."""
+"""Runs an agent's output functions as steps."""
 
 from __future__ import annotations
 
@@ -15,26 +15,29 @@ from . import objects
 from .operations import Body, Operation
 from .runs import current_runs
 
-_FOR_THE_MODEL = (exceptions.ModelRetry, exceptions.ToolRetryError, exceptions.ToolFailed, ValidationError)
+_ERRORS_FOR_MODEL = (exceptions.ModelRetry, exceptions.ToolRetryError, exceptions.ToolFailed, ValidationError)
 
 
 async def process_output(ctx: RunContext[Any], operation: str, function: Body, policy: StepPolicy) -> Any:
-    """Calls an output function once for its task.
+    """Runs an output function as a step, so that a replay does not call the function again.
 
-    It is called in every replay instead if it has steps or waits of its own, or if its result cannot be recorded.
+    There are two exceptions, in which every replay calls the function: if it has steps or waits of its own, and if its
+    result cannot be recorded.
     """
     steps, runs = current(), current_runs()
-    if runs.of(ctx).from_earlier_sdk:  # the steps of an agent inside the function may be recorded
+    # An earlier SDK version may have recorded the steps of an agent that runs inside the function.
+    if runs.of(ctx).from_earlier_sdk:
         return await function()
     name = runs.step_name(operation, (ctx,))
-    outcome: Json = {}  # "returned" or "raised"
+    outcome: Json = {}  # the outcome has the key "returned" or the key "raised"
 
     async def call() -> Json:
         try:
             outcome["returned"] = await function()
-        except _FOR_THE_MODEL as e:
+        except _ERRORS_FOR_MODEL as e:
             outcome["raised"] = e
-        except BaseException:  # NotALeaf, which may be in an exception group
+        # Ignore NotALeaf, which means that the function has steps of its own. It may be inside an exception group.
+        except BaseException:
             if steps.leaves[name]:
                 raise
         if not steps.leaves[name]:

@@ -1,7 +1,8 @@
-"""The agent runs of a handler: the names of their steps, and which recorded run each of them continues.
+"""Tracks the agent runs of a handler: names their steps, and matches each run to a run in the history.
 
-A run's label, such as "reader-2", is in the names of its steps. Runs are numbered as they start. They can start in
-another order in a replay, so a run takes the label of the recorded run that has its input.
+An agent run is one call such as `agent.run()`. Its label, such as "reader-2", is part of the names of its steps. Runs
+are numbered in the order in which they start. That order can differ in a replay, so each run claims the label of the
+recorded run that had the same input.
 """
 
 from __future__ import annotations
@@ -26,17 +27,18 @@ from ..errors import Permanent
 from . import notes
 from .digests import Digests
 
-CLAIM_TIME = 2.0  # seconds for which a recorded run is reserved for a concurrent run that fits it better
+# Seconds for which a recorded run stays reserved, in case a concurrent run that matches it better starts.
+CLAIM_TIME = 2.0
 
-_FIRST_REQUEST = re.compile(r"__model\.request\S* (.+) 1$")
+_FIRST_REQUEST_PATTERN = re.compile(r"__model\.request\S* (.+) 1$")
 _REMEDY = "give each run a run_id that names its item"
 
 
 class RecordedRun(NamedTuple):
-    """The note "run"."""
+    """The content of the note "run", by which a replay recognizes an agent run. The last two fields are its Digests."""
 
     label: str
-    branch: str  # the label of the first run of its asyncio task
+    branch: str  # the label of the first agent run in the same asyncio task
     exact: int
     timeless: int
 
@@ -46,56 +48,67 @@ class Run:
     """One run of an agent."""
 
     label: str
-    numbered: bool = False  # the application has given it no run_id
-    concurrent: bool = False  # it was not started by the handler's main task
-    branch: list[str] = field(default_factory=list)  # the labels of the runs of its asyncio task
-    record: RecordedRun | None = None  # set once its label is final
+    numbered: bool = False  # whether the run has a generated id, because the application has passed no run_id
+    concurrent: bool = False  # whether an asyncio task other than the handler's main task has started the run
+    branch: list[str] = field(default_factory=list)  # the labels of all agent runs in the same asyncio task
+    record: RecordedRun | None = None  # None until the run has claimed its final label.
     requests: int = 0
-    from_earlier_sdk: bool = False  # its latest response is recorded without notes
+    # Whether the run's latest response was recorded without notes, by an earlier SDK version.
+    from_earlier_sdk: bool = False
 
 
 class Runs:
-    """The agent runs in one run of a handler. It must not refer to its Steps, which would then never be freed."""
+    """The agent runs in one run of a handler.
+
+    This object must not refer to the handler's Steps. They are its key in a weak dictionary, and would never be freed.
+    """
 
     def __init__(self, steps: Steps) -> None:
         self._prefix = f"{step_key()}-r{steps.attempt.assignment.get('round', 0)}/"
         self._counts: Counter[str] = Counter()
-        self._runs: dict[str, Run] = {}  # by id
-        self._branches: weakref.WeakKeyDictionary[Any, list[str]] = weakref.WeakKeyDictionary()  # by asyncio task
+        self._runs: dict[str, Run] = {}  # the runs by their ids
+        # For each asyncio task, the labels of its runs.
+        self._branches: weakref.WeakKeyDictionary[Any, list[str]] = weakref.WeakKeyDictionary()
         self._claimed: set[str] = set()
         self._unclaimed: dict[str, RecordedRun] = {}
-        self._by_digest: defaultdict[tuple[str, str, int], dict[str, RecordedRun]] = defaultdict(dict)  # the same runs
-        self._beginnings: dict[str, tuple[str, int]] = {}  # by recorded run: its branch, and its first request in the history
-        self._without_notes: set[str] = set()  # the escaped labels of runs of earlier SDKs
-        self._doubt_began: float | None = None
-        self._checks = InputCheck(), InputCheck()  # for each of the Digests
-        self._furthest: Counter[str] = Counter()  # by agent: the highest position of a claimed run
+        # An index of the unclaimed runs by agent, kind of digest, and digest.
+        self._by_digest: defaultdict[tuple[str, str, int], dict[str, RecordedRun]] = defaultdict(dict)
+        # By the label of a recorded run: its branch, and the history position of its first request.
+        self._recorded_starts: dict[str, tuple[str, int]] = {}
+        self._without_notes: set[str] = set()  # the escaped labels of the runs that earlier SDK versions have recorded
+        self._claim_wait_start: float | None = None
+        # There is one check for the exact digests, and one for the timeless digests.
+        self._checks = InputCheck(), InputCheck()
+        self._furthest: Counter[str] = Counter()  # For each agent, the highest number in a claimed label.
         self._warned: set[str] = set()
         self._read_history(steps)
 
     def _read_history(self, steps: Steps) -> None:
         for position, step in enumerate(steps.history.steps):
-            first = _FIRST_REQUEST.search(step.get("name", ""))
+            first = _FIRST_REQUEST_PATTERN.search(step.get("name", ""))
             shortened = len(step.get("name", "")) == MAX_NAME
             if step["kind"] not in (RUN, FAILURE) or not (first or shortened):
                 continue
             if note := notes.of_step(steps, step).get("run"):
                 recorded = RecordedRun(*note)
                 self._unclaimed.setdefault(recorded.label, recorded)
-                self._beginnings.setdefault(recorded.label, (recorded.branch, position))
+                self._recorded_starts.setdefault(recorded.label, (recorded.branch, position))
             elif first:
                 self._without_notes.add(first[1])
         for recorded in self._unclaimed.values():
-            for alike in self._alike(recorded.label, recorded):
-                alike[recorded.label] = recorded
+            for matching in self._matching_runs(recorded.label, recorded):
+                matching[recorded.label] = recorded
 
-    def _alike(self, label: str, digests: Digests | RecordedRun) -> tuple[dict[str, RecordedRun], dict[str, RecordedRun]]:
-        """Returns the unclaimed runs of an agent that have the same input, and those that have it apart from timestamps."""
-        agent, _ = _split(label)
+    def _matching_runs(self, label: str, digests: Digests | RecordedRun) -> tuple[dict[str, RecordedRun], dict[str, RecordedRun]]:
+        """Returns two groups of an agent's unclaimed runs.
+
+        The first group has exactly this input, and the second group has this input except for timestamps.
+        """
+        agent, _ = _split_label(label)
         return self._by_digest[agent, "exact", digests.exact], self._by_digest[agent, "timeless", digests.timeless]
 
     def start(self, agent: str) -> str:
-        """Returns the id of a new run, which differs between tasks, and after a restart."""
+        """Registers a new run of an agent, and returns its id. Ids differ between tasks, and after a workflow's restart."""
         task = asyncio.current_task()
         label = f"{agent}-{self._count(agent)}"
         branch = self._branches.setdefault(task, [])
@@ -103,60 +116,67 @@ class Runs:
         return self._prefix + label
 
     def of(self, ctx: RunContext[Any]) -> Run:
-        """Returns the run of a context."""
+        """Returns the Run that a RunContext belongs to, and registers the run if it is new."""
         run_id = ctx.run_id or ""
         return self._runs.setdefault(run_id, Run(run_id.removeprefix(self._prefix)))
 
     async def claim(self, run: Run, digests: Digests) -> None:
-        """Gives a numbered run its final label."""
+        """Gives a numbered run its final label, which is the label of the matching recorded run if there is a match."""
         while run.record is None:
-            label, delay = self._choose(run, digests)
+            label, delay = self._choose_label(run, digests)
             if delay and run.concurrent:
-                self._doubt_began = self._doubt_began or time.monotonic()
-                if time.monotonic() < self._doubt_began + delay:
+                self._claim_wait_start = self._claim_wait_start or time.monotonic()
+                if time.monotonic() < self._claim_wait_start + delay:
                     await asyncio.sleep(CLAIM_TIME / 20)
                     continue
             self._claimed.add(label)
             if recorded := self._unclaimed.pop(label, None):
-                for alike in self._alike(label, recorded):
-                    del alike[label]
-                self._overtake(run, label)
-            agent, position = _split(label)
+                for matching in self._matching_runs(label, recorded):
+                    del matching[label]
+                self._skip_overtaken_runs(run, label)
+            agent, position = _split_label(label)
             self._furthest[agent] = max(self._furthest[agent], position)
             run.label = label
             run.branch.append(label)
             run.record = RecordedRun(label, run.branch[0], *digests)
 
-    def _overtake(self, run: Run, label: str) -> None:
-        """Stops the replay from waiting for the runs that a sequential run has overtaken, which cannot start before it ends."""
-        branch, position = self._beginnings[label]
-        displaced_branch, displaced_position = self._beginnings.get(run.label, ("", 0))
+    def _skip_overtaken_runs(self, run: Run, label: str) -> None:
+        """Stops the replay from waiting for earlier recorded runs when a sequential run claims a later label.
+
+        The earlier runs cannot start before this run finishes, so waiting for them would block the replay.
+        """
+        branch, position = self._recorded_starts[label]
+        displaced_branch, displaced_position = self._recorded_starts.get(run.label, ("", 0))
         if not run.concurrent and displaced_branch == branch and displaced_position < position:
             steps = current()
             with steps.lock:
                 steps.history.skip_to(position)
 
-    def _choose(self, run: Run, digests: Digests) -> tuple[str, float]:
+    def _choose_label(self, run: Run, digests: Digests) -> tuple[str, float]:
         """Returns the best label for a run, and the seconds for which another run may still have a better claim."""
         own = run.label
-        same, similar = self._alike(own, digests)
+        same, similar = self._matching_runs(own, digests)
         if own in same or (_escape(own) in self._without_notes and own not in self._claimed):
             return own, 0
         if same:
             other = next(iter(same.values()))
-            # In a loop, a timestamp can have advanced to that of a later run.
+            # In a loop, the timestamp in the input may have advanced to the timestamp of a later recorded run.
             return (own if own in similar and similar[own].branch == other.branch else other.label), 0
         if similar:
             return (own if own in similar else next(iter(similar))), CLAIM_TIME
-        agent, position = _split(own)
-        # If an earlier run has continued a later recorded run, the items have moved, and this position is another item's.
+        agent, position = _split_label(own)
+        # Fall back to the recorded run with the same number. But if an earlier sequential run has claimed a later
+        # number, the items have shifted, and this number belongs to another item.
         if own in self._unclaimed and (run.concurrent or position >= self._furthest[agent]):
             return own, 2 * CLAIM_TIME
         labels = itertools.chain([own], (f"{own}.{n}" for n in itertools.count(1)))
         return next(label for label in labels if label not in self._claimed and label not in self._unclaimed), 0
 
     async def check(self, run: Run, digests: Digests, recorded: Digests | None) -> None:
-        """Warns of a request that has changed, and fails the task if another run has got the answer to it."""
+        """Warns if a request differs from its recorded request.
+
+        Fails the task permanently if the responses that were recorded for one run's input have gone to another run.
+        """
         if recorded is not None and recorded.exact != digests.exact:
             self._warn(run, only_times=recorded.timeless == digests.timeless)
         if run.requests > 1:
@@ -167,7 +187,10 @@ class Runs:
                 await current().fail(Permanent(f"{problem}: {_REMEDY}"), blocking=False)
 
     def _warn(self, run: Run, only_times: bool) -> None:
-        """Writes each warning once, so that a timestamp does not hide a changed item."""
+        """Warns of a changed request.
+
+        Each of the two warnings appears once, so a changed timestamp cannot hide a changed item.
+        """
         if only_times:
             advice = f"only dates or times differ, so read the clock in a step, or {_REMEDY}"
         else:
@@ -178,9 +201,10 @@ class Runs:
             current().warn(f"{problem}: {advice}")
 
     def step_name(self, operation: str, inputs: tuple[object, ...]) -> str:
-        """Returns "OPERATION RUN CALL NUMBER". Unfinished tasks have recorded these names, so they must not change.
+        """Returns the name of the next step of an operation, in the form "OPERATION RUN CALL NUMBER".
 
-        Parallel tool calls can start in another order in a replay, so each call counts its own steps.
+        The histories of unfinished tasks contain these names, so the form must not change. Parallel tool calls can
+        start in a different order in a replay, so each tool call numbers its steps separately.
         """
         parts: list[str | None] = [operation]
         for one in inputs:
@@ -188,7 +212,8 @@ class Runs:
                 parts += [self.of(one).label, one.tool_call_id]
             elif kind := getattr(one, "event_kind", None):
                 parts += [kind, getattr(one, "tool_call_id", None)]
-        name = _escape(" ".join(filter(None, parts)))  # the model chooses the ids of calls
+        # Escape the name, because the model chooses the ids of tool calls.
+        name = _escape(" ".join(filter(None, parts)))
         name = f"{name} {self._count(name)}"
         if len(name) > MAX_NAME:
             name = f"{name[: MAX_NAME - 17]}~{hashlib.sha256(name.encode()).hexdigest()[:16]}"
@@ -199,8 +224,8 @@ class Runs:
         return self._counts[name]
 
 
-def _split(label: str) -> tuple[str, int]:
-    """Returns the agent and the position of a numbered run, such as "reader-2" or "reader-2.1"."""
+def _split_label(label: str) -> tuple[str, int]:
+    """Returns the agent's name and the run's number from a label such as "reader-2" or "reader-2.1"."""
     agent, _, number = label.rpartition("-")
     return agent, int(number.partition(".")[0])
 
@@ -209,12 +234,12 @@ def _escape(text: str) -> str:
     return text.encode("unicode_escape").decode()
 
 
-_of_handlers: weakref.WeakKeyDictionary[Steps, Runs] = weakref.WeakKeyDictionary()
+_runs_by_handler: weakref.WeakKeyDictionary[Steps, Runs] = weakref.WeakKeyDictionary()
 
 
 def current_runs() -> Runs:
     """Returns the agent runs of the running handler."""
     steps = current()
-    if steps not in _of_handlers:
-        _of_handlers[steps] = Runs(steps)
-    return _of_handlers[steps]
+    if steps not in _runs_by_handler:
+        _runs_by_handler[steps] = Runs(steps)
+    return _runs_by_handler[steps]

@@ -1,4 +1,7 @@
-"""Passing the events of a model's response to the handler while the step of its request still runs."""
+"""Passes the events of a model's response to the handler while the step of the request is still running.
+
+The reader is the handler's code that iterates over the stream, for example inside `agent.run_stream()`.
+"""
 
 from __future__ import annotations
 
@@ -20,15 +23,17 @@ from .._workflow.state import current
 
 
 class Relay:
-    """The connection between one streamed request's step and its reader."""
+    """Carries the events of one streamed request from its step to its reader."""
 
     def __init__(self) -> None:
-        self.events: asyncio.Queue[Any] = asyncio.Queue()  # None follows the last
-        self.opened_at: int | None = None  # the length of the history at the first event
-        self.before_end: Callable[[], Awaitable[Any]] | None = None  # in a replay: waits for the step's turn
+        self.events: asyncio.Queue[Any] = asyncio.Queue()  # the queue gets None after the last event
+        self.opened_at: int | None = None  # the length of the history when the first event arrived
+        # In a replay, the reader awaits this function at the end of the stream, to reach the step's position in the
+        # history.
+        self.before_end: Callable[[], Awaitable[Any]] | None = None
 
     def tee(self, handler: EventStreamHandler[Any] | None) -> EventStreamHandler[Any]:
-        """Returns an event handler that serves both the reader and another handler."""
+        """Returns an event handler that passes each event both to the reader and to `handler`."""
 
         async def handle(ctx: RunContext[Any], events: AsyncIterable[Any]) -> None:
             relayed = self._relayed(events)
@@ -44,7 +49,8 @@ class Relay:
         async for event in events:
             if self.opened_at is None:
                 self.opened_at = len(history.steps) + history.recorded
-            self.events.put_nowait(copy.deepcopy(event))  # the model may change its parts before the reader gets them
+            # Copy the event, because the model may change its parts before the reader gets them.
+            self.events.put_nowait(copy.deepcopy(event))
             yield event
 
 
@@ -52,7 +58,10 @@ current_relay: contextvars.ContextVar[Relay | None] = contextvars.ContextVar("ta
 
 
 class LiveModel(WrapperModel):
-    """Wraps the library's durable model, whose streams open only when their step is recorded."""
+    """A model wrapper that opens a stream at its first event.
+
+    The library's durable model, which this class wraps, opens a stream only after its step is recorded.
+    """
 
     @contextlib.asynccontextmanager
     async def request_stream(
@@ -78,26 +87,31 @@ class LiveModel(WrapperModel):
                 _, parameters = self.wrapped.prepare_request(model_settings, model_request_parameters)
             yield _LiveResponse(self.model_name, parameters, relay, first, step)
         except asyncio.CancelledError:
-            _cancel_with(reader, step)
+            _cancel_with_reader(reader, step)
             raise
         finally:
-            with anyio.CancelScope(shield=True):  # a reader that stops early must find the response in a replay
+            # Let the step finish even if the reader stops early, because a replay needs the recorded response.
+            with anyio.CancelScope(shield=True):
                 await asyncio.gather(step, return_exceptions=True)
 
 
-def _cancel_with(reader: Any, step: asyncio.Task[StreamedResponse]) -> None:
-    """Cancels a step once its reader's task is cancelled.
+def _cancel_with_reader(reader: Any, step: asyncio.Task[StreamedResponse]) -> None:
+    """Cancels a step if its reader's asyncio task is cancelled, and checks again periodically until the step finishes.
 
-    The library also cancels a stream whose reader has only stopped early, and then passes no cancellation on.
+    A CancelledError alone is no proof. The library also cancels a stream whose reader has merely stopped early, and
+    does not pass a later cancellation on.
     """
     if reader.cancelling():
         step.cancel()
     elif not step.done():
-        step.get_loop().call_later(0.1, _cancel_with, reader, step)
+        step.get_loop().call_later(0.1, _cancel_with_reader, reader, step)
 
 
 class _LiveResponse(CompletedStreamedResponse):
-    """A stream of live events, or of the recorded parts if there are none. It ends as the recorded response."""
+    """A response that yields live events, or the recorded parts if there are no live events.
+
+    When the stream ends, the object holds the recorded response.
+    """
 
     def __init__(self, model_name: str, parameters: Any, relay: Relay, first: Any, step: asyncio.Task[StreamedResponse]) -> None:
         self._is_partial = first is not None
@@ -111,20 +125,20 @@ class _LiveResponse(CompletedStreamedResponse):
     async def _read(self, relay: Relay, event: Any, step: asyncio.Task[StreamedResponse]) -> AsyncIterator[Any]:
         while event is not None:
             self._parts_manager.apply_event(event)
-            yield self._noted(event)
+            yield self._track_final_result(event)
             event = await relay.events.get()
         recorded = await step
         self.response = recorded.get()
         self.state = recorded.state
         self._is_partial = False
-        async for replayed in recorded:  # which raises the error of a stream that has failed
+        async for replayed in recorded:  # this iteration raises the stream's error if the stream has failed
             if relay.opened_at is None:
-                yield self._noted(replayed)
+                yield self._track_final_result(replayed)
         if relay.before_end is not None:
             await relay.before_end()
         self._finished = True
 
-    def _noted(self, event: Any) -> Any:
+    def _track_final_result(self, event: Any) -> Any:
         if isinstance(event, messages.FinalResultEvent):
             self.final_result_event = event
         return event

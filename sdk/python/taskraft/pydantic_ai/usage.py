@@ -1,8 +1,8 @@
-"""Measuring what a step adds to a run's usage, as when a tool delegates with usage=ctx.usage.
+"""Measures the usage that a step adds to an agent run, as when a tool calls another agent with usage=ctx.usage.
 
-The difference between a step's start and its end would include the usage of parallel steps, and a copy for each step
-would hide them from the limits. So while steps run, the shared object has a subclass that credits each change to the
-step that makes it.
+Comparing the usage before and after a step would also count parallel steps. Giving each step its own copy would hide
+parallel steps from the usage limits. Instead, while steps run, the class of the shared RunUsage is replaced by a
+subclass that credits each change to the step that makes the change.
 """
 
 from __future__ import annotations
@@ -17,25 +17,25 @@ from typing import Any
 
 from pydantic_ai import RunUsage
 
-# The run's usage, and the running step's share of it.
+# The agent run's total usage, and the part of that usage which the current step has added.
 _account: contextvars.ContextVar[tuple[RunUsage, RunUsage] | None] = contextvars.ContextVar("taskraft_usage", default=None)
-_running: Counter[int] = Counter()  # steps, by the id of their usage
+_active_step_counts: Counter[int] = Counter()  # the number of running steps for each RunUsage, by its id()
 
 
 @contextlib.contextmanager
 def metering(total: RunUsage, spent: RunUsage) -> Iterator[None]:
-    """Adds to spent what the block adds to total."""
-    if not _running[id(total)]:
+    """Adds to `spent` all usage that the code inside the `with` block adds to `total`."""
+    if not _active_step_counts[id(total)]:
         object.__setattr__(total, "__class__", _metered_class(total.__class__))
-    _running[id(total)] += 1
+    _active_step_counts[id(total)] += 1
     before = _account.set((total, spent))
     try:
         yield
     finally:
         _account.reset(before)
-        _running[id(total)] -= 1
-        if not _running[id(total)]:
-            del _running[id(total)]
+        _active_step_counts[id(total)] -= 1
+        if not _active_step_counts[id(total)]:
+            del _active_step_counts[id(total)]
             object.__setattr__(total, "__class__", type(total).__base__)
 
 
@@ -46,7 +46,8 @@ def _crediting(changed: RunUsage) -> Iterator[None]:
         yield
         return
     before = copy.copy(changed)
-    outer = _account.set(None)  # incr also sets attributes
+    # Turn crediting off, because incr also sets attributes, which would count the change twice.
+    outer = _account.set(None)
     try:
         yield
     finally:

@@ -1,7 +1,8 @@
-"""The integration with SQLAlchemy.
+"""Integrates Taskraft with SQLAlchemy.
 
-Applications use create_outbox and submit_to_outbox. The rest of the module watches transactions around steps and waits. A worker
-installs that if the application has imported sqlalchemy.
+Applications use `create_outbox` and `submit_to_outbox`. The rest of this module tracks transactions and connections
+around the steps and waits of a workflow, for example to detect a step that returns with uncommitted writes. A worker
+installs the tracking if the application has imported `sqlalchemy`.
 """
 
 from __future__ import annotations
@@ -29,72 +30,77 @@ from ._outbox import submit_to_outbox as submit_to_outbox
 class _Transaction:
     """The open transaction of a Connection or a Session."""
 
-    step: str  # in which it began
-    writers: set[str] = field(default_factory=set)  # the steps that have executed a change in it
-    savepoints: list[set[str]] = field(default_factory=list)  # writers, when each open savepoint began
+    step: str  # the step in which the transaction started, or "" if it started outside any step
+    writers: set[str] = field(default_factory=set)  # the steps that have executed a write in the transaction
+    # For each open savepoint, a copy of `writers` from the time when the savepoint was created.
+    savepoints: list[set[str]] = field(default_factory=list)
 
 
-class _Handler:
-    """What one run of a handler holds."""
+class _HandlerResources:
+    """The connections and transactions that one run of a handler holds."""
 
     def __init__(self) -> None:
-        self.borrowed: set[int] = set()  # from pools, by the ids of their records
+        # The connections that are checked out of pools, as the id() of each connection record.
+        self.borrowed: set[int] = set()
         self.owners: dict[weakref.ref[Any], _Transaction] = {}
 
     def transactions(self) -> list[tuple[Any, _Transaction]]:
         return [(owner, found) for ref, found in self.owners.copy().items() if (owner := ref()) is not None]
 
 
-_handlers: weakref.WeakKeyDictionary[HandlerRun, _Handler] = weakref.WeakKeyDictionary()
-_borrowers: weakref.WeakValueDictionary[int, _Handler] = weakref.WeakValueDictionary()
+_handlers: weakref.WeakKeyDictionary[HandlerRun, _HandlerResources] = weakref.WeakKeyDictionary()
+_borrowers: weakref.WeakValueDictionary[int, _HandlerResources] = weakref.WeakValueDictionary()
 
 
 def install() -> None:
-    """Listens to all engines and sessions, also in pool processes. It can be called again."""
+    """Starts tracking all engines and sessions, in this process and in pool processes.
+
+    A worker calls this function by itself if `sqlalchemy` is imported. Calling it again is harmless.
+    """
     hooks.on_process_start(install)
     if any(isinstance(library, _SQLAlchemy) for library in libraries):
         return
     libraries.append(_SQLAlchemy())
-    event.listen(Pool, "checkout", _checkout)
-    event.listen(Pool, "checkin", _checkin)
-    event.listen(Engine, "begin", _begin)
-    event.listen(Engine, "after_cursor_execute", _execute)
-    event.listen(Engine, "commit", _end)
-    event.listen(Engine, "rollback", _end)
+    event.listen(Pool, "checkout", _on_checkout)
+    event.listen(Pool, "checkin", _on_checkin)
+    event.listen(Engine, "begin", _on_begin)
+    event.listen(Engine, "after_cursor_execute", _on_execute)
+    event.listen(Engine, "commit", _on_end)
+    event.listen(Engine, "rollback", _on_end)
     event.listen(Engine, "savepoint", _begin_savepoint)
     event.listen(Engine, "release_savepoint", lambda connection, *_: _end_savepoint(connection, is_rollback=False))
     event.listen(Engine, "rollback_savepoint", lambda connection, *_: _end_savepoint(connection, is_rollback=True))
-    event.listen(Session, "after_transaction_create", lambda session, one: _begin(session) if one.parent is None else None)
-    event.listen(Session, "after_transaction_end", lambda session, one: _end(session) if one.parent is None else None)
+    event.listen(Session, "after_transaction_create", lambda session, one: _on_begin(session) if one.parent is None else None)
+    event.listen(Session, "after_transaction_end", lambda session, one: _on_end(session) if one.parent is None else None)
 
 
-def _running() -> _Handler | None:
+def _current_resources() -> _HandlerResources | None:
     steps = of_attempt.get(None)
-    return None if steps is None else _handlers.get(steps) or _handlers.setdefault(steps, _Handler())
+    return None if steps is None else _handlers.get(steps) or _handlers.setdefault(steps, _HandlerResources())
 
 
-def _checkout(connection: Any, record: Any, proxy: Any) -> None:
-    if handler := _running():
+def _on_checkout(connection: Any, record: Any, proxy: Any) -> None:
+    if handler := _current_resources():
         handler.borrowed.add(id(record))
         _borrowers[id(record)] = handler
 
 
-def _checkin(connection: Any, record: Any) -> None:
+def _on_checkin(connection: Any, record: Any) -> None:
     if handler := _borrowers.pop(id(record), None):
         handler.borrowed.discard(id(record))
 
 
-def _begin(owner: Any) -> None:
-    if (handler := _running()) and not getattr(owner, "_is_autocommit_isolation", bool)():
+def _on_begin(owner: Any) -> None:
+    if (handler := _current_resources()) and not getattr(owner, "_is_autocommit_isolation", bool)():
         handler.owners[weakref.ref(owner)] = _Transaction(inside.get())
 
 
 def _transaction_of(owner: Any) -> _Transaction | None:
-    handler = _running()
+    handler = _current_resources()
     return None if handler is None else handler.owners.get(weakref.ref(owner))
 
 
-def _execute(connection: Any, cursor: Any, statement: str, parameters: Any, context: Any, many: bool) -> None:
+def _on_execute(connection: Any, cursor: Any, statement: str, parameters: Any, context: Any, many: bool) -> None:
     if inside.get() and is_write(statement) and (transaction := _transaction_of(connection)):
         if getattr(connection.connection, "autocommit", False) is not True:
             transaction.writers.add(inside.get())
@@ -112,12 +118,12 @@ def _end_savepoint(connection: Any, is_rollback: bool) -> None:
             transaction.writers = writers
 
 
-def _end(owner: Any) -> None:
-    if handler := _running():
+def _on_end(owner: Any) -> None:
+    if handler := _current_resources():
         handler.owners.pop(weakref.ref(owner), None)
 
 
-def _unflushed(owner: Any) -> set[int]:
+def _unflushed_object_ids(owner: Any) -> set[int]:
     if not isinstance(owner, Session):
         return set()
     return set(map(id, (*owner.new, *filter(owner.is_modified, owner.dirty), *owner.deleted)))
@@ -126,14 +132,14 @@ def _unflushed(owner: Any) -> set[int]:
 class _SQLAlchemy(Library):
     @contextlib.contextmanager
     def step(self, steps: HandlerRun, name: str) -> Iterator[FindOpenWrite]:
-        def reachable() -> list[tuple[Any, _Transaction]]:  # not those of steps that run beside it
+        def reachable() -> list[tuple[Any, _Transaction]]:  # without the transactions of concurrent steps
             found = _handlers[steps].transactions() if steps in _handlers else []
             return [(owner, transaction) for owner, transaction in found if transaction.step in ("", name) or steps.running == 1]
 
         def has_open_write() -> bool:
-            return any(name in one.writers or _unflushed(owner) - before.get(one, set()) for owner, one in reachable())
+            return any(name in one.writers or _unflushed_object_ids(owner) - before.get(one, set()) for owner, one in reachable())
 
-        before = {transaction: _unflushed(owner) for owner, transaction in reachable()}
+        before = {transaction: _unflushed_object_ids(owner) for owner, transaction in reachable()}
         yield has_open_write
 
     async def release(self, steps: HandlerRun, blocking: bool) -> bool:

@@ -1,4 +1,4 @@
-"""The transactional outbox for SQLAlchemy. Applications import its functions from taskraft.sqlalchemy."""
+"""Implements the transactional outbox for SQLAlchemy. Applications import its functions from `taskraft.sqlalchemy`."""
 
 from __future__ import annotations
 
@@ -13,14 +13,21 @@ from .._client import outbox
 from .._client.client import client, in_test_mode
 from .._tasks.call import Call
 
-if TYPE_CHECKING:  # importing it needs greenlet
+if TYPE_CHECKING:  # At run time, this import would need greenlet.
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 
 _INSERT = text("INSERT INTO taskraft_outbox (task) VALUES (:task)")
 
 
 def create_outbox(connection: Connection) -> None:
-    """Creates the outbox table if it does not exist. In an Alembic migration, pass op.get_bind()."""
+    """Creates the table `taskraft_outbox`, if it does not exist.
+
+    Args:
+        connection: A connection to PostgreSQL, MySQL, MariaDB or SQLite. In an Alembic migration, pass `op.get_bind()`.
+
+    Raises:
+        ValueError: If the database is of another kind.
+    """
     database = "mysql" if connection.dialect.name == "mariadb" else connection.dialect.name
     connection.exec_driver_sql(outbox.schema(database))
 
@@ -30,9 +37,38 @@ def submit_to_outbox(session: Session | scoped_session[Any] | Connection, call: 
 @overload
 def submit_to_outbox(session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]) -> Awaitable[None]: ...
 def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[None] | None:
-    """Inserts a task into the outbox, so that it exists if and only if the session's transaction commits.
+    """Inserts a task into the outbox table, so that the task exists if and only if the session's transaction commits.
 
-    session may also be a connection. If it is asynchronous, await the result. The relay taskraft-outbox submits the task.
+    The relay `taskraft-outbox` reads the table and submits the task. `create_outbox` creates the table. A test mode has
+    no relay, so there the task is submitted when the transaction commits.
+
+    Args:
+        session: A session, a scoped session or a connection, either blocking or asynchronous.
+        call: The task to submit, such as `welcome.call(to)`.
+
+    Returns:
+        `None`, or for an asynchronous session or connection, an awaitable that you must await.
+
+    Raises:
+        TypeError: If `call` is not a `Call`.
+        ValueError: If the call has the option `request_id` or `after_items`.
+        Refused: If the call is invalid or its payload is too large.
+
+    Example:
+        ```python
+        from sqlalchemy import create_engine
+        from sqlalchemy.orm import Session
+
+        import taskraft
+        from taskraft.sqlalchemy import create_outbox, submit_to_outbox
+
+        engine = create_engine("sqlite:///shop.db")
+        with engine.begin() as connection:
+            create_outbox(connection)
+
+        with Session(engine) as session, session.begin():
+            submit_to_outbox(session, taskraft.call("welcome", {"to": "ada@example.org"}))
+        ```
     """
     outbox.check_call(call)
     if callable(session):  # a scoped session, such as Flask-SQLAlchemy's db.session
@@ -50,10 +86,11 @@ def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[None] | None:
 
 
 class _UncommittedCalls:
-    """Stands in for the outbox and its relay in a test mode, for one session."""
+    """Replaces the outbox and its relay in a test mode: holds one session's calls, and submits them after the commit."""
 
     def __init__(self) -> None:
-        self._calls: dict[SessionTransaction | None, list[Call[Any]]] = {}  # by transaction or savepoint
+        # The calls by the transaction or savepoint in which they were added.
+        self._calls: dict[SessionTransaction | None, list[Call[Any]]] = {}
         self._committed: SessionTransaction | None = None
 
     @classmethod
@@ -70,7 +107,7 @@ class _UncommittedCalls:
         self._calls.setdefault(transaction, []).append(call)
 
     def _after_commit(self, session: Session) -> None:
-        """Only records the commit, because an inline handler could not use the session yet."""
+        """Records the commit without submitting yet, because an inline handler could not use the session at this point."""
         self._committed = _innermost_transaction(session)
 
     def _after_transaction_end(self, session: Session, transaction: SessionTransaction) -> None:
@@ -90,7 +127,7 @@ def _innermost_transaction(session: Session) -> SessionTransaction | None:
 
 
 def _submit_at_commit(connection: Connection, call: Call[Any]) -> None:
-    """Submits a call in a test mode, just before the commit: a connection has no event after it."""
+    """Submits a call in a test mode just before the connection commits, because a Connection has no after-commit event."""
     transaction = connection.get_transaction() or connection.begin()
 
     def submit(_: Connection) -> None:

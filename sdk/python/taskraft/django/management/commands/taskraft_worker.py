@@ -1,4 +1,4 @@
-"""manage.py taskraft_worker: a worker for the tasks of all installed applications."""
+"""Implements `manage.py taskraft_worker`, which runs a worker for the tasks of all installed applications."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from ....errors import HandlerStuck, TaskraftError
 
 
 class Command(BaseCommand):
-    """The flags are those of python3 -m taskraft."""
+    """Runs a worker. The command takes the flags of `python3 -m taskraft`, and also `--reload` and `--skip-checks`."""
 
     help = "Runs the tasks in the module 'tasks' of every installed application, until SIGTERM."
-    requires_system_checks: list[str] = []  # they run later, where the reloader survives an error
+    requires_system_checks: list[str] = []  # the checks run later, in _worker, where the reloader survives their errors
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("modules", nargs="*", metavar="MODULE", help="more modules with tasks")
@@ -44,12 +44,16 @@ class Command(BaseCommand):
             else:
                 self._worker(args).run()
         except (OSError, TaskraftError, ValueError) as e:
-            if isinstance(e, HandlerStuck) and self._called_from_command_line:  # call_command must not end its caller
+            # Under call_command, the caller's process must not exit.
+            if isinstance(e, HandlerStuck) and self._called_from_command_line:
                 force_exit_soon()
             raise CommandError(e) from e
 
     def _run_with_reloader(self, args: argparse.Namespace) -> None:
-        """The reloader takes the main thread, and raises SystemExit there when a file changes."""
+        """Runs the worker under Django's reloader.
+
+        The reloader takes the main thread, and raises SystemExit there when a file changes.
+        """
         workers = []
 
         def start() -> None:
@@ -65,7 +69,7 @@ class Command(BaseCommand):
 
     def _worker(self, args: argparse.Namespace) -> Worker:
         if not args.skip_checks:
-            self.check()  # also imports the views, which may declare tasks
+            self.check()  # the checks also import the views, which may declare tasks
         for module in args.modules:
             importlib.import_module(module)
         autodiscover_modules("tasks")
@@ -73,13 +77,13 @@ class Command(BaseCommand):
         if not registry:
             raise CommandError("no installed application has a module 'tasks' with a task")
         args.queue = args.queue or [(queue, 1) for queue in sorted({*queues, *queues_of(registry)})]
-        connections.close_all()  # of this thread, which runs no task
+        connections.close_all()  # this thread runs no tasks, so it does not need its connections
         logs.use_default()
         return cli.make_worker(args, args.modules)
 
 
 def _discover_django_tasks() -> set[str]:
-    """Registers the tasks of django.tasks, and returns the queues that using() may name."""
+    """Registers the tasks of django.tasks, and returns the backends' queues, any of which `using()` may select."""
     from django.tasks import task_backends
 
     from ... import handlers
