@@ -410,7 +410,8 @@ class TaskCalls(Calls):
 
         Args:
             filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
-            dependents: Whether to retry the tasks' dependents too, as in `Submitted.retry`. The default is true.
+            dependents: Whether to also retry the tasks that were cancelled because a matching task did not succeed. The
+                default is true.
             dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
                 its own.
@@ -442,7 +443,8 @@ class TaskCalls(Calls):
         Args:
             action: The bulk operation to preview.
             filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
-            dependents: Whether a retry includes the tasks' dependents. The default is true.
+            dependents: Whether a retry includes the tasks that were cancelled because a matching task did not succeed.
+                The default is true.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
                 its own.
             **fields: The conditions that a task must meet (see `TaskFilter`), and the changes to make (see `Changes`).
@@ -542,7 +544,8 @@ class TaskCalls(Calls):
             queue: Selects the tasks of this queue.
             kind: Selects the tasks of this kind.
             group: Selects the tasks of the `DeadGroup` with this ID.
-            dependents: Whether to retry the tasks' dependents too, as in `Submitted.retry`. The default is true.
+            dependents: Whether to also retry the tasks that were cancelled because a matching task did not succeed. The
+                default is true.
             dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
                 its own.

@@ -69,7 +69,8 @@ class WorkerCalls(Calls):
 
         Args:
             id: The ID of the worker.
-            force: If true, requeues the worker's running tasks. The default is false.
+            force: If true, removes the worker even if it has running tasks, and requeues those tasks. The default is
+                false.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
                 its own.
         """
