@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/schedulecmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -147,7 +147,7 @@ func TestGetShowsEveryField(t *testing.T) {
 		root  proto.Message
 		print func(io.Writer, proto.Message) error
 	}{
-		"task": {new(taskraftv1.Task), func(w io.Writer, m proto.Message) error { return taskcmd.DescribeTask(w, m.(*taskraftv1.Task)) }},
+		"task": {new(taskraftv1.Task), func(w io.Writer, m proto.Message) error { return taskview.DescribeTask(w, m.(*taskraftv1.Task)) }},
 		"schedule": {new(taskraftv1.Schedule), func(w io.Writer, m proto.Message) error {
 			return schedulecmd.DescribeSchedule(w, m.(*taskraftv1.Schedule))
 		}},
@@ -179,7 +179,7 @@ func TestGetShowsTheOtherFields(t *testing.T) {
 		"5m0s after its submit":  {Spec: &taskraftv1.TaskSpec{Start: &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(5 * time.Minute)}}},
 	} {
 		var b strings.Builder
-		if err := taskcmd.DescribeTask(&b, task); err != nil || !strings.Contains(b.String(), want) {
+		if err := taskview.DescribeTask(&b, task); err != nil || !strings.Contains(b.String(), want) {
 			t.Errorf("%v: got\n%s, want %q", err, b.String(), want)
 		}
 	}

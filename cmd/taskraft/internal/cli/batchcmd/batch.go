@@ -1,11 +1,9 @@
 package batchcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -28,9 +27,6 @@ func Command(a *app.App) *cobra.Command {
 		batchListCommand(a), batchGetCommand(a), batchWaitCommand(a), batchResultsCommand(a), batchLogsCommand(a), batchSetCommand(a), batchRetryCommand(a), batchCancelCommand(a))
 }
 
-// FormatBatchID returns a batch's id as text.
-func FormatBatchID(b *taskraftv1.Batch) string { return strconv.FormatUint(b.GetId(), 10) }
-
 func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 	now := time.Now()
 	type B = *taskraftv1.Batch
@@ -40,10 +36,10 @@ func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 			Tint: func(b B) int { return min(int(get(b)), 1) * tint },
 		}
 	}
-	return show.NewList(a.Printer(), "batches", FormatBatchID, []show.Column[B]{
-		{Head: "ID", Right: true, Cell: FormatBatchID},
+	return show.NewList(a.Printer(), "batches", runs.FormatBatchID, []show.Column[B]{
+		{Head: "ID", Right: true, Cell: runs.FormatBatchID},
 		{Head: "NAME", Cell: B.GetName},
-		{Head: "STATE", Cell: batchState},
+		{Head: "STATE", Cell: runs.BatchState},
 		counterColumn("TASKS", 0, 0, B.GetTotal), app.Wide(counterColumn("SCHEDULED", 0, 0, B.GetScheduled)), app.Wide(counterColumn("READY", 0, 0, B.GetReady)),
 		counterColumn("RUNNING", 1, show.Yellow, B.GetRunning), app.Wide(counterColumn("STOPPING", 0, 0, B.GetStopping)),
 		counterColumn("SUCCEEDED", 0, show.Green, B.GetSucceeded), counterColumn("DEAD", 0, show.Red, B.GetDead),
@@ -52,9 +48,6 @@ func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 		{Head: "REASON", Cell: B.GetReason},
 	})
 }
-
-// batchState returns the name of a batch's state without the BATCH_ prefix.
-func batchState(b *taskraftv1.Batch) string { return b.GetState().String()[len("BATCH_"):] }
 
 func batchListCommand(a *app.App) *cobra.Command {
 	var limit int
@@ -76,8 +69,8 @@ func batchGetCommand(a *app.App) *cobra.Command {
 		Example: "  taskraft batch get 7\n  taskraft batch get 7 -o json | jq .succeeded",
 		Args:    batchIDArg(&ids, "batch get"),
 		Run: func(ctx context.Context, _ []string) error {
-			return withParts(ctx, a, ids[0], func(_ context.Context, _ *client.Client, parts Parts) error {
-				return PrintBatch(a, parts.Sum())
+			return withParts(ctx, a, ids[0], func(_ context.Context, _ *client.Client, parts runs.Parts) error {
+				return runs.PrintBatch(a, parts.Sum())
 			})
 		},
 	})
@@ -101,31 +94,6 @@ func batchIDArg(ids *[]uint64, verb string) func(*cobra.Command, []string) []set
 	}
 }
 
-// PrintBatch prints a batch in the format of -o.
-func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
-	return a.Printer().PrintObject(b, FormatBatchID(b), func(w io.Writer) error {
-		tasks := ""
-		// The run consists of several batches, so its task ids need not be contiguous.
-		if hasParts(b) {
-			tasks = fmt.Sprintf("%d in all parts, from id %d", b.GetTotal(), b.GetFirstTask())
-		} else if b.GetFirstTask() != 0 {
-			tasks = fmt.Sprintf("%d, ids %d to %d", b.GetTotal(), b.GetFirstTask(), b.GetFirstTask()+b.GetTotal()-1)
-		}
-		count := func(n uint64) string { return strconv.FormatUint(n, 10) }
-		return show.Fields(w,
-			"batch", FormatBatchID(b),
-			"name", show.Clean(b.GetName()),
-			"state", batchState(b),
-			"request id", show.Clean(b.GetRequestId()),
-			"tasks", tasks,
-			"scheduled", count(b.GetScheduled()), "ready", count(b.GetReady()), "running", count(b.GetRunning()), "stopping", phrase.NonZero(b.GetStopping()),
-			"succeeded", count(b.GetSucceeded()), "dead", count(b.GetDead()), "cancelled", count(b.GetCancelled()),
-			"submitted", phrase.Timestamp(b.GetSubmitTime()), "cancelled at", phrase.Timestamp(b.GetCancelTime()), "reason", show.Clean(b.GetReason()),
-			"finished", phrase.Timestamp(b.GetFinishTime()),
-		)
-	})
-}
-
 func batchWaitCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var waitLimit time.Duration
@@ -140,81 +108,9 @@ tasks SUCCEEDED, 3 if any is DEAD, and otherwise 4 if any is CANCELLED.`,
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitLimit)
 			defer cancel()
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return WaitBatch(ctx, a, c, ids[0]) })
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return runs.WaitBatch(ctx, a, c, ids[0]) })
 		},
 	})
-}
-
-// WaitBatch waits for a batch to finish, and prints its counters. If the batch is the first of a
-// `taskraft run` with several batches, it covers all of them. The returned error carries the
-// batch's exit code.
-func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	first, err := c.Batch(ctx, id) // no call timeout: like the wait itself, this call must outlast an outage
-	var parts Parts
-	if err == nil {
-		parts, err = LoadParts(ctx, a, c, first)
-	}
-	if err != nil {
-		return batchWaitFailure(ctx, err, id)
-	}
-	_, stop := showProgress(ctx, a, c, closedFeed(parts), !a.Printer().IsHumanReadable(), nil)
-	defer stop()
-	for i, b := range parts {
-		if parts[i], err = c.WaitBatch(ctx, b.GetId()); err != nil {
-			return batchWaitFailure(ctx, err, id)
-		}
-	}
-	stop()
-	ResetJobs(ctx, a, c, parts)
-	all := parts.Sum()
-	if err := PrintBatch(a, all); err != nil {
-		return err
-	}
-	if a.Printer().IsHumanReadable() {
-		listFailures(a, sampleDeadTasks(ctx, a, c, parts), all.GetDead())
-	}
-	return cmp.Or(batchFailure(all), parts.checkComplete())
-}
-
-// sampleDeadTasks returns up to maxListedFailures DEAD tasks for a summary, or none if the caller
-// is not allowed to list them.
-func sampleDeadTasks(ctx context.Context, a *app.App, c *client.Client, parts Parts) (dead []*taskraftv1.Task) {
-	ctx, cancel := a.CallContext(ctx)
-	defer cancel()
-	for _, b := range parts {
-		if b.GetDead() > 0 && len(dead) < maxListedFailures {
-			page, _, _ := c.ListPage(ctx, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD"}}.String(), maxListedFailures-len(dead), "")
-			dead = append(dead, page...)
-		}
-	}
-	return dead
-}
-
-// batchWaitFailure converts the error of an interrupted or timed-out wait into a failure that
-// suggests how to resume waiting. It returns other errors unchanged.
-func batchWaitFailure(ctx context.Context, err error, id uint64) error {
-	try := fmt.Sprintf("taskraft batch wait %d", id)
-	switch {
-	case ctx.Err() == nil:
-		return err
-	case errors.Is(context.Cause(ctx), app.ErrInterrupted):
-		return &exit.Failure{Code: exit.Interrupted, Err: fmt.Errorf("stopped waiting: batch %d continues", id), Try: try}
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, client.ErrNoLeader):
-		return &exit.Failure{Code: exit.Deadline, Err: fmt.Errorf("timed out waiting for batch %d", id), Try: try}
-	}
-	return err
-}
-
-// batchFailure returns an error with the batch's exit code if any task is DEAD or CANCELLED, and
-// otherwise nil.
-func batchFailure(b *taskraftv1.Batch) error {
-	switch {
-	case b.GetDead() > 0:
-		return exit.With(exit.Dead, fmt.Sprintf("taskraft dead groups\ntaskraft batch retry %d", b.GetId()), "batch %d: %d of %s DEAD", b.GetId(), b.GetDead(), phrase.Plural(int(b.GetTotal()), "task"))
-	case b.GetCancelled() > 0:
-		return exit.With(exit.Cancelled, "", "batch %d: %d of %s CANCELLED", b.GetId(), b.GetCancelled(), phrase.Plural(int(b.GetTotal()), "task"))
-	}
-	return nil
 }
 
 func batchCancelCommand(a *app.App) *cobra.Command {
@@ -231,7 +127,7 @@ func batchCancelCommand(a *app.App) *cobra.Command {
 				var cancelledInLaterParts uint64
 				parts, err := findParts(ctx, a, c, ids[0])
 				if err == nil {
-					cancelledInLaterParts, err = CancelParts(ctx, a, c, parts[1:], cancelReason)
+					cancelledInLaterParts, err = runs.CancelParts(ctx, a, c, parts[1:], cancelReason)
 				}
 				if err != nil && !errors.Is(err, client.ErrNotAllowed) { // CancelBatch below reports the missing role
 					return err
@@ -253,9 +149,21 @@ func batchCancelCommand(a *app.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				ResetJobs(ctx, a, c, parts)
-				return PrintBatch(a, parts.Sum())
+				runs.ResetJobs(ctx, a, c, parts)
+				return runs.PrintBatch(a, parts.Sum())
 			})
 		},
 	})
+}
+
+// findParts returns the batch with the given id. If that is the first batch of a run, the run's
+// other batches follow it.
+func findParts(ctx context.Context, a *app.App, c *client.Client, id uint64) (runs.Parts, error) {
+	callCtx, cancel := a.CallContext(ctx)
+	defer cancel()
+	first, err := c.Batch(callCtx, id)
+	if err != nil {
+		return nil, err
+	}
+	return runs.LoadParts(ctx, a, c, first)
 }

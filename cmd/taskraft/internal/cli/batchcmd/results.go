@@ -14,16 +14,15 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // withParts connects to the cluster, and calls f with the batch that has the given id. If that is
 // the first batch of a run, f also gets the run's other batches.
-func withParts(ctx context.Context, a *app.App, id uint64, f func(context.Context, *client.Client, Parts) error) error {
+func withParts(ctx context.Context, a *app.App, id uint64, f func(context.Context, *client.Client, runs.Parts) error) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		parts, err := findParts(ctx, a, c, id)
 		if err != nil {
@@ -36,7 +35,7 @@ func withParts(ctx context.Context, a *app.App, id uint64, f func(context.Contex
 func batchResultsCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var waitLimit time.Duration
-	flags := CollectFlags{Ordered: true}
+	flags := runs.CollectFlags{Ordered: true}
 	return a.Command(app.Spec{
 		Use: "results ID [flags]", Short: "Print the output or result of each task, waiting if necessary",
 		Long: `Print the output of each command, or the result of each handler, in the order of the tasks, as
@@ -51,23 +50,23 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitLimit)
 			defer cancel()
-			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
-				if err := errors.Join(checkCommitted(parts), parts.checkComplete(), PrepareResultsDir(flags, parts.Sum().GetTotal())); err != nil {
+			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts runs.Parts) error {
+				if err := errors.Join(checkCommitted(parts), parts.CheckComplete(), runs.PrepareResultsDir(flags, parts.Sum().GetTotal())); err != nil {
 					return err
 				}
 				hasReturnFiles := mayHaveUncollectedFiles(ctx, a, c, parts[0])
 				if hasReturnFiles {
 					a.Warn("batch %d returns files: run its taskraft run command again, with --resume and without --detach, to collect them", ids[0])
 				}
-				reported, err := Collect(ctx, a, c, parts, flags)
+				reported, err := runs.Collect(ctx, a, c, parts, flags)
 				if !reported {
-					return batchWaitFailure(ctx, err, ids[0])
+					return runs.BatchWaitFailure(ctx, err, ids[0])
 				}
 				// Free the idempotency key of a run whose results were printed, unless it was
 				// cancelled and can still be resumed. That needs the permission to submit, so a
 				// permission error is ignored.
-				if all := parts.Sum(); !hasReturnFiles && strings.HasPrefix(all.GetRequestId(), RunKeyPrefix) && (err == nil || !WasCancelled(all)) {
-					if closeErr := CloseRun(ctx, a, c, parts, err == nil && HasFiles(all)); !errors.Is(closeErr, client.ErrNotAllowed) {
+				if all := parts.Sum(); !hasReturnFiles && strings.HasPrefix(all.GetRequestId(), runs.RunKeyPrefix) && (err == nil || !runs.WasCancelled(all)) {
+					if closeErr := runs.CloseRun(ctx, a, c, parts, err == nil && runs.HasFiles(all)); !errors.Is(closeErr, client.ErrNotAllowed) {
 						return errors.Join(err, closeErr)
 					}
 				}
@@ -80,7 +79,7 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 // mayHaveUncollectedFiles reports whether a run may have --return files that its `taskraft run`
 // command has not fetched yet.
 func mayHaveUncollectedFiles(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
-	if !HasFiles(first) || (first.GetRequestId() == "" && !first.GetHoldsResults()) {
+	if !runs.HasFiles(first) || (first.GetRequestId() == "" && !first.GetHoldsResults()) {
 		return false
 	}
 	ctx, cancel := a.CallContext(ctx)
@@ -91,7 +90,7 @@ func mayHaveUncollectedFiles(ctx context.Context, a *app.App, c *client.Client, 
 }
 
 // checkCommitted returns an error if the batch is still being uploaded.
-func checkCommitted(parts Parts) error {
+func checkCommitted(parts runs.Parts) error {
 	if b := parts[0]; b.GetSubmitTime() == nil {
 		return exit.With(exit.Conflict, "", "batch %d is still being uploaded, and has no tasks yet", b.GetId())
 	}
@@ -120,59 +119,18 @@ it has none. Only -f waits for more, and Ctrl-C then leaves the batch running.`,
 			} else if failed {
 				states = []string{"DEAD"}
 			}
-			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
+			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts runs.Parts) error {
 				if !follow {
-					return showBatchLogs(ctx, a, c, parts, states)
+					return runs.ShowBatchLogs(ctx, a, c, parts, states)
 				}
 				if err := checkCommitted(parts); err != nil {
 					return err
 				}
-				_, err := Collect(ctx, a, c, parts, CollectFlags{Tag: true, Quiet: true, Live: true, logs: true})
-				return batchWaitFailure(ctx, err, ids[0])
+				_, err := runs.Collect(ctx, a, c, parts, runs.CollectFlags{Tag: true, Quiet: true, Live: true, Logs: true})
+				return runs.BatchWaitFailure(ctx, err, ids[0])
 			})
 		},
 	})
-}
-
-func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Parts, states []string) error {
-	out := &taskPrinter{app: a, client: c, feed: closedFeed(parts), flags: CollectFlags{Tag: true, logs: true}}
-	incomplete := 0
-	for _, b := range parts {
-		var ids []uint64
-		for t, err := range c.List(ctx, client.TaskFilter{Batch: b.GetId(), States: states}.String(), client.WithLinearizable()) {
-			if err != nil {
-				return err
-			}
-			if t.GetAttempts() > 0 {
-				ids = append(ids, t.GetId())
-			}
-		}
-		for _, id := range slices.Backward(ids) {
-			t, err := c.Get(ctx, id)
-			if err == nil {
-				err = out.printRemaining(ctx, t, printedOutput{})
-			}
-			switch isGap := errors.Is(err, client.ErrOutputIncomplete) || exit.HasReason(err, reason.Forgotten); {
-			case isGap && t.GetAttempt() == nil:
-				a.Warn("%v", err)
-				incomplete++
-			case !isGap && err != nil:
-				return err
-			}
-		}
-	}
-	return taskcmd.IncompleteOutputError(incomplete)
-}
-
-// probablyHadNoOutput reports whether no output is recorded for a task that a handler has run. The
-// output could have been lost, but most handlers write none. The result is false if the task's spec
-// sets CompleteOutput, because lost output can then be told from empty output without guessing.
-func probablyHadNoOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) bool {
-	if t == nil || t.GetSpec().GetKind() == taskcmd.ProgramKind || t.GetSpec().GetCompleteOutput() {
-		return false
-	}
-	last, err := taskcmd.LastAttemptOutput(ctx, a, c, t)
-	return err == nil && last.GetSize() == 0
 }
 
 func batchRetryCommand(a *app.App) *cobra.Command {
@@ -181,7 +139,7 @@ func batchRetryCommand(a *app.App) *cobra.Command {
 	var o client.RetryOptions
 	rows := settings.Table{
 		{Flag: "wait", Value: settings.Switch(&wait), Doc: "then wait for the batch, as taskraft batch wait does"},
-		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&o.Changes.Timeout, time.Millisecond, RunTimeout), Doc: "new timeout for each attempt", Example: "2h"},
+		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&o.Changes.Timeout, time.Millisecond, runs.RunTimeout), Doc: "new timeout for each attempt", Example: "2h"},
 	}
 	return a.Command(app.Spec{
 		Use: "retry ID [flags]", Short: "Run a batch's failed and cancelled tasks again",
@@ -190,9 +148,9 @@ func batchRetryCommand(a *app.App) *cobra.Command {
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args:    batchIDArg(&ids, "batch retry"),
 		Run: func(ctx context.Context, _ []string) error {
-			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
+			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts runs.Parts) error {
 				all := parts.Sum()
-				count, err := RetryParts(ctx, a, c, parts, o)
+				count, err := runs.RetryParts(ctx, a, c, parts, o)
 				if err != nil {
 					return err
 				}
@@ -201,12 +159,12 @@ func batchRetryCommand(a *app.App) *cobra.Command {
 					return exit.With(exit.Conflict, fmt.Sprintf("taskraft task list --batch %d", ids[0]), "none of %s could be retried: they are archived, and need task retry ID, or their records were removed", phrase.Plural(int(failed), "task"))
 				}
 				if wait {
-					return WaitBatch(ctx, a, c, ids[0])
+					return runs.WaitBatch(ctx, a, c, ids[0])
 				}
 				if !a.Printer().IsHumanReadable() {
-					return PrintBatch(a, parts.Sum())
+					return runs.PrintBatch(a, parts.Sum())
 				}
-				a.PrintHint("taskraft batch results {arg}", FormatBatchID(all))
+				a.PrintHint("taskraft batch results {arg}", runs.FormatBatchID(all))
 				return nil
 			})
 		},

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -48,7 +48,7 @@ Unused queues without settings are removed automatically.`,
 					case len(names) == 1 || ctx.Err() != nil:
 						return err
 					default:
-						code = taskcmd.WorseExitCode(code, a.ReportForArg(name, fmt.Errorf("queue %s: %w", name, err)))
+						code = taskwait.WorseExitCode(code, a.ReportForArg(name, fmt.Errorf("queue %s: %w", name, err)))
 					}
 				}
 				if code != exit.OK {

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cluster/consensus/apply/kindstats"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/internal/explain/kindtext"
@@ -54,7 +54,7 @@ factor of two. All commands have the kind "command".`,
 					return err
 				}
 				if filter.Queue != "" && len(report.GetKinds()) == 0 {
-					if note := taskcmd.UnknownQueueWarning(ctx, a, c, filter.Queue); note != "" {
+					if note := taskview.UnknownQueueWarning(ctx, a, c, filter.Queue); note != "" {
 						a.Warn("%s", note)
 					}
 				}

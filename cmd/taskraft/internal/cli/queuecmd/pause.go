@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -93,7 +93,7 @@ func changeQueues(ctx context.Context, a *app.App, c *client.Client, names []str
 	list := newQueueList(a)
 	var queues []*taskraftv1.Queue
 	for _, name := range names {
-		if note := taskcmd.UnknownQueueWarning(ctx, a, c, name); note != "" {
+		if note := taskview.UnknownQueueWarning(ctx, a, c, name); note != "" {
 			a.Warn("%s: creating it", note)
 		}
 		callCtx, cancel := a.CallContext(ctx)

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/top"
 )
@@ -33,7 +33,7 @@ The terminal must be at least 80 × 24. The view works over ssh and respects NO_
 			if len(args) == 0 {
 				return nil
 			}
-			return taskcmd.SingleIDArg(&ids, "taskraft top 1042")(cmd, args)
+			return taskarg.SingleIDArg(&ids, "taskraft top 1042")(cmd, args)
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			if !app.IsTerminal(a.Out) || !app.IsTerminal(a.In) || a.Getenv("TERM") == "dumb" {

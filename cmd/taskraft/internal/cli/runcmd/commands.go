@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/internal/input/argsource"
@@ -216,7 +216,7 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 // t.identity is the form that identifies the run, and t.payload the form that the worker receives.
 func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	t.fullInput = input
-	t.inputLabel = cmdline.Shorten(input, batchcmd.MaxLabelBytes)
+	t.inputLabel = cmdline.Shorten(input, runs.MaxLabelBytes)
 	if t.expanded.Env == nil {
 		t.expanded.Env = make(map[string]string)
 	}
@@ -243,7 +243,7 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	switch t.payload, err = encodeWithInput(p, input); {
 	case len(t.payload) > maxCommandBytes && b.stdin == "":
 		return fmt.Errorf("the command is too long: it has %d bytes, and the limit is 1 MiB: lower -n, or pass the data in a file", len(t.payload))
-	case len(t.payload) > taskcmd.MaxPayload:
+	case len(t.payload) > taskarg.MaxPayload:
 		return fmt.Errorf("the command and its standard input have %d bytes as JSON, and the limit is 16 MiB", len(t.payload))
 	}
 	return err
@@ -281,7 +281,7 @@ func printCommands(a *app.App, f *runFlags) error {
 	out := bufio.NewWriter(a.Out)
 	if p := a.Printer(); !p.IsHumanReadable() {
 		p.Out = out
-		list := show.NewList(p, "tasks", func(d submitcmd.Draft) string { return d.Spec.GetLabels()[batchcmd.InputLabel] }, nil)
+		list := show.NewList(p, "tasks", func(d submitcmd.Draft) string { return d.Spec.GetLabels()[runs.InputLabel] }, nil)
 		base, err := baseTask(a, f)
 		if err == nil {
 			err = forEachCommand(a, f, func(t runTask) error {

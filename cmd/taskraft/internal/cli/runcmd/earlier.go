@@ -16,8 +16,8 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -78,7 +78,7 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 			continue
 		case err != nil:
 			return err
-		case earlier[0].GetRequestId() == batchcmd.RunKeyPrefix+r.plan.digest:
+		case earlier[0].GetRequestId() == runs.RunKeyPrefix+r.plan.digest:
 			r.sameKeyRun = earlier
 			// The earlier run has the same idempotency key. Submitting will attach to it if it
 			// belongs to this token.
@@ -116,20 +116,20 @@ func (r *runner) earlierTasks(ctx context.Context) iter.Seq2[*taskraftv1.Task, e
 
 // loadRun returns all batches of the run that contains the batch with the given id. If the token
 // may not list batches, it returns only that batch and the run's first one.
-func (r *runner) loadRun(ctx context.Context, id uint64) (batchcmd.Parts, error) {
+func (r *runner) loadRun(ctx context.Context, id uint64) (runs.Parts, error) {
 	b, err := r.client.Batch(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	known := batchcmd.Parts{b}
-	if n, _ := fmt.Sscanf(b.GetRequestId(), batchcmd.RunKeyPrefix+"%d:%d", &id, new(int)); n == 2 {
+	known := runs.Parts{b}
+	if n, _ := fmt.Sscanf(b.GetRequestId(), runs.RunKeyPrefix+"%d:%d", &id, new(int)); n == 2 {
 		first, err := r.client.Batch(ctx, id)
 		if err != nil {
 			return nil, err
 		}
-		known = batchcmd.Parts{first, b}
+		known = runs.Parts{first, b}
 	}
-	if all, err := batchcmd.LoadParts(ctx, r.app, r.client, known[0]); !errors.Is(err, client.ErrNotAllowed) {
+	if all, err := runs.LoadParts(ctx, r.app, r.client, known[0]); !errors.Is(err, client.ErrNotAllowed) {
 		return all, err
 	}
 	return known, nil
@@ -137,7 +137,7 @@ func (r *runner) loadRun(ctx context.Context, id uint64) (batchcmd.Parts, error)
 
 // checkOverlap rejects the new run if it shares inputs with an earlier run. If the new run may
 // replace the earlier one, it cancels the earlier run instead.
-func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
+func (r *runner) checkOverlap(ctx context.Context, earlier runs.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
 	if hasExpired(all, now) {
@@ -147,16 +147,16 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	case err != nil || !shared:
 		return err
 	case r.flags.again || r.isObsolete(all, now) || (finished && r.mayRerunSucceededInputs(ctx, all, now)):
-		if !r.flags.again && batchcmd.IsPartlyDone(all) {
+		if !r.flags.again && runs.IsPartlyDone(all) {
 			r.app.Warn("inputs that have succeeded in batch %d run again: taskraft batch retry %[1]d runs only the others", all.GetId())
 		}
 		return r.cancelAndReleaseRun(ctx, earlier)
-	case batchcmd.HasFiles(all):
+	case runs.HasFiles(all):
 		return exit.With(exit.Conflict, "restore them to continue that run, run only the changed inputs, or add --again to start over",
 			"nothing was started: the files or inputs have changed since this command began batch %d, which is not over", all.GetId())
 	case finished:
 		verb := "results"
-		if batchcmd.IsPartlyDone(all) {
+		if runs.IsPartlyDone(all) {
 			verb = "retry"
 		}
 		return exit.With(exit.Conflict, fmt.Sprintf("taskraft batch %s %d\nadd --again to run all inputs, also those that have succeeded", verb, all.GetId()),
@@ -172,7 +172,7 @@ func (r *runner) mayRerunSucceededInputs(ctx context.Context, all *taskraftv1.Ba
 	if r.flags.resumes() || r.canPrompt() {
 		return false
 	}
-	if batchcmd.HasFiles(all) { // Replace a run that transfers files only if it has partly failed without being interrupted, and keeps its idempotency key. In other cases the cluster may have the only copies of its returned files.
+	if runs.HasFiles(all) { // Replace a run that transfers files only if it has partly failed without being interrupted, and keeps its idempotency key. In other cases the cluster may have the only copies of its returned files.
 		return r.failedButHoldsIdempotencyKey(ctx, all)
 	}
 	// Allow it only if the earlier run finished before this invocation started to read its inputs.
@@ -184,9 +184,9 @@ func (r *runner) mayRerunSucceededInputs(ctx context.Context, all *taskraftv1.Ba
 // was not interrupted, and is one of the runs that keep their idempotency key after their outcome
 // was reported.
 func (r *runner) failedButHoldsIdempotencyKey(ctx context.Context, all *taskraftv1.Batch) bool {
-	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailuresReason
+	interrupted := runs.WasCancelled(all) && all.GetReason() != runs.TooManyFailuresReason
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	return finished && !interrupted && batchcmd.IsPartlyDone(all) && batchcmd.KeepsIdempotencyKey(ctx, r.app, r.client, all)
+	return finished && !interrupted && runs.IsPartlyDone(all) && runs.KeepsIdempotencyKey(ctx, r.app, r.client, all)
 }
 
 func stillRunningError(id uint64) error {
@@ -196,19 +196,19 @@ func stillRunningError(id uint64) error {
 
 // sharesInput reports whether the new run may have an input in common with a task of an earlier
 // run. With onlySucceeded, it considers only the tasks that have succeeded.
-func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, onlySucceeded bool) (bool, error) {
+func (r *runner) sharesInput(ctx context.Context, earlier runs.Parts, onlySucceeded bool) (bool, error) {
 	var states []string
 	if onlySucceeded {
 		states = []string{"SUCCEEDED"}
 	}
 	for t, err := range r.listRunTasks(ctx, earlier, states...) {
-		if err != nil || r.plan.hasInput(t.GetSpec().GetLabels()[batchcmd.InputLabel]) {
+		if err != nil || r.plan.hasInput(t.GetSpec().GetLabels()[runs.InputLabel]) {
 			return true, err
 		}
 		// With --max-args, a task has several inputs, and removing one input changes those of all
 		// later tasks. So compare the individual words.
 		if r.flags.inputs.maxArgs > 1 {
-			group, complete := batchcmd.FullInput(ctx, r.app, r.client, t)
+			group, complete := runs.FullInput(ctx, r.app, r.client, t)
 			if !complete || slices.ContainsFunc(strings.Fields(group), r.plan.hasInput) {
 				return true, nil
 			}
@@ -219,7 +219,7 @@ func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, onlySu
 
 // listRunTasks yields the unarchived tasks of a run that are in one of the given states, or in any
 // state if none is given.
-func (r *runner) listRunTasks(ctx context.Context, run batchcmd.Parts, states ...string) iter.Seq2[*taskraftv1.Task, error] {
+func (r *runner) listRunTasks(ctx context.Context, run runs.Parts, states ...string) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		for _, b := range run {
 			filter := client.TaskFilter{Queue: r.plan.queue(), Batch: b.GetId(), States: states, Archived: new(false)}
@@ -243,7 +243,7 @@ func (r *runner) assignUniqueKey(t *client.Task) {
 		r.assignedKeys = make(map[uint64]bool)
 		r.tasksLeftToKey = uint64(r.plan.total)
 	}
-	key := hashInput(t.Labels[batchcmd.InputLabel])
+	key := hashInput(t.Labels[runs.InputLabel])
 	r.tasksLeftToKey--
 	if r.flags.inputs.maxArgs > 1 {
 		key = r.tasksLeftToKey
@@ -251,7 +251,7 @@ func (r *runner) assignUniqueKey(t *client.Task) {
 	t.UniqueKey = ""
 	if !r.assignedKeys[key] {
 		r.assignedKeys[key] = true
-		t.UniqueKey = fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.lineDigest, key)
+		t.UniqueKey = fmt.Sprintf("%s%s:%x", runs.RunKeyPrefix, r.plan.lineDigest, key)
 	}
 }
 
@@ -280,17 +280,17 @@ func hasExpired(all *taskraftv1.Batch, now time.Time) bool {
 // idempotency key.
 func (r *runner) isObsolete(all *taskraftv1.Batch, now time.Time) bool {
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	return hasExpired(all, now) || (r.flags.isFireAndForget() && finished && !batchcmd.WasCancelled(all))
+	return hasExpired(all, now) || (r.flags.isFireAndForget() && finished && !runs.WasCancelled(all))
 }
 
 // startOver cancels an earlier run of the same commands, so that a new run can start. If some tasks
 // of that run have succeeded and others have not, it mentions that --resume would run fewer tasks.
 // It omits that notice if the user has passed --again or was prompted.
-func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
+func (r *runner) startOver(ctx context.Context, earlier runs.Parts) error {
 	if err := ctx.Err(); err != nil { // the user pressed Ctrl-C at the prompt
 		return err
 	}
-	if all := earlier.Sum(); !r.flags.again && !r.canPrompt() && batchcmd.IsPartlyDone(all) {
+	if all := earlier.Sum(); !r.flags.again && !r.canPrompt() && runs.IsPartlyDone(all) {
 		r.app.Info("taskraft: starting a new run of all inputs; --resume would run only the %d that did not succeed in batch %d", uint64(r.plan.total)-all.GetSucceeded(), all.GetId())
 	}
 	return r.cancelAndReleaseRun(ctx, earlier)
@@ -298,16 +298,16 @@ func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
 
 // cancelAndReleaseRun cancels an earlier run and frees its idempotency key. It waits for the run's
 // commands to stop, so that they do not overlap with the new ones.
-func (r *runner) cancelAndReleaseRun(ctx context.Context, earlier batchcmd.Parts) error {
-	if _, err := batchcmd.CancelParts(ctx, r.app, r.client, earlier, reasonStartedAgain); err != nil {
+func (r *runner) cancelAndReleaseRun(ctx context.Context, earlier runs.Parts) error {
+	if _, err := runs.CancelParts(ctx, r.app, r.client, earlier, reasonStartedAgain); err != nil {
 		return err
 	}
 	if err := r.awaitStopped(ctx, earlier); err != nil {
 		return err
 	}
-	batchcmd.ResetJobs(ctx, r.app, r.client, earlier)
+	runs.ResetJobs(ctx, r.app, r.client, earlier)
 	// If the earlier run's outcome was already reported, stop keeping its results too. If its task
 	// records outlasted those of the new run, --resume would mistake it for the latest run.
 	reported := earlier[0].GetRequestId() == ""
-	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, reported || r.flags.again || batchcmd.HasFiles(earlier[0]))
+	return runs.ReleaseRun(ctx, r.app, r.client, earlier, reported || r.flags.again || runs.HasFiles(earlier[0]))
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -40,7 +40,7 @@ type fileRunSubmitter struct {
 	resumedAt time.Time      // when the run was resumed, by the masters' clock, or zero
 	unretried []client.Ended // failed tasks that the bulk retry skipped when the run was resumed
 
-	feed          *batchcmd.Feed
+	feed          *runs.Feed
 	awaitedTasks  map[uint64]fileTask
 	totalAwaited  int       // how many tasks have been added to awaitedTasks so far
 	usage         blobUsage // the storage used by the files of awaited and failed tasks
@@ -53,8 +53,8 @@ type fileRunSubmitter struct {
 
 // collect prints the run's output while it submits the remaining batches and downloads the returned
 // files.
-func (f *fileRunSubmitter) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
-	f.feed = batchcmd.NewFeed(f.batches, f.plan.total)
+func (f *fileRunSubmitter) collect(ctx context.Context, collectFlags runs.CollectFlags) (reported bool, err error) {
+	f.feed = runs.NewFeed(f.batches, f.plan.total)
 	f.awaitedTasks = make(map[uint64]fileTask)
 	ctx, stop := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
@@ -69,7 +69,7 @@ func (f *fileRunSubmitter) collect(ctx context.Context, collectFlags batchcmd.Co
 		}
 		f.feed.Close(cmp.Or(failure, f.stopErr))
 	})
-	reported, err = batchcmd.CollectFeed(ctx, f.app, f.client, f.feed, collectFlags)
+	reported, err = runs.CollectFeed(ctx, f.app, f.client, f.feed, collectFlags)
 	stop(err)
 	wg.Wait()
 	if unsubmitted := f.plan.total - f.submittedCount(); unsubmitted > 0 {
@@ -104,7 +104,7 @@ func (f *fileRunSubmitter) awaitTasks(ctx context.Context, ids <-chan uint64, en
 
 // submitAndFetchAll alternates between submitting a batch and downloading the files of finished
 // tasks, until neither is left to do.
-func (f *fileRunSubmitter) submitAndFetchAll(ctx context.Context, collectFlags batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
+func (f *fileRunSubmitter) submitAndFetchAll(ctx context.Context, collectFlags runs.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
 	records := bufio.NewReader(f.plan.spool.Reader())
 	var retry <-chan time.Time // the backoff timer after a rejection, or nil
 	for ctx.Err() == nil {
@@ -207,7 +207,7 @@ func (f *fileRunSubmitter) submitNextBatchOrStop(ctx context.Context) bool {
 // stopIfFailedOrCancelled stops the submission after too many failures, or if the run was
 // cancelled. It then cancels all of the run's batches again, because one may have been added
 // concurrently.
-func (f *fileRunSubmitter) stopIfFailedOrCancelled(ctx context.Context, collectFlags batchcmd.CollectFlags, group []client.Ended) error {
+func (f *fileRunSubmitter) stopIfFailedOrCancelled(ctx context.Context, collectFlags runs.CollectFlags, group []client.Ended) error {
 	var cancelledBatch uint64 // the batch of a cancelled task, or 0
 	for _, e := range group {
 		switch e.Task.GetState() {
@@ -221,12 +221,12 @@ func (f *fileRunSubmitter) stopIfFailedOrCancelled(ctx context.Context, collectF
 	case f.stopped:
 	case collectFlags.MaxFailures > 0 && f.deadTaskCount >= collectFlags.MaxFailures:
 		f.stopped = true
-		return batchcmd.Halt(ctx, f.app, f.client, f.batches, collectFlags)
+		return runs.Halt(ctx, f.app, f.client, f.batches, collectFlags)
 	case cancelledBatch != 0:
 		b, err := f.client.Batch(ctx, cancelledBatch)
-		f.stopped = batchcmd.WasCancelled(b)
+		f.stopped = runs.WasCancelled(b)
 		if f.stopped {
-			_, err = batchcmd.CancelParts(ctx, f.app, f.client, f.batches, b.GetReason())
+			_, err = runs.CancelParts(ctx, f.app, f.client, f.batches, b.GetReason())
 		}
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
@@ -102,7 +102,7 @@ func (f *fileRunSubmitter) submitNextPart(ctx context.Context, upload bool) (*ta
 	if err != nil {
 		return nil, 0, err
 	}
-	suffix := fmt.Sprintf(batchcmd.FilesPartSuffix, len(f.batches)+1, f.plan.total)
+	suffix := fmt.Sprintf(runs.FilesPartSuffix, len(f.batches)+1, f.plan.total)
 	b, origin, err := f.submitBatch(ctx, suffix, part)
 	if upload && exit.HasReason(err, reason.NoBlob) {
 		if err = f.upload(ctx, f.pending[:len(part)]); err == nil {

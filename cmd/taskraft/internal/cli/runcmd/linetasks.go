@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -63,7 +63,7 @@ func (r *runner) hasLineInName(ctx context.Context, batchID uint64) (bool, error
 	if isUnavailableRun(err) {
 		return false, nil
 	}
-	return batchcmd.ParseMarks(nil, b.GetName()).Line == r.plan.lineDigest, err
+	return runs.ParseMarks(nil, b.GetName()).Line == r.plan.lineDigest, err
 }
 
 // isUnavailableRun reports whether err means that a run belongs to another user, or finished long
@@ -72,13 +72,13 @@ func isUnavailableRun(err error) bool {
 	return errors.Is(err, client.ErrNotAllowed) || exit.HasReason(err, reason.BatchNotFound)
 }
 
-func (p *runPlan) hasLineLabel() bool { return p.base.Labels[batchcmd.LineLabel] != "" }
+func (p *runPlan) hasLineLabel() bool { return p.base.Labels[runs.LineLabel] != "" }
 
 // lineFilter returns a filter that matches the unarchived tasks of the same command line in the
-// given states. If the tasks have no room for batchcmd.LineLabel, the filter has the user's own
+// given states. If the tasks have no room for runs.LineLabel, the filter has the user's own
 // labels instead, which are a part of the command line. It can then match other tasks too.
 func (p *runPlan) lineFilter(states ...string) string {
-	labels := map[string]string{batchcmd.LineLabel: p.lineDigest}
+	labels := map[string]string{runs.LineLabel: p.lineDigest}
 	if !p.hasLineLabel() {
 		clear(labels)
 		for _, key := range slices.Sorted(maps.Keys(p.base.Labels)) {

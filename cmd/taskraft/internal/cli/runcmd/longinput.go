@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
@@ -16,14 +16,14 @@ const maxCommandBytes = 1 << 20
 // records the input in the payload's environment, unless that makes the payload too large.
 func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
 	withoutInput, err := p.Encode()
-	if err != nil || len(input) <= batchcmd.MaxLabelBytes {
+	if err != nil || len(input) <= runs.MaxLabelBytes {
 		return withoutInput, err
 	}
 	limit := blobcall.AlwaysInlineBytes
 	if offset := strings.Index(strings.Join(p.Argv, " "), input); offset < 0 {
-		p.Env[batchcmd.InputVariable] = input
+		p.Env[runs.InputVariable] = input
 	} else {
-		p.Env[batchcmd.InputRangeVariable] = fmt.Sprint(offset, len(input))
+		p.Env[runs.InputRangeVariable] = fmt.Sprint(offset, len(input))
 		if len(withoutInput) > limit {
 			limit = maxCommandBytes
 		}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -33,8 +33,8 @@ func (r *runner) findUnfinishedDuplicateRun(ctx context.Context) {
 			return
 		}
 		b, err := r.client.Batch(ctx, t.GetBatch())
-		if err == nil && b.GetRequestId() == batchcmd.RunKeyPrefix+r.plan.digest {
-			r.sameKeyRun = batchcmd.Parts{b}
+		if err == nil && b.GetRequestId() == runs.RunKeyPrefix+r.plan.digest {
+			r.sameKeyRun = runs.Parts{b}
 			return
 		}
 	}
@@ -65,7 +65,7 @@ func (r *runner) checkOtherToken(ctx context.Context, now time.Time) error {
 		return r.cancelAndReleaseRun(ctx, r.sameKeyRun)
 	}
 	state, verb := "is unfinished", "results"
-	if finished && batchcmd.IsPartlyDone(all) {
+	if finished && runs.IsPartlyDone(all) {
 		verb = "retry"
 	} else if finished {
 		state = "has not been collected"
@@ -79,7 +79,7 @@ func (r *runner) checkOtherToken(ctx context.Context, now time.Time) error {
 func (r *runner) findOwnRun(ctx context.Context) (uint64, error) {
 	ctx, cancel := r.app.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
-	receipt, err := r.client.SubmitBatch(ctx, client.Batch{Name: "check for an earlier run", RequestID: batchcmd.RunKeyPrefix + r.plan.digest})
+	receipt, err := r.client.SubmitBatch(ctx, client.Batch{Name: "check for an earlier run", RequestID: runs.RunKeyPrefix + r.plan.digest})
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.RequestIDConflict {
 		return strconv.ParseUint(e.Metadata["batch"], 10, 64)
 	} else if err != nil {

@@ -17,9 +17,10 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
@@ -53,7 +54,7 @@ type runPlan struct {
 	sources          map[string]string // maps the real path of each transferred file to its name in the task
 	largestTaskBytes int64             // the size of the largest task, including its files
 
-	spool   batchcmd.Spool
+	spool   runs.Spool
 	reader  *bufio.Reader
 	partBuf []client.Task // the tasks of the batch that was read last; the memory is reused
 }
@@ -61,20 +62,20 @@ type runPlan struct {
 // baseTask returns a task with the options that all tasks of a run share.
 func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 	t, err := submitcmd.BuildTask(a, &f.task)
-	t.Kind = taskcmd.ProgramKind
-	t.ContentType = taskcmd.JSONType
+	t.Kind = taskarg.ProgramKind
+	t.ContentType = taskarg.JSONType
 	t.CompleteOutput = true
-	t.Timeout = cmp.Or(t.Timeout, batchcmd.RunTimeout)
+	t.Timeout = cmp.Or(t.Timeout, runs.RunTimeout)
 	t.MaxAttempts = cmp.Or(t.MaxAttempts, 1)
 	return t, err
 }
 
 // withInputAndPayload returns a copy of t that has the given payload, and the input in its label
-// batchcmd.InputLabel.
+// runs.InputLabel.
 func withInputAndPayload(t client.Task, input string, payload []byte) client.Task {
 	t.Payload = payload
 	if input != "" {
-		labels := map[string]string{batchcmd.InputLabel: input}
+		labels := map[string]string{runs.InputLabel: input}
 		maps.Copy(labels, t.Labels)
 		t.Labels = labels
 	}
@@ -106,8 +107,8 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	}
 	digest.Write([]byte(options))
 	p.lineDigest = commandLineDigest(a, f, options)
-	p.addMark(batchcmd.LineLabel, p.lineDigest)
-	slowNotice := time.AfterFunc(taskcmd.ExplainTransientDelay, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
+	p.addMark(runs.LineLabel, p.lineDigest)
+	slowNotice := time.AfterFunc(taskview.ExplainTransientDelay, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
 	defer slowNotice.Stop()
 	var record []byte
 	size := 0
@@ -144,7 +145,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	p.digest, p.noInputs = hex.EncodeToString(digest.Sum(nil)[:16]), !f.inputs.hasSource()
 	p.name = cmdline.Shorten(show.Clean(cmp.Or(f.name, strings.Join(f.command, " "), "shell commands")), 100)
 	if !f.resume && !p.noInputs {
-		p.addMark(batchcmd.DigestLabel, p.digestLabel())
+		p.addMark(runs.DigestLabel, p.digestLabel())
 	}
 	if f.jobs > 0 {
 		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.digest[:8], f.jobs)
@@ -156,10 +157,10 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 }
 
 // addMark records a mark in the labels of the run's tasks if that leaves room for
-// batchcmd.InputLabel, and otherwise in the names of the run's batches.
+// runs.InputLabel, and otherwise in the names of the run's batches.
 func (p *runPlan) addMark(key, value string) {
-	if len(p.base.Labels)+2 > batchcmd.MaxLabels {
-		p.nameMarks += batchcmd.FormatMark(key, value)
+	if len(p.base.Labels)+2 > runs.MaxLabels {
+		p.nameMarks += runs.FormatMark(key, value)
 		return
 	}
 	labels := map[string]string{key: value}
@@ -194,8 +195,8 @@ func (p *runPlan) readPart(n int) ([]client.Task, error) {
 		if err != nil {
 			return nil, err
 		}
-		if t := &tasks[i]; input != "" && t.Labels[batchcmd.InputLabel] != "" {
-			t.Labels[batchcmd.InputLabel], t.Payload = input, payload
+		if t := &tasks[i]; input != "" && t.Labels[runs.InputLabel] != "" {
+			t.Labels[runs.InputLabel], t.Payload = input, payload
 		} else {
 			*t = withInputAndPayload(p.base, input, payload)
 		}

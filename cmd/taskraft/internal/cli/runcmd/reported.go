@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -18,18 +18,18 @@ import (
 // continueOrReplaceEarlierRun handles an earlier run of the same command line that has given up its
 // idempotency key, because its outcome was reported. If this invocation should continue that run
 // instead of starting a new one, it stores the run in r.continuedRun.
-func (r *runner) continueOrReplaceEarlierRun(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
+func (r *runner) continueOrReplaceEarlierRun(ctx context.Context, earlier runs.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
 	// Skip this run without further calls, because a newer run has already repeated it. A cron job
 	// can have thousands of such runs.
-	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) {
+	if finished && r.sawIdenticalRun && runs.IsPartlyDone(all) {
 		return nil
 	}
-	labels := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()
-	digest := batchcmd.ParseMarks(labels, all.GetName()).Digest
+	labels := runs.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()
+	digest := runs.ParseMarks(labels, all.GetName()).Digest
 	sameCommands := digest == r.plan.digestLabel()
-	r.sawIdenticalRun = r.sawIdenticalRun || (sameCommands && batchcmd.IsPartlyDone(all))
+	r.sawIdenticalRun = r.sawIdenticalRun || (sameCommands && runs.IsPartlyDone(all))
 	if finished {
 		if digest == "" || (!sameCommands && !r.flags.resumes()) {
 			return nil
@@ -50,14 +50,14 @@ func (r *runner) continueOrReplaceEarlierRun(ctx context.Context, earlier batchc
 
 // isResumable reports whether a finished run without an idempotency key has work or output left,
 // and no later run has repeated it.
-func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now time.Time) (bool, error) {
+func (r *runner) isResumable(ctx context.Context, earlier runs.Parts, now time.Time) (bool, error) {
 	all := earlier.Sum()
 	if hasExpired(all, now) || all.GetReason() == reasonOutputClosed || all.GetReason() == reasonStartedAgain {
 		return false, nil
 	}
 	// A run without failures can be resumed only to print its output. That applies if it was
 	// resumed before, and then succeeded while no client was attached.
-	partlyDone := batchcmd.IsPartlyDone(all)
+	partlyDone := runs.IsPartlyDone(all)
 	if !partlyDone && !(all.GetHoldsResults() && (r.flags.resumes() || r.canPrompt())) {
 		return false, nil
 	}
@@ -74,7 +74,7 @@ func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now ti
 
 // isLatest reports whether no later run of the same command line has repeated the input of t, which
 // is a task of the run earlier.
-func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskraftv1.Task) (bool, error) {
+func (r *runner) isLatest(ctx context.Context, earlier runs.Parts, t *taskraftv1.Task) (bool, error) {
 	for other, err := range r.listLineTasks(ctx) { // newest first
 		if err != nil {
 			return false, err
@@ -82,7 +82,7 @@ func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskra
 		if slices.ContainsFunc(earlier, func(b *taskraftv1.Batch) bool { return b.GetId() == other.GetBatch() }) {
 			return true, nil
 		}
-		if other.GetSpec().GetLabels()[batchcmd.InputLabel] == t.GetSpec().GetLabels()[batchcmd.InputLabel] {
+		if other.GetSpec().GetLabels()[runs.InputLabel] == t.GetSpec().GetLabels()[runs.InputLabel] {
 			break
 		}
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/input/placeholder"
 )
@@ -21,7 +21,7 @@ type runFlags struct {
 	task    submitcmd.Flags // the options that run shares with submit
 	inputs  inputFlags
 	files   fileFlags
-	collect batchcmd.CollectFlags
+	collect runs.CollectFlags
 
 	command                      []string
 	shell, workerDir             bool
@@ -166,7 +166,7 @@ func (f *runFlags) checkArgs(_ *cobra.Command, args []string) []settings.Problem
 	if slices.Contains(f.inputs.words, "--dry-run") || slices.Contains(f.inputs.words, "--dryrun") {
 		return []settings.Problem{{Where: "--dry-run", Problem: "comes after :::, where it would be an input", Do: "put it before the command"}}
 	}
-	return taskcmd.CheckArgv(args)
+	return taskarg.CheckArgv(args)
 }
 
 func (f *runFlags) check() (out []settings.Problem) {
@@ -199,8 +199,8 @@ func (f *runFlags) check() (out []settings.Problem) {
 	if placeholder.Parse(placeholder.Command{Dir: f.collect.Results}, placeholder.Options{}).NeedsInput() {
 		out = append(out, settings.Problem{Where: "--results", Problem: "takes no placeholders", Do: "name one directory, or redirect in the command, as in 'sort {} > out/{/}'"})
 	}
-	if _, taken := f.task.Labels[batchcmd.InputLabel]; taken {
-		out = append(out, settings.Problem{Where: "--label", Problem: "the label " + batchcmd.InputLabel + " holds each task's input", Do: "use another key"})
+	if _, taken := f.task.Labels[runs.InputLabel]; taken {
+		out = append(out, settings.Problem{Where: "--label", Problem: "the label " + runs.InputLabel + " holds each task's input", Do: "use another key"})
 	}
 	return out
 }

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 )
 
 func TestReusedPartBufferHasNoStaleData(t *testing.T) {
@@ -17,7 +17,7 @@ func TestReusedPartBufferHasNoStaleData(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := tasks[0]; got.Labels[batchcmd.InputLabel] != input || got.Labels["team"] != "x" || string(got.Payload) != strings.ToUpper(input) || len(p.base.Labels) != 1 {
+		if got := tasks[0]; got.Labels[runs.InputLabel] != input || got.Labels["team"] != "x" || string(got.Payload) != strings.ToUpper(input) || len(p.base.Labels) != 1 {
 			t.Errorf("input %q: got %v and %q", input, got.Labels, got.Payload)
 		}
 	}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 )
 
 // Cancellation reasons that mark a run as not resumable.
@@ -30,9 +30,9 @@ type runner struct {
 	flags  *runFlags
 	plan   *runPlan
 
-	batches       batchcmd.Parts
-	continuedRun  batchcmd.Parts    // an earlier run without an idempotency key that this invocation continues
-	sameKeyRun    batchcmd.Parts    // an earlier run with the same idempotency key, which may belong to another token
+	batches       runs.Parts
+	continuedRun  runs.Parts        // an earlier run without an idempotency key that this invocation continues
+	sameKeyRun    runs.Parts        // an earlier run with the same idempotency key, which may belong to another token
 	attached      bool              // the run existed before this invocation
 	existingParts int               // how many of the run's batches already existed
 	fileSubmitter *fileRunSubmitter // nil if the run transfers no files
@@ -49,7 +49,7 @@ func (r *runner) run(ctx context.Context) error {
 	if r.app.Process {
 		app.SurviveBrokenPipe() // so that a closed pipe, as with "| head", can cancel the run
 	}
-	if err := batchcmd.PrepareResultsDir(r.flags.collect, uint64(r.plan.total)); err != nil {
+	if err := runs.PrepareResultsDir(r.flags.collect, uint64(r.plan.total)); err != nil {
 		return err
 	}
 	if r.flags.files.hasFiles() {
@@ -76,20 +76,20 @@ func (r *runner) run(ctx context.Context) error {
 		r.app.Info("taskraft: batch %d has %d of %d tasks; run the same command again to continue", r.batches[0].GetId(), r.batches.Sum().GetTotal(), r.plan.total)
 		return err
 	}
-	batchcmd.WarnOfMissingSlots(ctx, r.app, r.client, r.plan.queue(), min(r.flags.jobs, r.plan.total))
+	runs.WarnOfMissingSlots(ctx, r.app, r.client, r.plan.queue(), min(r.flags.jobs, r.plan.total))
 	if r.flags.detach {
 		return r.detach()
 	}
 	reported, err := r.wait(ctx)
 	switch {
 	case reported:
-		return errors.Join(err, batchcmd.CloseRun(context.WithoutCancel(ctx), r.app, r.client, r.batches, err == nil))
+		return errors.Join(err, runs.CloseRun(context.WithoutCancel(ctx), r.app, r.client, r.batches, err == nil))
 	case ctx.Err() != nil:
 		return r.handleInterrupt(ctx)
 	case errors.Is(err, syscall.EPIPE): // the reader of the output has exited
-		_, cancelErr := batchcmd.CancelParts(ctx, r.app, r.client, r.batches, reasonOutputClosed)
-		batchcmd.ResetJobs(ctx, r.app, r.client, r.batches)
-		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelErr, batchcmd.ReleaseRun(ctx, r.app, r.client, r.batches, true))
+		_, cancelErr := runs.CancelParts(ctx, r.app, r.client, r.batches, reasonOutputClosed)
+		runs.ResetJobs(ctx, r.app, r.client, r.batches)
+		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelErr, runs.ReleaseRun(ctx, r.app, r.client, r.batches, true))
 	}
 	r.app.Info("taskraft: detached: batch %d continues; attach again with %s", r.batches[0].GetId(), r.attachHint())
 	return err
@@ -107,14 +107,14 @@ func (r *runner) attachHint() string {
 func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	collectFlags := r.flags.collect
 	if !r.attached {
-		if err := batchcmd.ClearResultsDir(collectFlags); err != nil {
+		if err := runs.ClearResultsDir(collectFlags); err != nil {
 			return false, err
 		}
 	}
 	collectFlags.Live, collectFlags.Queue = collectFlags.Live || r.flags.task.Follow, r.plan.queue()
 	live := (collectFlags.Live || app.IsTerminal(r.app.Out)) && !collectFlags.Tag && collectFlags.Results == ""
 	if r.plan.noInputs && live && r.fileSubmitter == nil && r.app.Printer().IsHumanReadable() {
-		err := taskcmd.FollowTask(ctx, r.app, r.client, r.batches[0].GetFirstTask())
+		err := taskwait.FollowTask(ctx, r.app, r.client, r.batches[0].GetFirstTask())
 		if err != nil && ctx.Err() != nil {
 			return false, err
 		}
@@ -132,7 +132,7 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 		collectFlags.Live = collectFlags.Live || (r.plan.noInputs && live)
 		return r.fileSubmitter.collect(ctx, collectFlags)
 	}
-	return batchcmd.Collect(ctx, r.app, r.client, r.batches, collectFlags)
+	return runs.Collect(ctx, r.app, r.client, r.batches, collectFlags)
 }
 
 func (r *runner) detach() error {
@@ -142,12 +142,12 @@ func (r *runner) detach() error {
 		if len(r.flags.files.returned) > 0 {
 			r.app.Info("taskraft: run the same command without --detach to collect the returned files")
 		} else {
-			r.app.PrintHint("taskraft batch results {arg}", batchcmd.FormatBatchID(b))
+			r.app.PrintHint("taskraft batch results {arg}", runs.FormatBatchID(b))
 		}
-		_, err := fmt.Fprintln(r.app.Out, batchcmd.FormatBatchID(b))
+		_, err := fmt.Fprintln(r.app.Out, runs.FormatBatchID(b))
 		return err
 	}
-	return batchcmd.PrintBatch(r.app, r.batches.Sum())
+	return runs.PrintBatch(r.app, r.batches.Sum())
 }
 
 // handleInterrupt cancels the run after Ctrl-C, unless --on-interrupt is detach. It leaves the run
@@ -157,7 +157,7 @@ func (r *runner) handleInterrupt(ctx context.Context) error {
 	if !errors.Is(context.Cause(ctx), app.InterruptedBy{Signal: os.Interrupt}) || r.flags.onInterrupt == "detach" {
 		return exit.With(exit.Interrupted, fmt.Sprintf("%s\ntaskraft batch cancel %d", r.attachHint(), id), "detached: batch %d continues", id)
 	}
-	count, err := batchcmd.CancelParts(context.WithoutCancel(ctx), r.app, r.client, r.batches, "interrupted")
+	count, err := runs.CancelParts(context.WithoutCancel(ctx), r.app, r.client, r.batches, "interrupted")
 	if err != nil {
 		return exit.With(exit.Interrupted, fmt.Sprintf("taskraft batch cancel %d", id), "batch %d may still be running: %w", id, err)
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
@@ -21,7 +21,7 @@ import (
 
 // The idempotency key of a run's first batch is the digest of the run's commands and options.
 // Submitting the same run again therefore finds that batch, and attaches to the run. The key is
-// freed once the run's outcome has been reported (see batchcmd.CloseRun).
+// freed once the run's outcome has been reported (see runs.CloseRun).
 //
 // The keys of the other batches are derived from the id of the first. They therefore belong to this
 // run only, and a client that is still attaching cannot create those batches twice.
@@ -97,9 +97,9 @@ func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batc
 	if origin != partHadDifferentOptions && r.continuedRun == nil {
 		return false
 	}
-	old := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first)
+	old := runs.FirstTaskSpec(ctx, r.app, r.client, first)
 	wanted := r.plan.base
-	sameMarks := batchcmd.ParseMarks(old.GetLabels(), first.GetName()) == batchcmd.ParseMarks(wanted.Labels, r.plan.nameMarks)
+	sameMarks := runs.ParseMarks(old.GetLabels(), first.GetName()) == runs.ParseMarks(wanted.Labels, r.plan.nameMarks)
 	if r.continuedRun == nil && sameMarks {
 		return true
 	}
@@ -151,7 +151,7 @@ const (
 func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	index, suffix := len(r.batches), ""
 	if n := len(r.plan.partSizes); n > 1 {
-		suffix = fmt.Sprintf(batchcmd.PartSuffix, index+1, n)
+		suffix = fmt.Sprintf(runs.PartSuffix, index+1, n)
 	}
 	tasks, err := r.plan.readPart(r.plan.partSizes[index])
 	if err != nil {
@@ -167,9 +167,9 @@ func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin,
 // interrupt cannot leave a batch that the client does not know about.
 func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.Task) (b *taskraftv1.Batch, origin partOrigin, err error) {
 	suffix = r.plan.nameMarks + suffix
-	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchNameBytes-len(suffix)) + suffix, Tasks: tasks, RequestID: batchcmd.RunKeyPrefix + r.plan.digest, KeepResults: runResultRetention}
+	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchNameBytes-len(suffix)) + suffix, Tasks: tasks, RequestID: runs.RunKeyPrefix + r.plan.digest, KeepResults: runResultRetention}
 	if index := len(r.batches); index > 0 {
-		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
+		batch.RequestID = runs.PartKey(r.batches[0].GetId(), index+1)
 	}
 	if b := r.findBatchInContinuedRun(batch.RequestID); b != nil {
 		return b, partExisted, nil
@@ -213,7 +213,7 @@ func (r *runner) startOverIfNeeded(ctx context.Context, first *taskraftv1.Batch,
 	if r.continuedRun != nil {
 		return false, nil
 	}
-	earlier, err := batchcmd.LoadParts(ctx, r.app, r.client, first)
+	earlier, err := runs.LoadParts(ctx, r.app, r.client, first)
 	if errors.Is(err, client.ErrNotAllowed) && !r.flags.again && !r.flags.detach && !hasExpired(first, now) {
 		return false, nil // attaching needs no permission to list the run's batches
 	} else if err != nil {
@@ -233,7 +233,7 @@ func (r *runner) startOverIfNeeded(ctx context.Context, first *taskraftv1.Batch,
 func (r *runner) attachOrResume(ctx context.Context) error {
 	all := r.batches[:r.existingParts].Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	stopped := batchcmd.WasCancelled(all) || (r.flags.resume && finished && batchcmd.IsPartlyDone(all))
+	stopped := runs.WasCancelled(all) || (r.flags.resume && finished && runs.IsPartlyDone(all))
 	verb := "attaching to"
 	if stopped {
 		verb = "resuming"
@@ -252,7 +252,7 @@ func (r *runner) attachOrResume(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := batchcmd.RetryParts(ctx, r.app, r.client, r.batches, client.RetryOptions{})
+	_, err := runs.RetryParts(ctx, r.app, r.client, r.batches, client.RetryOptions{})
 	if err != nil {
 		return exit.WithDefaultHint(err, exit.Conflict, "{same} --again")
 	}
@@ -260,9 +260,9 @@ func (r *runner) attachOrResume(ctx context.Context) error {
 }
 
 // awaitStopped waits until the workers have stopped the cancelled tasks of a run.
-func (r *runner) awaitStopped(ctx context.Context, parts batchcmd.Parts) error {
+func (r *runner) awaitStopped(ctx context.Context, parts runs.Parts) error {
 	for {
-		if err := batchcmd.RefreshParts(ctx, r.app, r.client, parts); err != nil || parts.Sum().GetStopping() == 0 {
+		if err := runs.RefreshParts(ctx, r.app, r.client, parts); err != nil || parts.Sum().GetStopping() == 0 {
 			return err
 		}
 		if err := sleep.For(ctx, 100*time.Millisecond); err != nil {

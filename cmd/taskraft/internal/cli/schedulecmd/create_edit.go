@@ -7,7 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/client/taskjson"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -24,7 +24,7 @@ func completeEdit(ctx context.Context, c *client.Client, s *client.Schedule) err
 	}
 	spec := stored.GetSpec()
 	task := taskjson.Overlay(client.Task{}, spec.GetTask())
-	s.Task = taskcmd.OverlayTask(task, s.Task.Spec())
+	s.Task = taskarg.OverlayTask(task, s.Task.Spec())
 	s.Task.OnSuccess, s.Task.OnDead = task.OnSuccess, task.OnDead // an overlay replaces them, and no flag sets them
 	s.TimeZone = cmp.Or(s.TimeZone, spec.GetTimeZone())
 	s.Overlap = cmp.Or(s.Overlap, spec.GetOverlap())

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/internal/input/records"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -99,7 +99,7 @@ func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err erro
 			return s, nil, fmt.Errorf("encode again: %w", err)
 		}
 	}
-	s.Task, warnings, err = taskcmd.DecodeTask(task)
+	s.Task, warnings, err = taskarg.DecodeTask(task)
 	return s, warnings, err
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/crontab"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -114,7 +114,7 @@ func (t *importedCrontab) buildSchedule(j crontab.Job, name string) (fileSchedul
 		Name:     name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
 		Overlap: taskraftv1.OverlapPolicy_OVERLAP_ALLOW, // as in cron
 		Task: client.Task{
-			Queue: t.queue, Kind: taskcmd.ProgramKind, Payload: payload, ContentType: taskcmd.JSONType,
+			Queue: t.queue, Kind: taskarg.ProgramKind, Payload: payload, ContentType: taskarg.JSONType,
 			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: labels,
 		},
 	}, nil

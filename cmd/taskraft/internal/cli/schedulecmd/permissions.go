@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -100,7 +100,7 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 // checkSubmit returns an error unless the token may submit a schedule's task and its callbacks.
 func (p *callerPermissions) checkSubmit(schedule string, task *taskraftv1.TaskSpec) error {
 	role := rights.Submit
-	if task.GetKind() == taskcmd.ProgramKind {
+	if task.GetKind() == taskarg.ProgramKind {
 		role = rights.Command
 	}
 	if err := p.requireRole(role, task, "apply schedule "+schedule); err != nil {
@@ -119,7 +119,7 @@ func (p *callerPermissions) checkSubmit(schedule string, task *taskraftv1.TaskSp
 // read the queue, and a command task always has a payload.
 func (p *callerPermissions) belongsToOtherToken(s *taskraftv1.Schedule) bool {
 	task := s.GetSpec().GetTask()
-	return task.GetKind() == taskcmd.ProgramKind && len(task.GetPayload()) == 0 && !p.roles.May(rights.Read, taskQueue(task))
+	return task.GetKind() == taskarg.ProgramKind && len(task.GetPayload()) == 0 && !p.roles.May(rights.Read, taskQueue(task))
 }
 
 func (p *callerPermissions) requireRole(role rights.Role, task *taskraftv1.TaskSpec, action string) error {

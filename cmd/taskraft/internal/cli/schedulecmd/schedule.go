@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -242,7 +242,7 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 		"run at create", phrase.YesNo(spec.GetRunAtCreate()),
 		"misfires", misfire,
 		"overlap", strings.ToLower(strings.TrimPrefix(spec.GetOverlap().String(), "OVERLAP_")),
-		"jitter", taskcmd.FormatDuration(spec.GetJitter()),
+		"jitter", taskview.FormatDuration(spec.GetJitter()),
 		"owner", ownerText(s),
 		"app", appText(s),
 		"created", phrase.Timestamp(s.GetCreateTime()),
@@ -258,7 +258,7 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 	for _, t := range nextFireTimes(s) {
 		pairs = append(pairs, "next", t.Local)
 	}
-	return show.Fields(w, append(pairs, taskcmd.SpecFields(spec.GetTask())...)...)
+	return show.Fields(w, append(pairs, taskview.SpecFields(spec.GetTask())...)...)
 }
 
 // scheduleArgs returns an argument check that accepts 1 to maxCount schedule names.

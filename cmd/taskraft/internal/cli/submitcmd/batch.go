@@ -10,9 +10,9 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/runs"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
@@ -48,7 +48,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 	if f.wait {
 		ctx, cancel := app.WithWaitLimit(ctx, f.waitTimeout)
 		defer cancel()
-		return batchcmd.WaitBatch(ctx, a, c, r.ID)
+		return runs.WaitBatch(ctx, a, c, r.ID)
 	}
 	out := batchReceipt{strconv.FormatUint(r.ID, 10), strconv.FormatUint(r.First, 10), r.Total, r.Existing}
 	p := a.Printer()

@@ -16,7 +16,9 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
@@ -124,7 +126,7 @@ func BroadcastCommand(a *app.App) *cobra.Command {
 				if len(args) > 1 {
 					return []settings.Problem{{Where: "argument ID", Problem: "too many", Got: phrase.Quoted(args[1]), Want: "one id", Do: "remove it"}}
 				}
-				return taskcmd.IDArgs(&ids, "taskraft broadcast get 1042")(cmd, args)
+				return taskarg.IDArgs(&ids, "taskraft broadcast get 1042")(cmd, args)
 			},
 			Run: func(ctx context.Context, _ []string) error {
 				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -147,7 +149,7 @@ func loadTargetResults(ctx context.Context, a *app.App, c *client.Client, target
 		if x.GetResultBlob() == "" || a.Printer().IsHumanReadable() {
 			continue
 		}
-		t, err := taskcmd.LoadBlobs(ctx, a, c, &taskraftv1.Task{Id: x.GetTask(), ResultBlob: x.GetResultBlob()})
+		t, err := taskview.LoadBlobs(ctx, a, c, &taskraftv1.Task{Id: x.GetTask(), ResultBlob: x.GetResultBlob()})
 		if err != nil {
 			return err
 		}
@@ -159,7 +161,7 @@ func loadTargetResults(ctx context.Context, a *app.App, c *client.Client, target
 // printBroadcast prints a broadcast and its targets.
 func printBroadcast(a *app.App, t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	all := &taskraftv1.GetBroadcastResponse{Task: t, Targets: targets}
-	return a.Printer().PrintObject(all, taskcmd.FormatID(t), func(w io.Writer) error {
+	return a.Printer().PrintObject(all, taskview.FormatID(t), func(w io.Writer) error {
 		spec, b := t.GetSpec().GetBroadcast(), t.GetBroadcast()
 		to := "all workers"
 		if len(spec.GetSelector()) > 0 {
@@ -170,7 +172,7 @@ func printBroadcast(a *app.App, t *taskraftv1.Task, targets []*taskraftv1.Target
 			late = "until the deadline"
 		}
 		if err := show.Fields(w,
-			"broadcast", taskcmd.FormatID(t),
+			"broadcast", taskview.FormatID(t),
 			"state", t.GetState().String(),
 			"reason", show.Clean(t.GetReason()),
 			"error", show.Clean(t.GetError()),
@@ -180,7 +182,7 @@ func printBroadcast(a *app.App, t *taskraftv1.Task, targets []*taskraftv1.Target
 			"submitted", phrase.Timestamp(t.GetSubmitTime()),
 			"deadline", phrase.Timestamp(b.GetDeadline()),
 			"ended", phrase.Timestamp(t.GetFinishTime()),
-			"workers", taskcmd.DescribeTargets(&taskraftv1.BroadcastState{Acked: b.GetAcked(), Failed: b.GetFailed(), Open: b.GetOpen(), Targets: b.GetTargets()}),
+			"workers", taskview.DescribeTargets(&taskraftv1.BroadcastState{Acked: b.GetAcked(), Failed: b.GetFailed(), Open: b.GetOpen(), Targets: b.GetTargets()}),
 		); err != nil {
 			return err
 		}
@@ -240,14 +242,14 @@ func targetResultText(x *taskraftv1.Target) string {
 	if x.GetError() != "" {
 		return x.GetError()
 	}
-	var r taskcmd.ProgramResult
-	if json.Unmarshal(x.GetResult(), &r) == nil && x.GetResultContentType() == taskcmd.JSONType {
+	var r taskwait.ProgramResult
+	if json.Unmarshal(x.GetResult(), &r) == nil && x.GetResultContentType() == taskarg.JSONType {
 		return strings.TrimSpace(r.Stdout)
 	}
 	if len(x.GetResult()) == 0 {
-		return cmp.Or(taskcmd.DescribeBlobs(x.GetResultBlob()), x.GetReason())
+		return cmp.Or(taskview.DescribeBlobs(x.GetResultBlob()), x.GetReason())
 	}
-	return strings.TrimSpace(taskcmd.DescribeBytes(x.GetResult(), x.GetResultContentType()))
+	return strings.TrimSpace(taskview.DescribeBytes(x.GetResult(), x.GetResultContentType()))
 }
 
 // waitBroadcast polls at minPollInterval after a change, and doubles the interval up to
@@ -270,7 +272,7 @@ func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64)
 		cancel()
 		switch {
 		case err != nil && !timedOut:
-			return taskcmd.WaitError(ctx, err, id)
+			return taskwait.WaitError(ctx, err, id)
 		case err != nil && errors.Is(err, client.ErrNoLeader):
 			a.Info("no leader for %s; still waiting for broadcast %d", a.Config.CallTimeout, id)
 		case err == nil:
@@ -287,7 +289,7 @@ func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64)
 			}
 		}
 		if err := sleep.For(ctx, interval); err != nil {
-			return taskcmd.WaitError(ctx, err, id)
+			return taskwait.WaitError(ctx, err, id)
 		}
 	}
 }
@@ -335,7 +337,7 @@ func (b *broadcastDisplay) redraw(t *taskraftv1.Task, targets []*taskraftv1.Targ
 // responded. It returns an error unless the broadcast succeeded.
 func (b *broadcastDisplay) printOutcome(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	if !b.app.Printer().IsHumanReadable() {
-		return errors.Join(printBroadcast(b.app, t, targets), taskcmd.StateError(t))
+		return errors.Join(printBroadcast(b.app, t, targets), taskwait.StateError(t))
 	}
 	for _, x := range targets {
 		if !b.liveTable && x.GetFinishTime() == nil {
@@ -346,5 +348,5 @@ func (b *broadcastDisplay) printOutcome(t *taskraftv1.Task, targets []*taskraftv
 	if t.GetState() == taskraftv1.TaskState_SUCCEEDED {
 		b.app.Info("%d of %s acknowledged", n.GetAcked(), phrase.Plural(int(n.GetTargets()), "worker"))
 	}
-	return taskcmd.StateError(t)
+	return taskwait.StateError(t)
 }

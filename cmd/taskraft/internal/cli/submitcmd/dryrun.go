@@ -11,7 +11,8 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -24,7 +25,7 @@ type Draft struct{ Spec *taskraftv1.TaskSpec }
 func (d Draft) MarshalJSON() ([]byte, error) {
 	spec := proto.CloneOf(d.Spec)
 	payload := spec.GetPayload()
-	inline := spec.GetContentType() == taskcmd.JSONType && json.Valid(payload) && payload[0] != '"'
+	inline := spec.GetContentType() == taskarg.JSONType && json.Valid(payload) && payload[0] != '"'
 	if inline {
 		spec.Payload, spec.ContentType = nil, ""
 	}
@@ -45,8 +46,8 @@ func printDryRun(a *app.App, f *Flags) error {
 	list := show.NewList(a.Printer(), "tasks", func(d Draft) string { return d.Spec.GetKind() }, []show.Column[Draft]{
 		{Head: "QUEUE", Cell: func(d Draft) string { return cmp.Or(d.Spec.GetQueue(), "default") }},
 		{Head: "KIND", Cell: func(d Draft) string { return d.Spec.GetKind() }},
-		{Head: "PAYLOAD", Cell: func(d Draft) string { return taskcmd.DescribeBytes(d.Spec.GetPayload(), d.Spec.GetContentType()) }},
-		{Head: "LABELS", Cell: func(d Draft) string { return taskcmd.LabelsText(d.Spec.GetLabels()) }},
+		{Head: "PAYLOAD", Cell: func(d Draft) string { return taskview.DescribeBytes(d.Spec.GetPayload(), d.Spec.GetContentType()) }},
+		{Head: "LABELS", Cell: func(d Draft) string { return taskview.LabelsText(d.Spec.GetLabels()) }},
 		{Head: "REQUEST ID", Wide: true, Cell: func(d Draft) string { return d.Spec.GetRequestId() }},
 		{Head: "UNIQUE KEY", Wide: true, Cell: func(d Draft) string { return d.Spec.GetUniqueKey() }},
 	})

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -64,7 +64,7 @@ func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, er
 		n := 0
 		yieldGroup := func(group *taskraftv1.SubmitTasksRequest) bool {
 			for _, spec := range group.GetTasks() {
-				if !yield(fileTask{taskcmd.OverlayTask(base, spec), spec, Location{file, c.lines[n]}, c.warnings[n]}, nil) {
+				if !yield(fileTask{taskarg.OverlayTask(base, spec), spec, Location{file, c.lines[n]}, c.warnings[n]}, nil) {
 					return false
 				}
 				n++

@@ -10,7 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/internal/input/records"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -102,8 +102,8 @@ func readTasks(in io.Reader, file string, base client.Task) iter.Seq2[fileTask, 
 			case errors.Is(err, records.ErrEmpty):
 				err = errNoTask
 			case err == nil:
-				if t.spec, t.warnings, err = taskcmd.ParseTask(r.Data); err == nil {
-					t.Task, t.warnings = taskcmd.OverlayTask(base, t.spec), append(t.warnings, r.Doubts...)
+				if t.spec, t.warnings, err = taskarg.ParseTask(r.Data); err == nil {
+					t.Task, t.warnings = taskarg.OverlayTask(base, t.spec), append(t.warnings, r.Doubts...)
 				}
 			}
 			if err != nil {

@@ -8,13 +8,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 )
 
 func TestReadTasks(t *testing.T) {
 	five, low := 5, int32(-7)
 	full := client.Task{
-		Queue: "mail", Kind: "send", Payload: []byte(`{"to":"a"}`), ContentType: taskcmd.JSONType, Priority: &low,
+		Queue: "mail", Kind: "send", Payload: []byte(`{"to":"a"}`), ContentType: taskarg.JSONType, Priority: &low,
 		Delay: 90 * time.Second, Timeout: time.Minute, MaxAttempts: five, BackoffBase: 2 * time.Second, BackoffMax: time.Hour,
 		RequestID: "r", ExpiresIn: time.Hour, Retain: 48 * time.Hour,
 	}
@@ -37,11 +37,11 @@ func TestReadTasks(t *testing.T) {
 		{
 			name: "yaml texts and values", text: "labels: {hot: True, n: +5}\npayload: {hot: True, n: +5}\n---\nargv: [tail, -n, +5, True]\n",
 			want: []client.Task{
-				{Labels: map[string]string{"hot": "True", "n": "+5"}, Payload: []byte(`{"hot":true,"n":5}`), ContentType: taskcmd.JSONType},
-				{Kind: "command", Payload: []byte(`{"argv":["tail","-n","+5","True"]}`), ContentType: taskcmd.JSONType},
+				{Labels: map[string]string{"hot": "True", "n": "+5"}, Payload: []byte(`{"hot":true,"n":5}`), ContentType: taskarg.JSONType},
+				{Kind: "command", Payload: []byte(`{"argv":["tail","-n","+5","True"]}`), ContentType: taskarg.JSONType},
 			},
 		},
-		{name: "program", text: `{"argv":["echo","a b"]}`, want: []client.Task{{Kind: "command", Payload: []byte(`{"argv":["echo","a b"]}`), ContentType: taskcmd.JSONType}}},
+		{name: "program", text: `{"argv":["echo","a b"]}`, want: []client.Task{{Kind: "command", Payload: []byte(`{"argv":["echo","a b"]}`), ContentType: taskarg.JSONType}}},
 		{name: "base", text: `{"kind":"k"}` + "\n" + `{"queue":"q","timeout":"2s"}`, base: base, want: []client.Task{{Queue: "base", Kind: "k", Timeout: time.Second}, {Queue: "q", Timeout: 2 * time.Second}}},
 		{
 			name: "relations", text: `{"after":["7",8],"after_items":[1],"after_policy":"AFTER_RUN","on_success":[{"queue":"a","payload":"aGk="}],"on_dead":[{"kind":"k"}]}`,

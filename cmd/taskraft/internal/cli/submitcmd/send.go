@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
@@ -177,7 +177,7 @@ func (s *submitter) finish(ctx context.Context, f *Flags) error {
 	defer cancel()
 	if f.Follow {
 		s.app.Info("task %d", s.ids[0])
-		return taskcmd.FollowTask(ctx, s.app, s.client, s.ids[0])
+		return taskwait.FollowTask(ctx, s.app, s.client, s.ids[0])
 	}
 	if app.IsTerminal(s.app.Err) && s.app.Printer().IsHumanReadable() {
 		s.app.Info("waiting for %s, starting at id %d", phrase.Plural(len(s.ids), "task"), s.ids[0])
@@ -186,7 +186,7 @@ func (s *submitter) finish(ctx context.Context, f *Flags) error {
 		return waitBroadcast(ctx, s.app, s.client, s.ids[0])
 	}
 	if len(s.ids) == 1 {
-		return taskcmd.WaitOne(ctx, s.app, s.client, s.ids[0])
+		return taskwait.WaitOne(ctx, s.app, s.client, s.ids[0])
 	}
-	return taskcmd.WaitMany(ctx, s.app, s.client, s.ids)
+	return taskwait.WaitMany(ctx, s.app, s.client, s.ids)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -23,12 +23,12 @@ func ReadStdin(a *app.App, requested bool) (string, error) {
 		return "", nil
 	}
 	const hint = "store the data where the workers can read it, and pass its name"
-	data, err := io.ReadAll(io.LimitReader(a.Stdin(), taskcmd.MaxPayload+1))
+	data, err := io.ReadAll(io.LimitReader(a.Stdin(), taskarg.MaxPayload+1))
 	switch {
 	case err != nil:
 		return "", exit.With(exit.Usage, "", "--stdin: %w", err)
-	case len(data) > taskcmd.MaxPayload:
-		return "", exit.With(exit.Usage, hint, "--stdin: the input is larger than %s", settings.FormatSize(taskcmd.MaxPayload))
+	case len(data) > taskarg.MaxPayload:
+		return "", exit.With(exit.Usage, hint, "--stdin: the input is larger than %s", settings.FormatSize(taskarg.MaxPayload))
 	case !utf8.Valid(data):
 		return "", exit.With(exit.Usage, hint, "--stdin: the input is not text in UTF-8")
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
@@ -208,7 +208,7 @@ func (f *Flags) SetProgram(args []string) []settings.Problem {
 	if len(args) == 0 {
 		return app.MissingArg("PROGRAM", "taskraft submit -- echo hello")
 	}
-	out := taskcmd.CheckArgv(args)
+	out := taskarg.CheckArgv(args)
 	exclude := func(flag, problem string) {
 		out = append(out, settings.Problem{Where: "--" + flag, Problem: problem, Want: "one of them", Do: "choose one"})
 	}
@@ -217,8 +217,8 @@ func (f *Flags) SetProgram(args []string) []settings.Problem {
 			exclude(flag, "given together with -- PROGRAM")
 		}
 	}
-	if f.kind != "" && f.kind != taskcmd.ProgramKind {
-		out = append(out, settings.Problem{Where: "--kind", Problem: "-- PROGRAM creates a task of kind " + taskcmd.ProgramKind, Got: phrase.Quoted(f.kind), Want: taskcmd.ProgramKind, Do: "remove it"})
+	if f.kind != "" && f.kind != taskarg.ProgramKind {
+		out = append(out, settings.Problem{Where: "--kind", Problem: "-- PROGRAM creates a task of kind " + taskarg.ProgramKind, Got: phrase.Quoted(f.kind), Want: taskarg.ProgramKind, Do: "remove it"})
 	}
 	return out
 }
@@ -293,7 +293,7 @@ func checkFollow(a *app.App, f *Flags) []settings.Problem {
 // printsOutput reports whether the command prints its task's output after submitting the task.
 func (f *Flags) printsOutput() bool {
 	single := f.count == 1 && f.batch == "" && len(f.files) == 0 && !f.broadcast.selector.isSet
-	return (f.Follow && f.batch == "") || (f.wait && single && (len(f.argv) > 0 || f.kind == taskcmd.ProgramKind))
+	return (f.Follow && f.batch == "") || (f.wait && single && (len(f.argv) > 0 || f.kind == taskarg.ProgramKind))
 }
 
 // BuildTask returns the task that the flags describe. It reads the payload from a file or from
@@ -329,14 +329,14 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	if len(f.argv) > 0 {
 		stdin, err := ReadStdin(a, f.Stdin)
 		if err == nil {
-			err = taskcmd.SetProgram(&t, &cmdpayload.Payload{Argv: f.argv, Stdin: stdin})
+			err = taskarg.SetProgram(&t, &cmdpayload.Payload{Argv: f.argv, Stdin: stdin})
 		}
 		if err != nil {
 			return t, err
 		}
 	}
 	var err error
-	t.Payload, err = taskcmd.ReadPayload(a, t.Payload, f.payloadFile)
+	t.Payload, err = taskarg.ReadPayload(a, t.Payload, f.payloadFile)
 	return t, err
 }
 

@@ -114,15 +114,3 @@ func formatRoundedSize(n uint64) string {
 	}
 	return quantity.FormatSize(int64((n + unit - 1) / unit * unit))
 }
-
-// archivedText describes whether a task is archived, and whether its data was dropped. It returns
-// "" for a task that is not archived.
-func archivedText(t *taskraftv1.Task) string {
-	switch {
-	case t.GetPayloadRemoved():
-		return "yes, without its payload, result and steps"
-	case t.GetArchived():
-		return "yes"
-	}
-	return ""
-}

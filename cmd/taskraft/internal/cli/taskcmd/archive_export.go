@@ -21,6 +21,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc"
@@ -63,7 +64,7 @@ with status 1.`,
 					if len(t.GetSpec().GetPayload()) == 0 && t.GetSpec().GetPayloadBlob() == "" {
 						queuesWithoutPayload[t.GetSpec().GetQueue()] = true
 					}
-					t, err := LoadBlobs(ctx, a, c, t)
+					t, err := taskview.LoadBlobs(ctx, a, c, t)
 					if err != nil {
 						return err
 					}

@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/explain/effects"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -138,7 +139,7 @@ func (s *bulkOperation) printSideEffects(a *app.App, p *taskraftv1.PreviewTasksR
 // printDryRun lists the newest tasks of a preview, and prints its counts.
 func (s *bulkOperation) printDryRun(a *app.App, p *taskraftv1.PreviewTasksResponse) (err error) {
 	if len(p.GetTasks()) > 0 {
-		list := newTaskList(a)
+		list := taskview.NewTaskList(a)
 		for _, t := range p.GetTasks() {
 			err = errors.Join(err, list.Add(t))
 		}
@@ -179,7 +180,7 @@ func (s *bulkOperation) run(ctx context.Context, a *app.App, c *client.Client) e
 		if sweep, err = awaitSweep(ctx, a, c, id, s); err != nil {
 			return err
 		}
-		handled = HandledCount(sweep, matched)
+		handled = taskview.HandledCount(sweep, matched)
 	}
 	err = printCount(a, handled)
 	a.Info("%s %s", s.formatCount(handled), s.pastVerb)

@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/fsm/traceback"
@@ -60,7 +61,7 @@ func deadListCommand(a *app.App) *cobra.Command {
 			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
 				archived := findArchivedDead(ctx, c, f.deadFilter())
 				defer archived.report(a)
-				return app.PrintLimited(a, newTaskList(a), c.Dead(ctx, f.deadFilter()), limit, archived.emptyText())
+				return app.PrintLimited(a, taskview.NewTaskList(a), c.Dead(ctx, f.deadFilter()), limit, archived.emptyText())
 			})
 		},
 	})

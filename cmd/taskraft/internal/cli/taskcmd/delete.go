@@ -9,6 +9,8 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 )
 
 func taskDeleteCommand(a *app.App) *cobra.Command {
@@ -22,7 +24,7 @@ A deletion runs no compensation: cancel a DEAD workflow first if it is inside a 
 task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 		Example: "  taskraft task delete $(taskraft task list --state dead -o name)",
 		Rows:    a.Config.ClientRows(),
-		Args:    IDArgs(&ids, "taskraft task delete 1042"),
+		Args:    taskarg.IDArgs(&ids, "taskraft task delete 1042"),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				code := exit.OK
@@ -36,7 +38,7 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 					case len(ids) == 1 || ctx.Err() != nil:
 						return err
 					default:
-						code = WorseExitCode(code, a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err)))
+						code = taskwait.WorseExitCode(code, a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err)))
 					}
 				}
 				if code != exit.OK {

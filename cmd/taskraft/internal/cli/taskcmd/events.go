@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/events"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
@@ -62,7 +63,7 @@ func taskHistoryCommand(a *app.App) *cobra.Command {
 cluster that includes the events from before the restore.`,
 		Example: "  taskraft task history 1042",
 		Rows:    a.DataRows(),
-		Args:    SingleIDArg(&ids, "taskraft task history 1042"),
+		Args:    taskarg.SingleIDArg(&ids, "taskraft task history 1042"),
 		Run: func(ctx context.Context, _ []string) error {
 			return showEvents(ctx, a, client.EventQuery{Task: ids[0]}, true)
 		},

@@ -2,8 +2,6 @@ package taskcmd
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -11,7 +9,8 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -76,7 +75,7 @@ byte.`,
 			if f.filter.table.AnySetByFlag() {
 				return []settings.Problem{{Where: "argument ID", Problem: "given together with a filter", Do: "remove one of them"}}
 			}
-			return SingleIDArg(&f.ids, "taskraft task logs -f 1042")(cmd, args)
+			return taskarg.SingleIDArg(&f.ids, "taskraft task logs -f 1042")(cmd, args)
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -86,7 +85,7 @@ byte.`,
 				case len(f.ids) == 0:
 					return showManyLogs(ctx, a, c, f)
 				case f.follow:
-					return FollowTask(ctx, a, c, f.ids[0])
+					return taskwait.FollowTask(ctx, a, c, f.ids[0])
 				}
 				return showLogs(ctx, a, c, f.ids[0], f)
 			})
@@ -96,95 +95,37 @@ byte.`,
 
 // showLogs prints the output that a task has produced so far.
 func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flags *logsFlags) (err error) {
-	p := outputPrinter{app: a, checkAttemptsWithoutOutcome: true}
+	p := taskwait.OutputPrinter{App: a, CheckAttemptsWithoutOutcome: true}
 	// Use Follow where possible, because masters of every version support it.
 	if flags.attempt == 0 && !flags.stale {
-		err = forEachWithTimeout(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
+		err = taskwait.ForEachWithTimeout(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
 			return c.Follow(ctx, id, client.WithoutWaiting())
-		}, p.printUpdate)
+		}, p.PrintUpdate)
 	} else {
 		callCtx, cancel := a.CallContext(ctx)
 		defer cancel()
-		if p.task, err = c.Get(callCtx, id, flags.consistency()); err != nil {
+		if p.Task, err = c.Get(callCtx, id, flags.consistency()); err != nil {
 			return err
 		}
 		var attempts []*taskraftv1.AttemptOutput
-		attempts, err = p.printStored(ctx, c, client.OutputSelector{Attempt: flags.attempt}, flags.consistency())
+		attempts, err = p.PrintStored(ctx, c, client.OutputSelector{Attempt: flags.attempt}, flags.consistency())
 		if err == nil && flags.attempt != 0 {
-			return p.finishAttempt(ctx, c, flags.attempt, attempts, flags.consistency())
+			return p.FinishAttempt(ctx, c, flags.attempt, attempts, flags.consistency())
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if !p.printedAny && RecordedOutput(p.task) == nil && len(p.task.GetResult()) == 0 && p.task.GetResultBlob() == "" {
-		a.Info("taskraft: task %d has no output; it is %s", id, p.task.GetState())
-		if e := p.task.GetError(); e != "" {
+	if !p.HasPrinted && taskwait.RecordedOutput(p.Task) == nil && len(p.Task.GetResult()) == 0 && p.Task.GetResultBlob() == "" {
+		a.Info("taskraft: task %d has no output; it is %s", id, p.Task.GetState())
+		if e := p.Task.GetError(); e != "" {
 			a.Info("  error: %s", show.Clean(e))
 		}
-		if p.task.GetSpec().GetKind() != ProgramKind && LastFence(p.task) != 0 {
+		if p.Task.GetSpec().GetKind() != taskarg.ProgramKind && taskwait.LastFence(p.Task) != 0 {
 			a.Info("  hint: what a handler prints goes to its worker's log; to store output, use write (Python, TypeScript) or worker.Output (Go)")
 		}
-	} else if !p.printedAny && RecordedOutput(p.task) == nil {
+	} else if !p.HasPrinted && taskwait.RecordedOutput(p.Task) == nil {
 		a.Info("taskraft: task %d has no stored output; this is its result. What a handler prints goes to its worker's log", id)
 	}
-	return p.finish(ctx, c, flags.consistency())
-}
-
-// FollowTask streams a task's output until the task finishes. The returned error carries the exit
-// code for the task's state.
-func FollowTask(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	p := outputPrinter{app: a, statusLine: a.StatusLine()}
-	defer p.statusLine.Clear()
-	defer startExplainer(ctx, a, c, id)()
-	for u, err := range c.Follow(ctx, id) {
-		if err == nil {
-			err = p.printUpdate(u)
-		}
-		if err != nil {
-			return followError(ctx, err, id)
-		}
-	}
-	p.statusLine.Clear()
-	return combineOutcome(a, p.task, p.finish(ctx, c))
-}
-
-// followError is like WaitError, but suggests following the output again.
-func followError(ctx context.Context, err error, id uint64) error {
-	err = WaitError(ctx, err, id)
-	if f, ok := errors.AsType[*exit.Failure](err); ok && ctx.Err() != nil {
-		f.Try = fmt.Sprintf("taskraft task logs -f %d", id)
-	}
-	return err
-}
-
-// describeProgress formats an attempt's progress as one line.
-func describeProgress(p *taskraftv1.Progress) string {
-	if p == nil {
-		return ""
-	}
-	text := fmt.Sprintf("%.0f%%", 100*p.GetFraction())
-	if p.GetTotal() > 0 {
-		text += fmt.Sprintf(" (%d of %d)", p.GetDone(), p.GetTotal())
-	}
-	if p.GetMessage() != "" {
-		text += " " + show.Clean(p.GetMessage())
-	}
-	return text
-}
-
-// waitWithProgress is like client.Client.Wait, but shows the task's progress in the terminal's
-// status line while it waits.
-func waitWithProgress(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-	line := a.StatusLine()
-	defer line.Clear()
-	for u, err := range c.Follow(ctx, id, client.WithoutOutput()) {
-		if err != nil {
-			return nil, err
-		}
-		if u.Progress != nil {
-			line.Set(fmt.Sprintf("task %d: %s", id, describeProgress(u.Progress)))
-		}
-	}
-	return c.Wait(ctx, id) // the task has finished; fetch its full record
+	return p.Finish(ctx, c, flags.consistency())
 }

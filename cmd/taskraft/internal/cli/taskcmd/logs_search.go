@@ -12,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -28,7 +29,7 @@ func grepLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlags) e
 		}
 		search.Filter = fmt.Sprintf("id>=%d id<=%[1]d", f.ids[0])
 	}
-	out, _ := ProgramStreams(a)
+	out, _ := taskwait.ProgramStreams(a)
 	found := 0
 	for line, err := range c.SearchOutput(ctx, search, f.consistency()) {
 		switch {
@@ -60,11 +61,11 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 	tasks := func(ctx context.Context) iter.Seq2[*taskraftv1.Task, error] {
 		return c.List(ctx, f.filter.String(), f.consistency())
 	}
-	err := forEachWithTimeout(ctx, a, tasks, func(t *taskraftv1.Task) error {
+	err := taskwait.ForEachWithTimeout(ctx, a, tasks, func(t *taskraftv1.Task) error {
 		switch {
 		// Skip a task that lacks the requested attempt, or that never ran. The attempt count alone
 		// does not show the latter, because a manual retry resets it.
-		case int(t.GetAttempts()) < f.attempt, LastFence(t) == 0 && t.GetAttempts() == 0:
+		case int(t.GetAttempts()) < f.attempt, taskwait.LastFence(t) == 0 && t.GetAttempts() == 0:
 			return nil
 		case shown == f.limit && f.limit > 0:
 			return errLimitReached
@@ -92,13 +93,13 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 	case shown == 0:
 		a.Info("taskraft: no matching task has run")
 	}
-	return cmp.Or(denied, IncompleteOutputError(incomplete))
+	return cmp.Or(denied, taskwait.IncompleteOutputError(incomplete))
 }
 
 // withFinalNewline calls write, and then adds a newline to stdout if the last line is unfinished,
 // so that the next task's output starts on a new line.
 func withFinalNewline(a *app.App, write func() error) error {
-	if app.IsTerminal(a.Out) { // on a terminal, outputPrinter ends the line itself
+	if app.IsTerminal(a.Out) { // on a terminal, OutputPrinter ends the line itself
 		return write()
 	}
 	out := &lineTracker{to: a.Out}
@@ -123,13 +124,4 @@ func (w *lineTracker) Write(b []byte) (int, error) {
 		w.lineOpen = b[len(b)-1] != '\n'
 	}
 	return w.to.Write(b)
-}
-
-// IncompleteOutputError returns the error for a command that has printed incomplete output for this
-// many tasks, or nil if tasks is 0.
-func IncompleteOutputError(tasks int) error {
-	if tasks == 0 {
-		return nil
-	}
-	return exit.With(exit.Error, "submit tasks with --complete-output", "%w for %s", client.ErrOutputIncomplete, phrase.Plural(tasks, "task"))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -37,7 +38,7 @@ because that would create a task too. A key that several queues or kinds use sta
 						return err
 					}
 					if err != nil {
-						code = WorseExitCode(code, a.ReportForArg(key, err))
+						code = taskwait.WorseExitCode(code, a.ReportForArg(key, err))
 					}
 				}
 				if code != exit.OK {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -23,11 +25,11 @@ if the task SUCCEEDED, 3 if it is DEAD, and 4 if it is CANCELLED. It is 1 if the
 SUCCEEDED but a part of its command's output is missing, and 6 if the token may not read the result.`,
 		Example: "  taskraft task result 1042\n  taskraft task result 1042 --for 10s > report.json",
 		Rows:    slices.Concat(settings.Table{app.WaitRow(&waitTimeout), a.RawRow()}, a.DataRows()),
-		Args:    SingleIDArg(&ids, "taskraft task result 1042"),
+		Args:    taskarg.SingleIDArg(&ids, "taskraft task result 1042"),
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return WaitOne(ctx, a, c, ids[0]) })
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return taskwait.WaitOne(ctx, a, c, ids[0]) })
 		},
 	})
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -72,20 +74,20 @@ func buildRetryPayload(ctx context.Context, a *app.App, c *client.Client, id uin
 		return nil, nil
 	}
 	if len(f.argv) == 0 {
-		data, err := ReadPayload(a, []byte(f.text), f.file)
+		data, err := taskarg.ReadPayload(a, []byte(f.text), f.file)
 		return &client.Payload{Data: data, ContentType: f.contentType}, err
 	}
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	old, err := c.Get(callCtx, id)
 	if err == nil {
-		old, err = LoadBlobs(ctx, a, c, old)
+		old, err = taskview.LoadBlobs(ctx, a, c, old)
 	}
 	if err != nil {
 		return nil, err
 	}
 	var fresh client.Task
-	if err := SetProgram(&fresh, &cmdpayload.Payload{Argv: f.argv}); err != nil {
+	if err := taskarg.SetProgram(&fresh, &cmdpayload.Payload{Argv: f.argv}); err != nil {
 		return nil, err
 	}
 	var fields map[string]json.RawMessage // keep every field of the old command except argv
@@ -163,7 +165,7 @@ A retry also brings back archived tasks, and their dependents.`,
 				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[5:6], o.Changes.Queue)
 				err := newBulkRetry(c, bulk.confirmFlags, "matching task", bulk.filterExpr(), o).run(ctx, a, c)
 				if err == nil && !bulk.dryRun {
-					ReportSkippedArchived(ctx, a, c, bulk.filterExpr(), start)
+					taskview.ReportSkippedArchived(ctx, a, c, bulk.filterExpr(), start)
 				}
 				return err
 			})

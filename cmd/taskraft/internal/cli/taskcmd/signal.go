@@ -12,6 +12,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -58,7 +59,7 @@ func signalRows(signal *client.Signal, payload *string) settings.Table {
 		uniqueKeyRow(&signal.UniqueKey),
 		{Flag: "request-id", Arg: "KEY", Value: settings.Text(&signal.RequestID, nil), Doc: "idempotency key: the task takes one signal with this name and key", Example: "evt-81"},
 		{Flag: "start", Arg: "JSON", Whole: true, Value: settings.Text(&start, func(text string) error {
-			t, _, err := DecodeTask([]byte(text))
+			t, _, err := taskarg.DecodeTask([]byte(text))
 			signal.Start = &t
 			return err
 		}), Doc: "signal-with-start: if no unfinished task has the key of --unique, submit this task and signal it", Example: `{"queue": "chat", "kind": "conversation"}`},

@@ -12,8 +12,10 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -51,7 +53,7 @@ or --since. Every other filter uses an index.`,
 
 // listTasks prints up to limit tasks.
 func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags, limit int) error {
-	list := newTaskList(a)
+	list := taskview.NewTaskList(a)
 	more, _, err := searchTasks(ctx, a, c, client.Search{Filter: f.String()}, limit, list.Add)
 	if err != nil {
 		return errors.Join(list.Close(), err)
@@ -62,7 +64,7 @@ func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags
 	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		a.Info("no tasks")
 		if queue := f.filter.Queue; queue != "" && a.CatchUp(ctx, c) { // without a leader, UnknownQueueWarning would block
-			if note := UnknownQueueWarning(ctx, a, c, queue); note != "" {
+			if note := taskview.UnknownQueueWarning(ctx, a, c, queue); note != "" {
 				a.Warn("%s", note)
 			}
 		}
@@ -87,7 +89,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
 			switch {
 			case !cmd.Flags().Changed("unique"):
-				return append(IDArgs(&ids, "taskraft task get 1042")(cmd, args), checkKeyScope(cmd)...)
+				return append(taskarg.IDArgs(&ids, "taskraft task get 1042")(cmd, args), checkKeyScope(cmd)...)
 			case len(args) > 0:
 				return []settings.Problem{{Where: "--unique", Problem: "cannot be combined with an ID", Do: "give one of them"}}
 			}
@@ -112,7 +114,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
-				return loadBlobsForStructuredOutput(ctx, a, c, t)
+				return taskview.LoadBlobsForStructuredOutput(ctx, a, c, t)
 			}
 			if len(ids) == 1 && a.Printer().IsHumanReadable() {
 				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return printWithEvents(ctx, a, c, ids[0], get) })
@@ -144,29 +146,6 @@ func checkKeyScope(cmd *cobra.Command) []settings.Problem {
 	return []settings.Problem{{Where: "--queue, --kind", Problem: "given without --unique", Do: "remove them: an ID identifies the task"}}
 }
 
-// IDArgs returns a parser that stores a command's arguments in ids. example is suggested if there
-// are no arguments.
-func IDArgs(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
-	return func(_ *cobra.Command, args []string) []settings.Problem {
-		if len(args) == 0 {
-			return app.MissingArg("ID", example)
-		}
-		var bad []settings.Problem
-		*ids, bad = app.ParseIDs(args)
-		return bad
-	}
-}
-
-// SingleIDArg is like IDArgs, but accepts exactly one id.
-func SingleIDArg(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
-	return func(cmd *cobra.Command, args []string) []settings.Problem {
-		if len(args) > 1 {
-			return []settings.Problem{{Where: "argument ID", Problem: "given more than once", Got: fmt.Sprintf("%q", args), Want: "one task", Do: "see taskraft task list"}}
-		}
-		return IDArgs(ids, example)(cmd, args)
-	}
-}
-
 // taskCall reads or changes a task, and returns its record.
 type taskCall func(context.Context, *client.Client, uint64) (*taskraftv1.Task, error)
 
@@ -179,14 +158,14 @@ func forEachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) err
 			if t == nil {
 				return err
 			}
-			return errors.Join(printTask(a, t), err)
+			return errors.Join(taskview.PrintTask(a, t), err)
 		}
-		list := newTaskList(a)
+		list := taskview.NewTaskList(a)
 		code := exit.Silent(exit.OK)
 		for _, id := range ids {
 			t, err := do(ctx, c, id)
 			if err != nil && ctx.Err() == nil {
-				code = exit.Silent(WorseExitCode(int(code), a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err))))
+				code = exit.Silent(taskwait.WorseExitCode(int(code), a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err))))
 			} else if err != nil {
 				return errors.Join(list.Close(), err)
 			}
@@ -204,26 +183,6 @@ func forEachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) err
 	})
 }
 
-// WorseExitCode returns the more severe of two exit codes. From least to most severe, they are OK,
-// Cancelled, Dead and any other error.
-func WorseExitCode(a, b int) int {
-	rank := func(code int) int {
-		switch code {
-		case exit.OK:
-			return 0
-		case exit.Cancelled:
-			return 1
-		case exit.Dead:
-			return 2
-		}
-		return 3
-	}
-	if rank(b) > rank(a) {
-		return b
-	}
-	return a
-}
-
 func taskWaitCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var waitTimeout time.Duration
@@ -234,53 +193,17 @@ func taskWaitCommand(a *app.App) *cobra.Command {
 and otherwise 4 if any is CANCELLED.`,
 		Example: "  taskraft task wait 1042 --for 10m && echo done",
 		Rows:    slices.Concat(rows, a.DataRows()),
-		Args:    IDArgs(&ids, "taskraft task wait 1042"),
+		Args:    taskarg.IDArgs(&ids, "taskraft task wait 1042"),
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
 			return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				t, err := awaitTask(ctx, a, c, id)
+				t, err := taskwait.AwaitTask(ctx, a, c, id)
 				if err != nil {
-					return nil, WaitError(ctx, err, id)
+					return nil, taskwait.WaitError(ctx, err, id)
 				}
-				return t, StateError(t)
+				return t, taskwait.StateError(t)
 			})
 		},
 	})
-}
-
-// WaitError converts the error of a wait that was interrupted or timed out into an error that
-// suggests how to resume waiting. It returns other errors unchanged.
-func WaitError(ctx context.Context, err error, id uint64) error {
-	try := fmt.Sprintf("taskraft task wait %d", id)
-	switch {
-	case ctx.Err() == nil:
-		return err
-	case errors.Is(context.Cause(ctx), app.ErrInterrupted):
-		return &exit.Failure{Code: exit.Interrupted, Err: fmt.Errorf("stopped waiting: task %d continues", id), Try: try}
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, client.ErrNoLeader):
-		return &exit.Failure{Code: exit.Deadline, Err: fmt.Errorf("timed out waiting for task %d", id), Try: try}
-	}
-	return err
-}
-
-// StateError returns nil for a SUCCEEDED task. Otherwise it returns an error with the exit code for
-// the task's state.
-func StateError(t *taskraftv1.Task) error {
-	detail := t.GetError()
-	if detail == "" {
-		detail = t.GetReason()
-	}
-	if detail != "" {
-		detail = ": " + show.Clean(detail)
-	}
-	switch t.GetState() {
-	case taskraftv1.TaskState_SUCCEEDED:
-		return nil
-	case taskraftv1.TaskState_DEAD:
-		return exit.With(exit.Dead, fmt.Sprintf("taskraft task get %d\ntaskraft task retry %d", t.GetId(), t.GetId()), "task %d is DEAD%s", t.GetId(), detail)
-	case taskraftv1.TaskState_CANCELLED:
-		return exit.With(exit.Cancelled, fmt.Sprintf("taskraft task retry %d", t.GetId()), "task %d is CANCELLED%s", t.GetId(), detail)
-	}
-	return exit.With(exit.Error, "", "task %d is %s", t.GetId(), t.GetState())
 }

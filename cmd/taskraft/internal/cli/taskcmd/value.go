@@ -15,6 +15,8 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -101,10 +103,10 @@ func printValue(a *app.App, kind taskraftv1.StepKind, name string, v client.Valu
 	case utf8.Valid(data):
 		data = append(slices.Clip(data), '\n')
 	case app.IsTerminal(a.Out):
-		a.Info("taskraft: the value is %s; use --raw or redirect to a file to get the bytes", DescribeBytes(data, v.ContentType))
+		a.Info("taskraft: the value is %s; use --raw or redirect to a file to get the bytes", taskview.DescribeBytes(data, v.ContentType))
 		return nil
 	}
-	out, _ := ProgramStreams(a)
+	out, _ := taskwait.ProgramStreams(a)
 	_, err := out.Write(data)
 	return err
 }

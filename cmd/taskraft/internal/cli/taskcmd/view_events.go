@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -33,7 +34,7 @@ func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint6
 			return err
 		}
 	}
-	return a.Printer().PrintObject(t, FormatID(t), func(w io.Writer) error { return describeTask(w, t, facts) })
+	return a.Printer().PrintObject(t, taskview.FormatID(t), func(w io.Writer) error { return taskview.DescribeTaskWithFacts(w, t, facts) })
 }
 
 // mayHaveSteps reports whether a task may be a workflow. That includes any task with a failed or

@@ -3,7 +3,7 @@ package workercmd
 import (
 	"testing"
 
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/worker"
 	"github.com/taskraft/taskraft/worker/command"
 )
@@ -15,11 +15,11 @@ func TestWebhookOnlyWorkerRejectsCommands(t *testing.T) {
 	if err := w.setHandlers(&cfg, command.Config{}); err != nil {
 		t.Fatal(err)
 	}
-	h := cfg.Handlers[taskcmd.ProgramKind]
+	h := cfg.Handlers[taskarg.ProgramKind]
 	if h == nil || cfg.Default == nil {
 		t.Fatalf("handlers %v and default %v, want one of each", cfg.Handlers, cfg.Default)
 	}
-	if _, err := h(t.Context(), &worker.Task{Kind: taskcmd.ProgramKind}); err == nil {
+	if _, err := h(t.Context(), &worker.Task{Kind: taskarg.ProgramKind}); err == nil {
 		t.Error("a program was posted")
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/bind"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/worker"
@@ -291,7 +291,7 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 	// Reject command tasks explicitly. Otherwise they would go to the webhook as ordinary payloads,
 	// and would appear to succeed.
 	if len(w.allowedPrograms) == 0 {
-		cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: rejectProgram}
+		cfg.Handlers = map[string]worker.Handler{taskarg.ProgramKind: rejectProgram}
 		return nil
 	}
 	programs.Allow = w.allowedPrograms
@@ -308,7 +308,7 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 	if err != nil {
 		return exit.With(exit.Usage, "taskraft worker run --help", "--allow-command, --limit-…, --confine, --run-as: %w", err)
 	}
-	cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: handler}
+	cfg.Handlers = map[string]worker.Handler{taskarg.ProgramKind: handler}
 	return nil
 }
 
