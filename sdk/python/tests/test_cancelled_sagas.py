@@ -510,6 +510,43 @@ def test_a_handler_cannot_hide_a_failed_compensation(real, book, ending, state):
     assert (effects(book).count("apologize"), effects(book)[-1]) == (1, "refund a")
 
 
+async def after_a_declined_card(book):
+    async def pay_and_ship():
+        with contextlib.suppress(taskraft.Permanent):
+            await charged(book, "card", sold_out)
+        await charged(book, "invoice", lambda: asyncio.sleep(0))
+        await charged(book, "shipment", approval)
+
+    await charged(book, "order", pay_and_ship)
+
+
+@every_handler
+def test_a_compensation_that_succeeds_late_does_not_hide_later_work_from_a_cancellation(real, book, handler):
+    refusal = Path(f"{book} refuses refund card")
+    refusal.touch()
+    task = await_wait(handler.using(timeout=4).submit_sync(book, "after_a_declined_card"), "approve")
+    refusal.unlink()
+    task.cancel_sync()
+    assert task.wait_sync(60).state == "CANCELLED"
+    assert effects(book)[4:] == ["refund card", "refund shipment", "refund order"]
+
+
+async def nested_and_sold_out(book):
+    await charged(book, "outer", lambda: charged(book, "inner", sold_out))
+
+
+@every_handler
+def test_a_retry_runs_the_failed_compensation_of_an_inner_saga_again(real, book, handler):
+    refusal = Path(f"{book} refuses refund inner")
+    refusal.touch()
+    task = handler.submit_sync(book, "nested_and_sold_out")
+    assert "the bank refuses" in task.wait_sync(60).error
+    refusal.unlink()
+    task.retry_sync()
+    assert real.task(task.id).wait_sync(60).state == "DEAD"
+    assert effects(book) == ["charge outer", "charge inner", "refund outer", "refund inner"]
+
+
 async def left_open(book):
     loser = asyncio.ensure_future(charged(book, "a", approval))
     await limit()

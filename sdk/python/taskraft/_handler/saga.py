@@ -277,7 +277,7 @@ class Saga:
             finally:
                 block_of.reset(before)
         if failures:
-            raise _error_of_cancelled_saga(steps, failures)
+            raise _error_of_cancelled_saga(failures)
 
     @contextlib.contextmanager
     def _compensating(self, steps: Steps) -> Iterator[None]:
@@ -336,15 +336,26 @@ class Saga:
 
         Returns an error message for each compensation that has failed permanently, by name.
         """
-        failures = {}
+        failures, history, started = {}, steps.history, steps.sagas.started_compensations
         for name, undo in reversed(list(self._block.undos.items())):
+            if name in started:  # by an outer or inner saga, which has the same compensation
+                self._block.forget(name)
+                continue
+            started.add(name)
+            with steps.lock:
+                history.note_compensation(name, steps.is_sealed_nested)
             try:
                 await step_runner.run(name, undo, None, blocking, discard=True)
             except Exception as e:
                 if not is_permanent(e):
+                    started.discard(name)
                     steps.undo_error = e
                     raise
+                history.permanent.pop(name, None)  # no saga may record this failure, because a manual retry has to run the step again
                 failures[name] = steps.sagas.failed_compensations[name] = f"compensation {name!r} failed: {permanent_in(e)}"
+            except BaseException:
+                started.discard(name)
+                raise
             self._block.forget(name)
         return failures
 
@@ -415,14 +426,12 @@ async def _await_compensations(steps: Steps, task: asyncio.Task[dict[str, str]])
         return await steps.replay().await_compensations(task)
     except asyncio.CancelledError:
         if not task.cancelled() and (failures := task.result()):
-            steps.undo_error = steps.undo_error or _error_of_cancelled_saga(steps, failures)
+            steps.undo_error = steps.undo_error or _error_of_cancelled_saga(failures)
         raise
 
 
-def _error_of_cancelled_saga(steps: Steps, failures: dict[str, str]) -> Permanent:
+def _error_of_cancelled_saga(failures: dict[str, str]) -> Permanent:
     """Returns the error that reports a saga's failed compensations when the saga's branch has been cancelled."""
-    for name in failures:
-        steps.history.permanent.pop(name, None)  # so that a manual retry runs the compensation again
     return Permanent("\n".join([*failures.values(), _CANCELLED]))
 
 

@@ -180,6 +180,9 @@ class History:
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # the handler has asked for, or skipped, all steps before this position
         # The highest position that the handler has received. It is infinite once the handler has received a new step.
+        # The compensations that a replay runs again, because they have failed permanently in an earlier run. Their records
+        # follow steps that the replay has yet to reach, so receiving them is no progress.
+        self._late_compensations: set[str] = set()
         self._last_delivered: float = -1
         self.cancellation: int | None = None  # the position of CANCELLATION
         # The values that earlier runs have published, by name.
@@ -296,6 +299,8 @@ class History:
 
     def see(self, step: Json) -> None:
         """Notes that the handler receives a step, which advances the progress of the replay."""
+        if step["name"] in self._late_compensations:
+            return
         if "kind" not in step:  # a step without a kind was recorded by this attempt
             self._last_delivered = math.inf
             own = {"kind": FAILURE if "error" in step else RUN, **step}
@@ -349,6 +354,17 @@ class History:
         key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
         was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
         return key if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}) else None
+
+    def note_compensation(self, name: str, is_skipped: Callable[[Json], bool]) -> None:
+        """Notes that a compensation starts. It is late if its record follows a step that this run has not reached.
+
+        Steps for which `is_skipped` returns True are ignored.
+        """
+        if self._last_delivered == math.inf:
+            return
+        between = itertools.islice(self.steps, int(self._last_delivered) + 1, self.positions.get((RUN, name, 0)))
+        if any(self._unasked(step) and not is_skipped(step) and step["name"] != name for step in between):
+            self._late_compensations.add(name)
 
     def went_on(self, is_skipped: Callable[[Json], bool]) -> Key | None:
         """Returns the step or wait with which an earlier run continued from the point that this run has reached.

@@ -96,6 +96,7 @@ class UnfinishedSagas:
         self.has_got_cancelled_child = False
         # The descriptions of the compensations that have failed permanently, by name.
         self.failed_compensations: dict[str, str] = {}
+        self.started_compensations: set[str] = set()  # the names of the compensations that are running or have finished
         self.repeats: set[str] = set()  # the names of the repeated steps that are running or in a backoff
         # By step name, the saga and the error of each repeated step that has failed with a retryable error.
         self.failed_repeats: dict[str, tuple[Block, Exception]] = {}
