@@ -62,6 +62,7 @@ names_in() {
 	local pages=$1/docs/reference routes=$1/server/web/routes.yaml
 	awk '/selector:/ { rpc = $NF } /^[ -]*(get|post|put|patch|delete|body|response_body):/ { print rpc, $(NF - 1), $NF }' "$routes"
 	awk -F ' [|] ' '
+		/^.Common flags/ { sub(/the connection flags/, "`--masters` `--cluster-key-file` `--token-file` `--ca-file` `--call-timeout` `--clusters` `--cluster`") }
 		/^#+ taskraft/ { sub(/^#+ /, ""); print command = $0 }
 		/^([|] `-|.Common flags|.Aliases)/ { for (s = $1; match(s, /`--?[a-zA-Z0-9-]+/); s = substr(s, RSTART + RLENGTH)) print command, substr(s, RSTART + 1, RLENGTH - 1) }
 	' "$pages/cli.md"

@@ -71,6 +71,9 @@ func renderCommands() string {
 	return strings.Join(blocks, "\n\n")
 }
 
+// connectionFlagNames is the run of flags that cli.tmpl and scripts/compat.sh call the connection flags.
+const connectionFlagNames = "`--masters`, `--cluster-key-file`, `--token-file`, `--ca-file`, `--call-timeout`, `--clusters`, `--cluster`"
+
 // commandFlags describes a command's own flags in a table. Its common flags and its aliases are listed
 // by name only. scripts/compat.sh reads all three, to find the spellings that a release supports.
 func commandFlags(cmd *cobra.Command, common []*pflag.Flag) (blocks []string) {
@@ -92,7 +95,8 @@ func commandFlags(cmd *cobra.Command, common []*pflag.Flag) (blocks []string) {
 		blocks = append(blocks, flagTable(own))
 	}
 	if len(shared) > 0 {
-		blocks = append(blocks, link("Common flags", "Common flags")+": "+strings.Join(shared, ", ")+".")
+		names := strings.Replace(strings.Join(shared, ", "), connectionFlagNames, "the connection flags", 1)
+		blocks = append(blocks, link("Common flags", "Common flags")+": "+names+".")
 	}
 	if len(aliases) > 0 {
 		blocks = append(blocks, link("Aliases", "Aliases")+": "+strings.Join(aliases, ", ")+".")
@@ -114,7 +118,6 @@ func connectionFlags() []*pflag.Flag {
 // recurringFlags returns the other flags that several commands describe in the same words, sorted by
 // name. If a name has several such meanings, only the most frequent meaning is returned.
 func recurringFlags() (recurring []*pflag.Flag) {
-	const minCommands = 3
 	byName := map[string][]*pflag.Flag{}
 	for _, cmd := range allCommands() {
 		for _, f := range visibleFlags(cmd.LocalFlags()) {
@@ -134,7 +137,7 @@ func recurringFlags() (recurring []*pflag.Flag) {
 			return n
 		}
 		commonest := slices.MaxFunc(byName[name], func(a, b *pflag.Flag) int { return uses(a) - uses(b) })
-		if uses(commonest) >= minCommands {
+		if uses(commonest) > 1 {
 			recurring = append(recurring, commonest)
 		}
 	}
