@@ -163,7 +163,7 @@ class Simulated(taskraft.Attempt):
             if not run.second_run:
                 run.masters.pass_time()
             return
-        if run.program.io or self.steps.replay().asking:
+        if run.program.io or self.steps.replay().result_holds:
             asyncio.get_running_loop().call_later(0.001, self._wake)
             return
         if not self._woken:

@@ -34,7 +34,7 @@ def client(request, taskraft_master):
     else:
         with NoUpgrade(taskraft_master.http) as proxy:
             yield client_of(proxy.address)
-    assert not result_waiter._hubs.get() and not submit_batcher._batchers.get()
+    assert not result_waiter._waiters.get() and not submit_batcher._batchers.get()
 
 
 def test_pending_results_delay_no_other(client, monkeypatch):

@@ -464,8 +464,8 @@ def teller_on_thread(catalogue: str, form: str) -> None:
     ("definition", "form"), [*((teller, form) for form in ("step", "child", "restart", "return", "silence")), (teller_on_thread, "step")]
 )
 def test_nothing_is_done_for_a_rejected_request(anywhere, catalogue, definition, form, monkeypatch):
-    monkeypatch.setattr(allowance, "BRIEF", 0.05)
-    monkeypatch.setattr(allowance, "DRY", 0.05)
+    monkeypatch.setattr(allowance, "BRIEF_TIMEOUT", 0.05)
+    monkeypatch.setattr(allowance, "REPLAY_TEST_TIMEOUT", 0.05)
     task = open_cart(definition, catalogue, form)
     assert testing.replay_sync(definition, task.record_sync()).ok
     catalogue.write_text("tea piano")

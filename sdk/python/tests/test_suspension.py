@@ -44,7 +44,12 @@ def working(minute: float = 0.05, second_run: float = 600, slots: int = 1, **opt
     runs.clear()
     may_continue.clear()
     with pytest.MonkeyPatch.context() as patch:
-        for name, value in {"BRIEF": minute / 2, "MINUTE": minute, "SLACK": 0.05, "SECOND_RUN": second_run}.items():
+        for name, value in {
+            "BRIEF_TIMEOUT": minute / 2,
+            "FIRST_RUN_TIMEOUT": minute,
+            "REPORT_MARGIN": 0.05,
+            "SECOND_RUN_TIMEOUT": second_run,
+        }.items():
             patch.setattr(allowance, name, value)
         patch.setattr(clock, "TICK", 0.01)
         patch.setattr(kept, "CHECK_INTERVAL", 0.02)
@@ -154,7 +159,7 @@ def test_second_runs_leave_slots_to_other_tasks() -> None:
 
 
 def test_postponed_second_runs_all_settle(monkeypatch) -> None:
-    monkeypatch.setattr(allowance, "POSTPONED", 0.15)
+    monkeypatch.setattr(allowance, "POSTPONED_DELAY", 0.15)
     with working(second_run=0.1, slots=2, max_kept=0):
         tasks = [beside_signal.submit_sync("io") for _ in range(4)]
 
@@ -209,7 +214,7 @@ def queued_in_process() -> int:
     async def branch() -> None:
         await asyncio.Semaphore(is_second_run()).acquire()
 
-    allowance.MINUTE = allowance.SLACK = 0.05
+    allowance.FIRST_RUN_TIMEOUT = allowance.REPORT_MARGIN = 0.05
     return taskraft.wait_any_sync(branch(), taskraft.wait_signal("never"))[0]
 
 

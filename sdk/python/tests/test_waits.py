@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import taskraft
-from taskraft._workflow.state import STALE
+from taskraft._workflow.state import WAIT_CHECK_INTERVAL
 from workers import until
 
 did = Counter()
@@ -178,7 +178,7 @@ def test_a_compensation_may_return_anything(taskraft_master):
 async def cancelled_between_steps() -> int:
     async def charge() -> None:
         await taskraft.signal(taskraft.attempt().task, "cancel")
-        await asyncio.sleep(STALE + 0.1)
+        await asyncio.sleep(WAIT_CHECK_INTERVAL + 0.1)
 
     async def deliver() -> None:
         await taskraft.step("charge", charge)

@@ -12,7 +12,7 @@ from .._core.sync_bridge import blocking, blocking_iterator
 from .._transport.pages import listed, query, segment
 from ..records import KindReport, QueueRecord, SweepRecord
 from .base import Calls
-from .tasks import sweep_of
+from .tasks import to_sweep_record
 
 
 class Rate(NamedTuple):
@@ -215,7 +215,7 @@ class QueueCalls(Calls):
         """
         path = f"/v1/queues/{segment(name)}:purge"
         body = {"running": running, "validate_only": dry_run}
-        return sweep_of(await self.masters.write("POST", path, body, timeout=timeout))
+        return to_sweep_record(await self.masters.write("POST", path, body, timeout=timeout))
 
     async def delete_queue(
         self, name: str, *, records: bool = False, timeout: Duration | None = None

@@ -459,7 +459,7 @@ class TaskCalls(Calls):
         return Preview(await self.masters.write("POST", "/v1/tasks:preview", body, timeout=timeout))
 
     async def _start_sweep(self, path: str, expression: str, body: dict[str, Any], timeout: Duration | None) -> SweepRecord:
-        return sweep_of(await self.masters.write("POST", path, {**body, "filter": expression}, timeout=timeout))
+        return to_sweep_record(await self.masters.write("POST", path, {**body, "filter": expression}, timeout=timeout))
 
     async def sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
         """Returns the progress of a bulk operation.
@@ -625,7 +625,7 @@ class TaskCalls(Calls):
     forget_requests_sync = blocking(forget_requests)
 
 
-def sweep_of(answer: dict[str, Any]) -> SweepRecord:
+def to_sweep_record(answer: dict[str, Any]) -> SweepRecord:
     """Returns the record of the bulk operation that a response describes, and logs the response's warnings."""
     log_warnings(answer)
     return SweepRecord(id=answer.get("sweep", "0"), matched=answer.get("count", "0"))

@@ -12,9 +12,9 @@ from .._core.durations import Duration
 from .._core.sync_bridge import finish
 from .._tasks.call import to_calls
 from .._transport.background import may_block
-from .._values.tracebacks import final_in
+from .._values.tracebacks import find_final_error
 from .._workflow import idle
-from .._workflow.children import call_all, call_options, called
+from .._workflow.children import call_all, call_options, read_child_result
 from .._workflow.context import inside
 from .._workflow.history import Json
 from .._workflow.matching import fan_out_name
@@ -151,7 +151,7 @@ async def _fan_out(
     results = []
     for done, call in zip(steps, calls, strict=True):
         try:
-            results.append(called(done, call))
+            results.append(read_child_result(done, call))
         except TaskFailed as e:
             if not return_exceptions:
                 raise
@@ -285,7 +285,7 @@ def _run_on_own_loop[R](coroutine: Coroutine[Any, Any, R], instead: str) -> R:
     async def main() -> R:
         steps = current()
         if steps.unstarted:
-            steps.unstarted.hand_over()
+            steps.unstarted.check_and_stop_tracking()
         try:
             result = await coroutine
         except Exception as e:
@@ -309,7 +309,7 @@ async def _await_compensable_results(steps: Steps, error: Exception) -> None:
     Call this function before `error` fails the saga that encloses the event loop.
     """
     block = block_of.get()
-    if block is None or inside.get() or steps.park or final_in(error) is None:
+    if block is None or inside.get() or steps.park or find_final_error(error) is None:
         return
     steps.replay().orphan_branches()
     block.is_draining = True

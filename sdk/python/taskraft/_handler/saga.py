@@ -22,7 +22,7 @@ from .._core.convert import to_function, to_step_name, to_text
 from .._core.feature import COMPENSATIONS
 from .._core.sync_bridge import finish
 from .._transport.background import may_block
-from .._values.tracebacks import MAX_ERROR, cut, final_in, headline, is_permanent, permanent_in
+from .._values.tracebacks import MAX_ERROR, cut, find_final_error, find_permanent, headline, is_permanent
 from .._workflow import idle, step_runner, waits
 from .._workflow.context import inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
@@ -180,7 +180,7 @@ class Saga:
             if isinstance(error, asyncio.CancelledError):
                 return
             raise Compensating from error
-        if error is not None and final_in(error) is None and block.recorded is None:
+        if error is not None and find_final_error(error) is None and block.recorded is None:
             self._caught = error
             self._leave_unfinished(steps, steps.sagas.note_interrupted)
             return
@@ -223,7 +223,7 @@ class Saga:
             # the error may be the handler's reaction to the cancelled child, and must not hide a failed compensation
             was_open = isinstance(error, Exception)
         else:  # every attempt may fail with this error, so no attempt would ever compensate
-            was_open = isinstance(error, Exception) and final_in(error) is None and steps.went_on() is None
+            was_open = isinstance(error, Exception) and find_final_error(error) is None and steps.find_next_recorded() is None
         if was_open:
             await steps.sagas.meet_cancellation(blocking)
 
@@ -253,7 +253,7 @@ class Saga:
         If the history shows that an earlier SDK version continued from here without compensating, marks the block as
         finished and returns False.
         """
-        is_due = steps.went_on() is None
+        is_due = steps.find_next_recorded() is None
         (note if is_due else steps.sagas.note_finished)(self._block)
         return is_due
 
@@ -292,7 +292,7 @@ class Saga:
 
     async def _complete_or_fail(self, steps: Steps, error: BaseException | None, blocking: bool) -> None:
         block = self._block
-        final = None if error is None else final_in(error)
+        final = None if error is None else find_final_error(error)
         if steps.park or (final is None and block.recorded is None):
             if error is None and not self._was_undone(steps):
                 for name in list(block.undos):
@@ -352,7 +352,7 @@ class Saga:
                     steps.undo_error = e
                     raise
                 history.permanent.pop(name, None)  # no saga may record this failure, because a manual retry has to run the step again
-                failures[name] = steps.sagas.failed_compensations[name] = f"compensation {name!r} failed: {permanent_in(e)}"
+                failures[name] = steps.sagas.failed_compensations[name] = f"compensation {name!r} failed: {find_permanent(e)}"
             except BaseException:
                 started.discard(name)
                 raise
@@ -364,7 +364,7 @@ class Saga:
         self._cancel_waits(steps, blocking)
         if not blocking and not inside.get():
             if self._block.undos:  # the saga records a marker, so a replay can continue at the same point
-                await steps.replay().settle(self._block.marker_position)
+                await steps.replay().await_results_before(self._block.marker_position)
             await self._await_results(steps)
         with steps.lock:
             steps.history.permanent.update(steps.unrecorded.take_failures(self._block))
@@ -444,5 +444,5 @@ async def _record_failures(steps: Steps, failures: dict[str, Json], blocking: bo
     while failures:
         name, failure = failures.popitem()
         steps.history.permanent.pop(name, None)  # no other saga records it again
-        with steps.doing(name):
+        with steps.running_step(name):
             await step_runner.record(steps, failure, blocking)

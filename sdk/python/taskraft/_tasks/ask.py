@@ -191,7 +191,7 @@ async def _next_value(recipient: Recipient, name: str, end: float | None, after:
         response = await recipient.get_value(name, end, after)
         if step := response.get("value"):
             await recipient.download(step)
-            if blobs.absent(step, "result") in ("", gone):
+            if blobs.missing_reference(step, "result") in ("", gone):
                 return response
             gone = step["result_blob"]  # a newer version may have replaced the blob during the download
         elif end is None or response.get("state") in _FINISHED or not recipient.waits_until(end):

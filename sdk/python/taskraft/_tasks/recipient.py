@@ -142,7 +142,7 @@ class Recipient:
     def decode(self, response: Json, want: Any) -> Any:
         """Decodes the published value or the answer in a response as the type `want`."""
         step = response["value"]
-        if blobs.absent(step, "result"):
+        if blobs.missing_reference(step, "result"):
             detail = f"{self._describe(step)} is gone: it was large, and retention has removed it"
             raise Refused(404, {"reason": "BLOB_GONE", "detail": detail})
         data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")

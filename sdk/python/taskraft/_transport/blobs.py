@@ -95,7 +95,7 @@ async def download(masters: Masters, task: int | str, blob: str, of_input: str =
     return base64.b64encode(data).decode()
 
 
-def absent(holder: Json, field: str) -> str:
+def missing_reference(holder: Json, field: str) -> str:
     """Returns the blob reference of `field` if its value has not been downloaded, and otherwise an empty string."""
     return "" if holder.get(field) else str(holder.get(field + "_blob", ""))
 
@@ -105,7 +105,7 @@ def inline(holder: Json, field: str) -> str:
 
     Raises Refused if the value was a blob that the masters no longer have.
     """
-    if absent(holder, field):
+    if missing_reference(holder, field):
         raise Refused(404, {"reason": "BLOB_GONE", "detail": f"the {field} was a blob, and retention has removed it"})
     return str(holder.get(field, ""))
 
@@ -115,7 +115,7 @@ async def fill(masters: Masters, task: int | str, holder: Json, field: str, of_i
 
     If the masters no longer have the blob, the field stays unset, so that the rest of the record can still be read.
     """
-    if blob := absent(holder, field):
+    if blob := missing_reference(holder, field):
         try:
             holder[field] = await download(masters, task, blob, of_input)
         except Refused as e:

@@ -51,7 +51,7 @@ class Pool:
         self._idle: list[Connection] = []
         self._numbers = Numbers()
         self._in_outage = False
-        self.passed_at = -math.inf  # the monotonic time at which the latest request that a master has answered was sent
+        self.last_answered_send_time = -math.inf  # the monotonic time at which the latest request that a master has answered was sent
         self._index_by_address = {str(address): i for i, address in enumerate(addresses)}
         # The idle WebSockets by request path, each with the index of its master.
         self.streams: dict[str, tuple[int, WebSocket]] = {}
@@ -61,7 +61,7 @@ class Pool:
     @property
     def has_reached_master(self) -> bool:
         """Whether a master has ever answered this client, even before a fork, which proves that its addresses are right."""
-        return self.passed_at > -math.inf or bool(self.roster.cluster)
+        return self.last_answered_send_time > -math.inf or bool(self.roster.cluster)
 
     def answered(self, at: int, answer: Answer) -> None:
         """Records a response, and directs later calls to the leader that it names, or else to the responding master."""
@@ -82,7 +82,7 @@ class Pool:
 
         `sent` is the monotonic time at which the request was sent.
         """
-        self.passed_at = max(self.passed_at, sent)
+        self.last_answered_send_time = max(self.last_answered_send_time, sent)
         self._learn_members(at, answer)
         self._last_call_time = self._last_refresh_time = time.monotonic()
         if self.roster.cluster:

@@ -125,7 +125,7 @@ class Search:
         await self._advance(_retry_after(answer) if status in BUSY else 0)
         if not self._forwarded and not self._other_requests_succeed:
             await probe()
-            self._other_requests_succeed = self.pool.passed_at > self._first_failure
+            self._other_requests_succeed = self.pool.last_answered_send_time > self._first_failure
 
     def timed_out(self) -> CallTimeout | Refused:
         """Returns the error for a call whose timeout has passed."""

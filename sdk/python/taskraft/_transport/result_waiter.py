@@ -36,7 +36,7 @@ async def finished(masters: Masters, id: int) -> dict[str, Any]:
     if is_blocking() or end <= time.monotonic():
         return await _poll_until(masters, id, end)
     key = masters, asyncio.get_running_loop()
-    waiters = _hubs.get()
+    waiters = _waiters.get()
     return await (waiters.get(key) or waiters.setdefault(key, _SharedWaiter(*key))).wait(id, end)
 
 
@@ -108,7 +108,7 @@ class _SharedWaiter:
             self._polls.pop(id).cancel()
 
     def _unregister(self) -> None:
-        waiters, key = _hubs.get(), (self._masters, self._loop)
+        waiters, key = _waiters.get(), (self._masters, self._loop)
         if waiters.get(key) is self:
             del waiters[key]
 
@@ -180,4 +180,4 @@ class _SharedWaiter:
         self._deliver(id, end)
 
 
-_hubs: PerProcess[dict[tuple[Masters, asyncio.AbstractEventLoop], _SharedWaiter]] = PerProcess(dict)
+_waiters: PerProcess[dict[tuple[Masters, asyncio.AbstractEventLoop], _SharedWaiter]] = PerProcess(dict)

@@ -24,7 +24,7 @@ from typing import Any
 from . import codecs, plain
 from .evaluation import hints
 from .plain import EncodeError
-from .shape import ANY, Writing
+from .shape import ANY, WriteOptions
 from .shapes import forget_shapes, shape_of
 
 __all__ = [
@@ -62,7 +62,7 @@ def encode(value: Any, annotation: Any = _UNKNOWN, secrets: bool = False) -> byt
     """
     if annotation is _UNKNOWN:
         return plain.dumps(value, plain.for_any_receiver)
-    return shape_of(annotation).encode(value, Writing(secrets=secrets))
+    return shape_of(annotation).encode(value, WriteOptions(secrets=secrets))
 
 
 def encode_parameter(value: Any, name: str = "value") -> bytes:
@@ -85,7 +85,7 @@ def encode_step_result(value: Any, annotation: Any, secrets: bool) -> bytes:
         if not _is_plain(value):  # otherwise the annotation itself has rejected the value
             with contextlib.suppress(ValueError, OverflowError, RecursionError):
                 shape = shape_of(annotation)
-                data = plain.loosened(shape.write(value, Writing(secrets=secrets, loose=True)))
+                data = plain.loosened(shape.write(value, WriteOptions(secrets=secrets, loose=True)))
                 shape.read(data)
                 return plain.dumps(data)
         raise

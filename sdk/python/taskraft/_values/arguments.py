@@ -13,13 +13,13 @@ from .._core.notices import warn_once
 from . import evaluation
 from .plain import EncodeError, dumps, loosened, received
 from .records import Fields, match_keys, read_fields, write_fields
-from .shape import Shape, Writing
+from .shape import Shape, WriteOptions
 from .shapes import shape_of, shape_with_default
 
 log = logging.getLogger("taskraft")
 
 _Parameter = inspect.Parameter
-_AS_ARGUMENT = {secrets: Writing(secrets, argument=True) for secrets in (False, True)}
+_AS_ARGUMENT = {secrets: WriteOptions(secrets, argument=True) for secrets in (False, True)}
 
 
 class UnknownArguments(Exception):
@@ -85,7 +85,7 @@ class Signature(Shape):
         rest: dict[str, Any] = bound.arguments.pop(self._rest, {})
         return {**bound.arguments, **rest}
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         data = write_fields(self._shapes_for(value), value, how)
         return next(iter(data.values())) if self.whole else data
 
@@ -105,7 +105,7 @@ class Signature(Shape):
     def encode_result(self, value: Any, secrets: bool) -> bytes:
         """Encodes the function's return value, or raises EncodeError if the caller would decode a different value."""
         try:
-            return self.result.encode(value, Writing(secrets=secrets))
+            return self.result.encode(value, WriteOptions(secrets=secrets))
         except EncodeError as error:
             try:
                 data = received(value)
@@ -126,7 +126,7 @@ class Signature(Shape):
         is the reason why the annotation has rejected the result.
         """
         with contextlib.suppress(ValueError, OverflowError, RecursionError):
-            return dumps(loosened(self.result.write(value, Writing(secrets=secrets, loose=True))))
+            return dumps(loosened(self.result.write(value, WriteOptions(secrets=secrets, loose=True))))
         try:
             data = loosened(value)
         except EncodeError as e:

@@ -8,13 +8,13 @@ from collections.abc import Callable, ItemsView, Iterable, KeysView, Mapping, Se
 from typing import Any
 
 from .plain import check_key, dumps, received
-from .shape import ANY, Shape, Writing, unexpected, within
+from .shape import ANY, Shape, WriteOptions, unexpected, within
 
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
 _VIEWS = (range, KeysView, ValuesView, ItemsView)  # excludes iterators, because a union may write a value twice
 
 
-def write_items(shapes: Iterable[Shape], items: Iterable[Any], how: Writing) -> list[Any]:
+def write_items(shapes: Iterable[Shape], items: Iterable[Any], how: WriteOptions) -> list[Any]:
     """Writes each item with its shape."""
     data: list[Any] = []
     try:
@@ -35,7 +35,7 @@ class Items(Shape):
         self._cls, self._make, self._item = cls, make, item
         self.name = f"{cls.__name__}[{item.name}]"
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if not isinstance(value, _SEQUENCES) and not isinstance(value, _VIEWS):
             raise self.wrong_type(value)
         data = list(value)
@@ -73,7 +73,7 @@ class Tuple(Shape):
         self._items = items
         self.name = f"a tuple of {len(items)} items"
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if not isinstance(value, (tuple, list)) or len(value) != len(self._items):
             raise self.wrong_type(value)
         return write_items(self._items, value, how)
@@ -99,7 +99,7 @@ class Entries(Shape):
         self._make, self._key, self._item = make, key, item
         self.name = f"dict[{key.name}, {item.name}]"
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if not self.holds(value):
             raise self.wrong_type(value)
         data = {}
@@ -116,7 +116,7 @@ class Entries(Shape):
             raise ValueError("two keys have the same JSON")
         return data
 
-    def _write_key(self, key: Any, how: Writing) -> Any:
+    def _write_key(self, key: Any, how: WriteOptions) -> Any:
         if self._key is ANY:  # converted as json would, so that 1 and "1" collide before they are sent
             if how.argument:
                 check_key(key, "annotate the keys, as in dict[int, str]")

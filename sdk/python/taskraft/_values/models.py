@@ -19,7 +19,7 @@ import pydantic_core
 from pydantic.fields import FieldInfo
 
 from .plain import has_secret, received
-from .shape import Shape, Writing
+from .shape import Shape, WriteOptions
 
 # The validation options that accept both field names and aliases, which exist since pydantic 2.11. Results, and
 # payloads from earlier SDK versions, use field names instead of aliases.
@@ -49,7 +49,7 @@ class Model(Shape):
         self._adapter: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(annotation)
         self._cls, self.name = cls, cls.__name__
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if not self.holds(value) and type(value) in (dict, list, str, int, float, bool):
             data = received(value)  # the caller has passed the JSON form instead of an instance
             self.read(data)
@@ -69,7 +69,7 @@ class Model(Shape):
                 return self._dump_fewer_defaults(value, how, options)
         raise errors[0] if self.holds(value) else self.wrong_type(value)
 
-    def _dump_fewer_defaults(self, value: Any, how: Writing, options: dict[str, Any]) -> Any:
+    def _dump_fewer_defaults(self, value: Any, how: WriteOptions, options: dict[str, Any]) -> Any:
         """Dumps a value, and omits only those unset defaults that cannot be read back, such as secrets."""
         omitted: dict[_Field, bool] = {}
         exclude = _unset_fields(value, lambda field: omitted.setdefault(field, True))
@@ -82,7 +82,7 @@ class Model(Shape):
                 omitted[field] = True
         return data
 
-    def _dump(self, value: Any, how: Writing, options: dict[str, Any]) -> Any:
+    def _dump(self, value: Any, how: WriteOptions, options: dict[str, Any]) -> Any:
         data = self._adapter.dump_python(value, mode="json", warnings=False, **options)
         if how.secrets:
             data = _reveal(data, self._adapter.dump_python(value, warnings=False, **options))

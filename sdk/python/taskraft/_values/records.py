@@ -11,12 +11,12 @@ from .containers import write_items
 from .evaluation import signature
 from .plain import received
 from .scalars import Choice
-from .shape import ANY, Shape, Writing, unexpected, within
+from .shape import ANY, Shape, WriteOptions, unexpected, within
 
 Fields = Mapping[str, Shape]
 
 
-def write_fields(shapes: Fields, fields: Mapping[str, Any], how: Writing) -> dict[str, Any]:
+def write_fields(shapes: Fields, fields: Mapping[str, Any], how: WriteOptions) -> dict[str, Any]:
     """Writes each field with the shape of its name."""
     data = {}
     for name, value in fields.items():
@@ -85,7 +85,7 @@ class Dataclass(Record):
         generated = getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
         self._runs_code = not generated or hasattr(cls, "__post_init__")
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) is dict:
             return self._write_dict(value)
         if not self.holds(value):
@@ -133,7 +133,7 @@ class Dataclass(Record):
 
     def _is_form_of(self, value: Any, name: str, data: Any) -> bool:
         try:
-            return bool(received(self._fields[name].write(getattr(value, name), Writing())) == data)
+            return bool(received(self._fields[name].write(getattr(value, name), WriteOptions())) == data)
         except ValueError:
             return False
 
@@ -144,7 +144,7 @@ class Dataclass(Record):
 class TypedDict(Record):
     """The shape of a TypedDict. As in Python at run time, keys may be missing, and unknown keys are preserved."""
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if not isinstance(value, dict) or not all(isinstance(key, str) for key in value):
             raise self.wrong_type(value)
         return write_fields(self._fields, value, how)
@@ -164,7 +164,7 @@ class TypedDict(Record):
 class NamedTuple(Record):
     """The shape of a named tuple, which is sent as a JSON array."""
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) not in (self._cls, tuple, list) or len(value) != len(self._fields):
             raise self.wrong_type(value)
         return write_items(self._fields.values(), value, how)

@@ -13,7 +13,7 @@ from typing import Any
 from .._core.convert import unwrap
 from . import codecs
 from .plain import for_any_receiver, received
-from .shape import Shape, Writing, unexpected
+from .shape import Shape, WriteOptions, unexpected
 
 # A value of these types may be passed where the annotation names its JSON form, such as a UUID for
 # a str. The annotation then decides what arrives.
@@ -28,7 +28,7 @@ class Scalar(Shape):
         self._cls = cls
         self.name = "null" if cls is type(None) else cls.__name__
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) is self._cls:
             return value
         value = unwrap(value)
@@ -59,7 +59,7 @@ class Float(Scalar):
     def __init__(self) -> None:
         super().__init__(float)
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         value = unwrap(value)
         if how.loose and isinstance(value, _EXACT_NUMBERS):
             value = float(value)
@@ -85,7 +85,7 @@ class Text(Shape):
         self._cls, self._codec, self.name = cls, codec, cls.__name__
         self._binary = cls in (bytes, bytearray)
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) is str and not self._binary:
             self.read(value)
             return value
@@ -140,7 +140,7 @@ class Custom(Shape):
     def __init__(self, cls: type, codec: codecs.Codec) -> None:
         self._cls, self._codec, self.name = cls, codec, cls.__name__
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if not self.holds(value):
             raise self.wrong_type(value)
         data = received(self._codec.encode(value), for_any_receiver)
@@ -172,7 +172,7 @@ class Choice(Shape):
         self.name = f"one of {choices}"
         self._choices = [(choice, received(choice)) for choice in choices]
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         data = received(value)
         if not any(value in pair for pair in self._choices) or self.read(data) not in (value, data):
             raise ValueError(f"got another value, want {self.name}")
@@ -197,7 +197,7 @@ class Member(Shape):
     def __init__(self, cls: type[enum.Enum]) -> None:
         self._cls, self.name = cls, cls.__name__
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if isinstance(value, enum.Enum) and not self.holds(value):
             raise self.wrong_type(value)
         data = received(value, for_any_receiver)

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from .plain import EncodeError, check_arrives_equal, dumps, received
 
 
-class Writing(NamedTuple):
+class WriteOptions(NamedTuple):
     """The options for writing a value as JSON."""
 
     secrets: bool = False  # whether secrets may be written, because the JSON will be encrypted
@@ -25,7 +25,7 @@ class Shape:
 
     name = "Any"
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         """Returns data for plain.dumps. Raises ValueError if the value would not arrive equal."""
         if how.argument:  # a result is converted without this check, because the handler's work is already done
             check_arrives_equal(value)
@@ -43,7 +43,7 @@ class Shape:
         """Reports whether `write` could have produced `data`. A union first tries to read with the members that fit."""
         return True
 
-    def encode(self, value: Any, how: Writing) -> bytes:
+    def encode(self, value: Any, how: WriteOptions) -> bytes:
         """Returns the value as JSON, or raises EncodeError."""
         try:
             return dumps(self.write(value, how))
@@ -70,7 +70,7 @@ class Opaque(Shape):
     def __init__(self, name: str, advice: str) -> None:
         self.name, self._advice = name, advice
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         try:
             if (data := received(value)) == value:
                 return data

@@ -52,17 +52,17 @@ def headline(error: BaseException) -> str:
     return _summary(error, False).partition("\n")[0]
 
 
-def final_in(error: BaseException) -> BaseException | None:
+def find_final_error(error: BaseException) -> BaseException | None:
     """Returns the final error in `error`, which is an error that a workflow cannot fix by retrying, or None.
 
     The final error is `error` itself, a member of an exception group, or a Permanent among the causes.
     """
     if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
         return error
-    return next(filter(None, map(final_in, members(error))), None) or permanent_in(error)
+    return next(filter(None, map(find_final_error, members(error))), None) or find_permanent(error)
 
 
-def permanent_in(error: BaseException) -> Permanent | None:
+def find_permanent(error: BaseException) -> Permanent | None:
     """Returns the Permanent in an error if that is the error's strongest intention, and None otherwise."""
     intention = intention_in(error)
     return intention if isinstance(intention, Permanent) else None
@@ -70,7 +70,7 @@ def permanent_in(error: BaseException) -> Permanent | None:
 
 def is_permanent(error: BaseException) -> bool:
     """Reports whether an error rules out a retry."""
-    return permanent_in(error) is not None
+    return find_permanent(error) is not None
 
 
 def cut(text: str, most: int) -> str:

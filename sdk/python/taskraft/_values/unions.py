@@ -8,7 +8,7 @@ from typing import Any
 
 from .plain import received
 from .scalars import NONE
-from .shape import ANY, Shape, Writing, unexpected
+from .shape import ANY, Shape, WriteOptions, unexpected
 
 
 class Union(Shape):
@@ -19,7 +19,7 @@ class Union(Shape):
         self._members = [member for member in members if member is not NONE]
         self.name = " | ".join("None" if member is NONE else member.name for member in members)
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         if value is None and self._optional:
             return None
         holding = [member for member in self._members if member.holds(value)]
@@ -89,7 +89,7 @@ class Alias(Shape):
     def _shape(self) -> Shape:
         return self._find()
 
-    def write(self, value: Any, how: Writing) -> Any:
+    def write(self, value: Any, how: WriteOptions) -> Any:
         return self._shape.write(value, how)
 
     def read(self, data: Any) -> Any:

@@ -14,7 +14,7 @@ from typing import Any
 
 from .._transport.numbers import retire_all
 from ..errors import Stopped
-from .awaited_subprocesses import AwaitedPrograms
+from .awaited_subprocesses import AwaitedSubprocesses
 from .awaited_threads import AwaitedThreads, with_helpers
 
 HUNG = 10.0  # a handler counts as hung after this many seconds without running any code
@@ -40,7 +40,7 @@ class Activity:
         self._state: object = None
         self.awaited: AwaitedThreads | None = None  # the threads that the coroutine awaits; set when it is cancelled
         # the subprocesses that the coroutine awaits; set when it is cancelled
-        self.programs: AwaitedPrograms | None = None
+        self.programs: AwaitedSubprocesses | None = None
         # The number of progress and output reports. A report counts as activity, whichever thread makes it.
         self.reports = 0
 
@@ -51,7 +51,7 @@ class Activity:
         """
         if self._task is not None:
             self.awaited = AwaitedThreads(self._task, is_own)
-            self.programs = AwaitedPrograms(self._task)
+            self.programs = AwaitedSubprocesses(self._task)
 
     def end(self) -> None:
         """Notes that the handler has returned or raised. No interrupt arrives after this call."""

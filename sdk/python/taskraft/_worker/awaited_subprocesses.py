@@ -9,7 +9,7 @@ from asyncio.subprocess import Process
 from collections.abc import Iterator
 from typing import Any
 
-from .._workflow.idle import _chain, _parts
+from .._workflow.idle import awaited_futures, coroutine_chain
 from .awaited_threads import POLL_INTERVAL
 from .process_tree import Tree
 
@@ -17,7 +17,7 @@ from .process_tree import Tree
 KILL_GRACE = 3.0
 
 
-class AwaitedPrograms:
+class AwaitedSubprocesses:
     """The subprocesses whose `wait` or `communicate` a handler is awaiting.
 
     Create this object before cancelling the handler's task.
@@ -52,7 +52,9 @@ def _awaited_processes(task: asyncio.Task[Any]) -> Iterator[Process]:
     """Yields the subprocesses that an asyncio task awaits, directly or through other tasks, unless they are shielded."""
     tasks = [task]
     for one in tasks:  # the loop appends to this list
-        for module, coroutine in _chain(one):
+        for module, coroutine in coroutine_chain(one):
             if module == "asyncio.subprocess" and isinstance(process := coroutine.cr_frame.f_locals.get("self"), Process):
                 yield process
-        tasks += [part for part in _parts(one, through_shields=False) or () if isinstance(part, asyncio.Task) and part not in tasks]
+        tasks += [
+            part for part in awaited_futures(one, through_shields=False) or () if isinstance(part, asyncio.Task) and part not in tasks
+        ]

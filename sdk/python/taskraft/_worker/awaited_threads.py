@@ -14,7 +14,7 @@ from contextvars import Context
 from types import FrameType
 from typing import Any
 
-from .._workflow.idle import _parts
+from .._workflow.idle import awaited_futures
 
 POLL_INTERVAL = 0.05  # seconds
 
@@ -35,7 +35,7 @@ class AwaitedThreads:
     def _add_awaited(self, task: asyncio.Task[Any]) -> None:
         tasks = [task]
         while tasks:
-            futures = set(_parts(tasks.pop()) or ()) - self._futures
+            futures = set(awaited_futures(tasks.pop()) or ()) - self._futures
             self._futures |= futures
             tasks += [future for future in futures if isinstance(future, asyncio.Task)]
 

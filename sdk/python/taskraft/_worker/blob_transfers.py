@@ -72,7 +72,7 @@ class Transfers:
         def fill(places: list[tuple[Json, str]]) -> None:
             try:
                 for holder, field in places:
-                    if blob := blobs.absent(holder, field):
+                    if blob := blobs.missing_reference(holder, field):
                         download = functools.partial(blobs.download, self._masters, attempt.task, blob, patience=PATIENCE)
                         holder[field] = self._retry(attempt, download)
                         blobs.unbundle(holder)

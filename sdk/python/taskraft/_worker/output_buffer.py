@@ -12,7 +12,7 @@ WINDOW = 1 << 20  # the number of bytes of one attempt's output that may wait to
 MAX_STORED = 1 << 30  # the number of bytes of one attempt's output that the masters store
 OVERHEAD = 128  # bytes that a piece takes besides its data, in memory and in a request
 MAX_TAIL_PIECES = 4096
-LOOK = 0.05  # seconds between two checks of whether a waiting handler has to stop
+POLL_INTERVAL = 0.05  # seconds between two checks of whether a waiting handler has to stop
 
 
 @dataclass(slots=True)
@@ -79,7 +79,7 @@ class OutputBuffer:
         self, complete: bool, window: int, wake: Callable[[], None], stopped: Callable[[], bool]
     ) -> None:
         self.complete = complete
-        self.holed = False  # whether the buffer has dropped bytes that the masters would have stored
+        self.has_gaps = False  # whether the buffer has dropped bytes that the masters would have stored
         self.done = False  # whether the masters have the end of the output, or the output was discarded
         self._window, self.wake, self._stopped = window, wake, stopped
         self._changed = threading.Condition()
@@ -117,7 +117,7 @@ class OutputBuffer:
         with self._changed:
             for at in range(0, len(data), CHUNK):
                 while self.full and self._queue.size >= room:
-                    self._changed.wait(LOOK)
+                    self._changed.wait(POLL_INTERVAL)
                 if self._closed:
                     return
                 piece = Piece(self._size, stderr, bytearray(data[at : at + CHUNK]))
@@ -131,7 +131,7 @@ class OutputBuffer:
                     self._tail.add(piece)
                     begin = self._tail.all[0].offset
                     self._tail.keep_end()
-                    self.holed |= begin < min(self._tail.all[0].offset, self._limit)
+                    self.has_gaps |= begin < min(self._tail.all[0].offset, self._limit)
 
     def _queue_tail(self) -> None:
         while self._tail.all:

@@ -110,7 +110,7 @@ class Uploader(SupervisedThread):
                 log.warning("the masters refuse output: %s", e)
             for _, output, pieces in batch:
                 if isinstance(e, Refused) and e.reason and e.status in (400, 413, 422):  # a retry cannot succeed
-                    output.holed = True
+                    output.has_gaps = True
                     output.discard()
                 else:
                     output.put_back(pieces)
@@ -130,7 +130,7 @@ class Uploader(SupervisedThread):
             overdue = not self._complete and time.monotonic() - since > PATIENCE
             if not (output.done or overdue or (failing and attempt._stopping)):
                 continue
-            if self._complete and report.to == "completions" and (output.holed or not output.done):
+            if self._complete and report.to == "completions" and (output.has_gaps or not output.done):
                 why = f"the masters refused the output: {self._refusal}"
                 report = released(attempt) if attempt._stopping else failed(attempt, why)
             output.discard()

@@ -49,7 +49,7 @@ class SlotHolders:
         with self._lock:
             if attempt in self._rejected:
                 self._rejected.remove(attempt)
-                self._postponed.append((time.monotonic() + allowance.POSTPONED, attempt.task, attempt.fence))
+                self._postponed.append((time.monotonic() + allowance.POSTPONED_DELAY, attempt.task, attempt.fence))
                 return
             self._holders.pop(attempt, None)
         self.wake_next()

@@ -9,12 +9,12 @@ from __future__ import annotations
 from .history import Json
 from .idle import Activity
 
-BRIEF = 5.0  # the limit for a handler that may be doing nothing, and may hold a lock
-MINUTE = 60.0
-SECOND_RUN = 600.0
-SLACK = 10.0  # the extra time for a report to reach the masters before their timer expires
-DRY = 1.0  # The limit in a replay test. A plain future looks like I/O, and would otherwise delay the test by a minute.
-POSTPONED = 900.0  # the delay of a second run for which the worker has no capacity
+BRIEF_TIMEOUT = 5.0  # the limit for a handler that may be doing nothing, and may hold a lock
+FIRST_RUN_TIMEOUT = 60.0
+SECOND_RUN_TIMEOUT = 600.0
+REPORT_MARGIN = 10.0  # the extra time for a report to reach the masters before their timer expires
+REPLAY_TEST_TIMEOUT = 1.0  # The limit in a replay test. A plain future looks like I/O, and would otherwise delay the test by a minute.
+POSTPONED_DELAY = 900.0  # the delay of a second run for which the worker has no capacity
 
 
 class Allowance:
@@ -22,7 +22,7 @@ class Allowance:
 
     def __init__(self, assignment: Json, inline: bool) -> None:
         self.second_run = bool(assignment.get("second_run"))
-        self.longest = SECOND_RUN if self.second_run else MINUTE
+        self.longest = SECOND_RUN_TIMEOUT if self.second_run else FIRST_RUN_TIMEOUT
         # If a task's waits finish often, the task is always replayed before its second run is due. To let its I/O
         # finish anyway, every 4th attempt gets twice the time, every 8th attempt four times the time, and so on.
         number: int = 1 if inline else assignment.get("attempt", 1)
@@ -31,7 +31,7 @@ class Allowance:
     def end_second_run(self) -> None:
         """Lowers the limits to the values of an ordinary run."""
         self.second_run = False
-        self.longest = MINUTE
+        self.longest = FIRST_RUN_TIMEOUT
 
     def kept(self, activity: Activity) -> float:
         """Returns the seconds after which a kept handler with this activity is dropped."""
@@ -40,22 +40,22 @@ class Allowance:
         if self.second_run or activity is Activity.AWAITED_IO:
             return self.longest
         if activity is Activity.BACKGROUND_IO:
-            return min(BRIEF * self._factor, self.longest)
-        return BRIEF
+            return min(BRIEF_TIMEOUT * self._factor, self.longest)
+        return BRIEF_TIMEOUT
 
     def in_slot(self, activity: Activity) -> float:
         """Returns the seconds for which a handler with this activity may hold its slot, if the handler cannot be kept."""
         if activity is Activity.IDLE:
             return 0.0
         if self.second_run:
-            return SECOND_RUN if activity.is_io else MINUTE
+            return SECOND_RUN_TIMEOUT if activity.is_io else FIRST_RUN_TIMEOUT
         if activity.is_io:
-            return min(progress_timeout(activity) * self._factor, SECOND_RUN)
-        return BRIEF if activity is Activity.EVENT else 0.0
+            return min(progress_timeout(activity) * self._factor, SECOND_RUN_TIMEOUT)
+        return BRIEF_TIMEOUT if activity is Activity.EVENT else 0.0
 
 
 def progress_timeout(activity: Activity) -> float:
     """Returns the seconds within which a handler with this activity is expected to make progress."""
     if activity is Activity.IDLE:
         return 0.0
-    return MINUTE if activity is Activity.AWAITED_IO else BRIEF
+    return FIRST_RUN_TIMEOUT if activity is Activity.AWAITED_IO else BRIEF_TIMEOUT

@@ -34,7 +34,7 @@ async def call_step[R](name: str, call: Child[R], inherit: bool = True, cancel_s
     """Submits a child task, and waits for its result without occupying a slot."""
     name = to_step_name(name)
     (done,) = await call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=False)
-    return called(done, call)
+    return read_child_result(done, call)
 
 
 def call_step_sync[R](name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
@@ -42,7 +42,7 @@ def call_step_sync[R](name: str, call: Child[R], inherit: bool = True, cancel_si
     may_block("await step(…)")
     name = to_step_name(name)
     (done,) = finish(call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=True))
-    return called(done, call)
+    return read_child_result(done, call)
 
 
 def call_options(inherit: bool, cancel_signal: str) -> Json:
@@ -119,7 +119,7 @@ async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blo
         steps.warn(f"call {name!r} has another input in this replay, and gets the result of its recorded input")
 
 
-def called[R](done: Json, call: Child[R]) -> R:
+def read_child_result[R](done: Json, call: Child[R]) -> R:
     """Returns the result of a finished child task. Raises TaskFailed or a subclass if the child has no result."""
     if done.get("error"):
         state, _, error = done["error"].partition(": ")
@@ -152,9 +152,9 @@ async def fetch_blob(steps: Steps, of_input: str, holder: Json, field: str, bloc
 
     Returns False if the blob has been deleted.
     """
-    if blob := blobs.absent(holder, field):
+    if blob := blobs.missing_reference(holder, field):
         holder[field] = (await _read(steps, {"ask": "blob", "result_blob": blob, "input": of_input}, blocking)).get("result", "")
-    return not blobs.absent(holder, field)
+    return not blobs.missing_reference(holder, field)
 
 
 async def fetch_omitted(steps: Steps, done: Json, blocking: bool) -> None:

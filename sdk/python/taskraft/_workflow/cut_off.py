@@ -92,4 +92,4 @@ def _was_still_waiting(steps: Steps, block: Block) -> bool:
     """Reports whether no earlier run has got past the point at which this ending saga waits for its running steps."""
     if steps.park or steps.is_interrupted or steps.requests.owed or steps.sagas.has_met_cancellation:
         return False
-    return not has_begun_to_compensate(block) and steps.went_on() is None and not steps.history.has_awaited_steps_later()
+    return not has_begun_to_compensate(block) and steps.find_next_recorded() is None and not steps.history.has_awaited_steps_later()

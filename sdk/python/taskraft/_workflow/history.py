@@ -366,7 +366,7 @@ class History:
         if any(self._unasked(step) and not is_skipped(step) and step["name"] != name for step in between):
             self._late_compensations.add(name)
 
-    def went_on(self, is_skipped: Callable[[Json], bool]) -> Key | None:
+    def find_next_recorded(self, is_skipped: Callable[[Json], bool]) -> Key | None:
         """Returns the step or wait with which an earlier run continued from the point that this run has reached.
 
         Returns None if no earlier run continued, or if the next event was a compensation or the task's cancellation.

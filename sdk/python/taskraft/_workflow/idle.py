@@ -116,7 +116,7 @@ def probe(view: View, handler: object, root: Task | None, waiting: Collection[Ta
     busy = view.is_busy(handler)
     if busy is False and len(tasks) == len(waiting):
         return Activity.IDLE
-    parts = {task: _parts(task) for task in tasks if task not in waiting}
+    parts = {task: awaited_futures(task) for task in tasks if task not in waiting}
     awaited = {root}.union(*filter(None, parts.values()))
     blocked = {task: _innermost(task)[0] for task, futures in parts.items() if futures is None or not tasks.issuperset(futures)}
     if any(function.startswith("queues.") and task in awaited for task, function in blocked.items()):
@@ -147,7 +147,7 @@ def awaited_by(roots: Collection[Task], waiting: Container[Task]) -> tuple[set[T
     tasks, left, awaits_unknown = set(roots), list(roots), False
     while left:
         task = left.pop()
-        for part in () if task in waiting else _parts(task) or ():
+        for part in () if task in waiting else awaited_futures(task) or ():
             if not isinstance(part, asyncio.Task):
                 awaits_unknown = awaits_unknown or not task.get_context().get(inside)
             elif part not in tasks:
@@ -169,9 +169,11 @@ def cancelled_with(roots: Collection[object], racers: Mapping[Task, Collection[o
             continue
         tasks.add(task)
         left += racers.get(task, ())
-        left += (member for _, coroutine in _chain(task) for group in _open_managers(coroutine) for member in _group_members(group))
+        left += (
+            member for _, coroutine in coroutine_chain(task) for group in _open_managers(coroutine) for member in _group_members(group)
+        )
         if _innermost(task)[0] != "tasks._wait":  # asyncio.wait cancels none of its arguments
-            left += _parts(task, through_shields=False) or ()
+            left += awaited_futures(task, through_shields=False) or ()
     return tasks
 
 
@@ -184,13 +186,13 @@ def _leads_to_wait(task: Task, waiting: Container[Task]) -> bool:
     """Reports whether a task is in a durable wait, or awaits only tasks of which at least one leads to such a wait."""
     if task in waiting:
         return True
-    parts = _parts(task, through_shields=False) or []
+    parts = awaited_futures(task, through_shields=False) or []
     return all(isinstance(part, asyncio.Task) for part in parts) and any(_leads_to_wait(part, waiting) for part in parts)
 
 
 def has_timeout(task: Task) -> bool:
     """Reports whether a task is inside asyncio.timeout, asyncio.wait_for, or asyncio.wait with a timeout."""
-    for module, coroutine in _chain(task):
+    for module, coroutine in coroutine_chain(task):
         if module == "asyncio.tasks":
             if coroutine.cr_frame.f_locals.get("timeout") is not None:
                 return True
@@ -232,7 +234,7 @@ async def cancels_itself() -> bool:
     """
 
     def is_own(task: Task) -> bool:
-        managers = (manager for _, coroutine in _chain(task) for manager in _open_managers(coroutine))
+        managers = (manager for _, coroutine in coroutine_chain(task) for manager in _open_managers(coroutine))
         return _is_expiring(task) or any(getattr(manager, "_parent_cancel_requested", False) is True for manager in managers)
 
     return any(scope.cancel_called for scope in _anyio_scopes(asyncio.current_task())) or await _inspect_current_task(is_own)
@@ -255,7 +257,7 @@ async def is_in_failed_group() -> bool:
 def _has_failed_group(task: Task) -> bool:
     """Reports whether a task belongs to a TaskGroup that has an error, as a member or by running the group's body."""
     joined = (getattr(callback, "__self__", None) for callback, _ in getattr(task, "_callbacks", None) or ())
-    entered = (manager for _, coroutine in _chain(task) for manager in _open_managers(coroutine))
+    entered = (manager for _, coroutine in coroutine_chain(task) for manager in _open_managers(coroutine))
     return any(isinstance(group, asyncio.TaskGroup) and getattr(group, "_errors", None) for group in itertools.chain(joined, entered))
 
 
@@ -299,7 +301,7 @@ def _has_expired_timeout(handler: object, root: Task | None, cancelled: Task) ->
 
 def _is_expiring(task: Task) -> bool:
     """Reports whether a task is inside an asyncio.timeout or asyncio.wait_for that has expired."""
-    for _, coroutine in _chain(task):
+    for _, coroutine in coroutine_chain(task):
         for manager in _open_managers(coroutine):
             if type(manager).__module__ == "asyncio.timeouts" and manager.expired():  # type: ignore[attr-defined]
                 return True
@@ -311,7 +313,7 @@ def awaits_foreign_lock(tasks: Collection[Task]) -> bool:
     wanted: set[int] = set()
     held: set[int] = set()
     for task in tasks:
-        chain = list(_chain(task))
+        chain = list(coroutine_chain(task))
         queued = {id(c.cr_frame.f_locals.get("self")) for module, c in chain if (module, c.__name__) == ("asyncio.locks", "__aenter__")}
         held |= {id(manager) for _, c in chain for manager in _open_managers(c)} - queued
         wanted |= queued
@@ -333,7 +335,7 @@ def _open_managers(coroutine: Any) -> Iterator[object]:
             yield following
 
 
-def _chain(task: Task) -> Iterator[tuple[str, Any]]:
+def coroutine_chain(task: Task) -> Iterator[tuple[str, Any]]:
     """Yields the module name and the coroutine for each level of a task's chain of awaits, outermost first."""
     coroutine: Any = task.get_coro()
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
@@ -346,13 +348,13 @@ def _innermost(task: Task) -> tuple[str, dict[str, Any]]:
 
     The name has the form "tasks._wait". It is "" if the innermost coroutine does not belong to asyncio.
     """
-    for module, coroutine in list(_chain(task))[-1:]:
+    for module, coroutine in list(coroutine_chain(task))[-1:]:
         if module.startswith("asyncio."):
             return f"{module.removeprefix('asyncio.')}.{coroutine.__name__}", coroutine.cr_frame.f_locals
     return "", {}
 
 
-def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
+def awaited_futures(task: Task, through_shields: bool = True) -> list[Any] | None:
     """Returns the pending futures that can wake a task, or None if the task is not blocked."""
     future = getattr(task, "_fut_waiter", None)
     if future is None or future.done():

@@ -272,7 +272,7 @@ def _skipped_by_replays(steps: Steps, blocking: bool) -> Iterator[None]:
     The work takes no time in a replay. To keep the order of events the same in the first run, no other branch receives
     a result during the work.
     """
-    with steps.doing(""), steps.holding_results(not blocking and not inside.get()):
+    with steps.running_step(""), steps.holding_results(not blocking and not inside.get()):
         yield
 
 

@@ -26,7 +26,7 @@ from ..errors import Parked, Permanent
 from . import allowance, idle
 from .awaited import AwaitedTasks
 from .context import inside
-from .history import CALL, RUN, Json, Key, Match, SignalWait, key_of, describe_changed_kind
+from .history import CALL, RUN, Json, Key, Match, SignalWait, describe_changed_kind, key_of
 from .idle import Activity, Task
 from .pending_requests import PendingRequests
 from .saga_block import Block, block_of
@@ -143,11 +143,11 @@ class Replay:
         self._prepared: bool | None = None
         self._flushed = 0.0  # the value of _progress when new waits were last sent to the masters
         # The most seconds to wait for the handler to ask for a recorded step.
-        self._gap_timeout = allowance.BRIEF if steps.attempt._dry else allowance.MINUTE
+        self._gap_timeout = allowance.BRIEF_TIMEOUT if steps.attempt._dry else allowance.FIRST_RUN_TIMEOUT
         self._review_is_due = False
         self._timer: asyncio.TimerHandle | None = None
         # The number of branches that await a response from the masters. No result is delivered until it is 0.
-        self.asking = 0
+        self.result_holds = 0
         # The asyncio task of the latest request that the Replay itself has started, to send waits or prepare a
         # suspension.
         self.background_request: Task | None = None
@@ -239,14 +239,14 @@ class Replay:
         precede it.
         """
         steps = self._steps
-        if self._waiting or steps.running or self.asking or steps.suspension.kept or asyncio.current_task() is not self.root:
+        if self._waiting or steps.running or self.result_holds or steps.suspension.kept or asyncio.current_task() is not self.root:
             return False
         if steps.history.find_unasked_before(position) or not idle.is_quiet(self._loop, steps):
             return False
         self.note_progress()
         return True
 
-    async def turn(self, position: int) -> None:
+    async def await_turn(self, position: int) -> None:
         """Returns when the handler may receive the step at `position`."""
         if not inside.get() and not self.is_next(position):
             await self._wait(self._enqueue(position, self._waiter()))
@@ -258,7 +258,7 @@ class Replay:
         """
         while True:
             try:
-                await self.turn(position)
+                await self.await_turn(position)
                 break
             except asyncio.CancelledError:
                 if self._closed or self._steps.park or self._steps.attempt.stopping:
@@ -274,7 +274,7 @@ class Replay:
         steps, end = self._steps.history.steps, _FIRST
         while end < len(steps):
             end = len(steps)
-            await self.turn(end)
+            await self.await_turn(end)
 
     async def await_history_end_unless(self, condition: Callable[[], bool]) -> None:
         """Returns when the handler has received the results of earlier attempts, or as soon as `condition` holds.
@@ -327,7 +327,7 @@ class Replay:
 
     async def await_rest(self) -> None:
         """Returns when no step is running, and the other branches have received all available results."""
-        await self.turn(_LAST)
+        await self.await_turn(_LAST)
 
     async def await_rest_unless(self, condition: Callable[[], bool]) -> None:
         """Returns when await_rest would return, or as soon as `condition` holds."""
@@ -342,12 +342,12 @@ class Replay:
         finally:
             self._conditions.pop(waiter, None)
 
-    async def settle(self, position: int | None) -> None:
+    async def await_results_before(self, position: int | None) -> None:
         """Returns when the other branches have received all results before `position`.
 
         If `position` is None, it waits until they have received all results and no step is running.
         """
-        await self.turn(_LAST if position is None else position)
+        await self.await_turn(_LAST if position is None else position)
 
     def cancel_waits_in(self, block: Block) -> None:
         """Cancels the waiting branches of a saga that is about to compensate."""
@@ -360,7 +360,7 @@ class Replay:
         """Returns when all these waits have finished, and the handler may receive the last of their steps."""
         positions = self._steps.history.positions
         if not (missing := [key for key in keys if key not in positions]):
-            await self.turn(max((positions[key] for key in keys), default=_FIRST))
+            await self.await_turn(max((positions[key] for key in keys), default=_FIRST))
             return
         waiter = self._waiter()
         waiter.missing.update(missing)
@@ -440,7 +440,7 @@ class Replay:
         steps, self._turn_is_due = self._steps, False
         if self._review_is_due:
             self._review(view)
-        if steps.park or self.asking or steps.suspension.kept or self._drained is not None or not self._waiting:
+        if steps.park or self.result_holds or steps.suspension.kept or self._drained is not None or not self._waiting:
             return  # another turn is requested when any of these conditions ends
         self._turns += 1
         busy = view.is_busy(steps)
@@ -512,7 +512,7 @@ class Replay:
             if not self._keep_waiting(min(allowance.progress_timeout(activity), self._gap_timeout)):
                 raise unreached
             return
-        if activity.is_io and self._keep_waiting(steps.cap_rejection_time(allowance.BRIEF)):
+        if activity.is_io and self._keep_waiting(steps.cap_rejection_time(allowance.BRIEF_TIMEOUT)):
             return
         if steps.sagas.deliver_cancellation():
             for waiter in (*self._blocked.values(), *self._signals, *self._held):
@@ -613,7 +613,7 @@ class Replay:
         if self._timer is not None:
             self._timer.cancel()
         if passed < bound:  # poll, because a branch can finish without notifying the Replay
-            self._timer = self._loop.call_later(min(0.005 + passed / 8, allowance.BRIEF, bound - passed), self.request_turn)
+            self._timer = self._loop.call_later(min(0.005 + passed / 8, allowance.BRIEF_TIMEOUT, bound - passed), self.request_turn)
         return passed < bound
 
     def _suspend(self, view: idle.View, signals: list[Match]) -> None:
@@ -658,7 +658,7 @@ class Replay:
         kept = suspension.keep(signals, activity)
         if kept:
             self._prepared = None
-            self._plan_review(suspension.advised_keep_time or allowance.BRIEF, grid=allowance.BRIEF / 20)
+            self._plan_review(suspension.advised_keep_time or allowance.BRIEF_TIMEOUT, grid=allowance.BRIEF_TIMEOUT / 20)
         else:
             self._prepared = False
             self._next_turn()
@@ -683,7 +683,7 @@ class Replay:
         suspension = self._steps.suspension
         self._review_is_due = False
         if suspension.kept:
-            self._plan_review(allowance.BRIEF / 20, grid=allowance.BRIEF)
+            self._plan_review(allowance.BRIEF_TIMEOUT / 20, grid=allowance.BRIEF_TIMEOUT)
             # Dropping the handler would silently lose an asyncio timeout around a wait, so such a timeout counts as
             # I/O. The second run then reports the timeout as an error.
             timed = self._has_timed_wait(view)

@@ -47,7 +47,7 @@ log = logging.getLogger("taskraft")
 REJECTED = "rejected: "  # the prefix of the worker's response to a step whose result can never be uploaded
 # The seconds for which an attempt runs steps before it checks whether its waits have finished. Each check costs a
 # suspension, so quick steps share one check.
-STALE = 1.0
+WAIT_CHECK_INTERVAL = 1.0
 _ANY_NAME = "the name of a step, signal or published value"  # the subject of the errors about an invalid name
 
 
@@ -278,7 +278,7 @@ class Steps:
         with self.lock:
             timeout = self.unrecorded.find_timeout(block)
         # A run with an earlier SDK release may have continued from here, and a replay has to follow that run.
-        if timeout is None or self.went_on() is not None:
+        if timeout is None or self.find_next_recorded() is not None:
             return None
         return timeout.explain(going_on)
 
@@ -287,13 +287,13 @@ class Steps:
         if is_permanent(error) and (explained := self.explain_timeout(None, "its own error")):
             raise explained from error
 
-    def went_on(self) -> Key | None:
+    def find_next_recorded(self) -> Key | None:
         """Returns the step or wait with which an earlier run continued from the point that this run has reached.
 
         Returns None if no earlier run continued, or if the next event was a compensation or the task's cancellation.
         """
         with self.lock:
-            return self.history.went_on(self.is_sealed_nested)
+            return self.history.find_next_recorded(self.is_sealed_nested)
 
     def is_sealed_nested(self, step: Json) -> bool:
         """Reports whether an encrypted step was recorded inside another step.
@@ -439,7 +439,7 @@ class Steps:
         with self.lock:
             if not self.requests.owed:
                 return
-            has_progressed = self.lock.wait(self.cap_rejection_time(allowance.BRIEF))
+            has_progressed = self.lock.wait(self.cap_rejection_time(allowance.BRIEF_TIMEOUT))
             is_stuck = not (has_progressed or self.running or self.park or self.is_interrupted)
             if is_stuck and self.requests.owed:
                 self.abort(self.owed_error())
@@ -455,7 +455,7 @@ class Steps:
         The result is at most half of the attempt's time, so that the task stops with a clear error before it times out.
         """
         if self.attempt._dry or self.attempt.inline:
-            return min(seconds, allowance.DRY)
+            return min(seconds, allowance.REPLAY_TEST_TIMEOUT)
         return min(seconds, (self.attempt.deadline - self.history.began) / 2)
 
     def owed_error(self) -> replay_errors.Disagreement:
@@ -567,7 +567,7 @@ class Steps:
             history.count += count
 
     @contextlib.contextmanager
-    def doing(self, name: str, is_rerun: bool = False) -> Iterator[None]:
+    def running_step(self, name: str, is_rerun: bool = False) -> Iterator[None]:
         """Counts a step as running during the `with` block, which prevents a suspension.
 
         If the step is a rerun (see reruns.py), later results are also withheld until the block ends.
@@ -623,7 +623,7 @@ class Steps:
     @property
     def stale(self) -> bool:
         """Whether the attempt has been running steps for so long that its waits may have finished without its knowledge."""
-        return self.history.recorded > 0 and time.monotonic() - self.history.began > STALE
+        return self.history.recorded > 0 and time.monotonic() - self.history.began > WAIT_CHECK_INTERVAL
 
     def first_unconfirmed(self) -> int:
         """Returns the position of the earliest step that the masters have not confirmed.
@@ -659,7 +659,7 @@ class Steps:
         """
         # While a saga is open, wait longer before stopping. The attempt's report must not reach the masters before a
         # step that the saga may have to compensate.
-        patient_until = time.monotonic() + allowance.SLACK * self.has_sagas
+        patient_until = time.monotonic() + allowance.REPORT_MARGIN * self.has_sagas
         while True:
             try:
                 return answer.result(0.25)
@@ -677,11 +677,11 @@ class Steps:
             yield
             return
         replay = self.replay()
-        replay.asking += 1
+        replay.result_holds += 1
         try:
             yield
         finally:
-            replay.asking -= 1
+            replay.result_holds -= 1
             replay.request_turn()
 
     async def ask(self, request: Json, blocking: bool) -> Json:

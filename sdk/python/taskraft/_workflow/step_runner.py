@@ -26,7 +26,7 @@ from .._core.sync_bridge import finish
 from .._transport.background import OnCancel, Threads, in_background, may_block
 from .._transport.size_limits import largest
 from .._values.intentions import intention_in
-from .._values.tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
+from .._values.tracebacks import MAX_ERROR, cut, describe, find_permanent, is_permanent, text_of
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from . import admission, cut_off, idle, resources, waits
 from .context import inside
@@ -380,7 +380,7 @@ class _Step:
         """
         steps = self._steps
         try:
-            with steps.doing(self._name, is_rerun):
+            with steps.running_step(self._name, is_rerun):
                 done, error = await self._admit_and_try(index, earlier)
             return await self._deliver(done, done["position"]), error
         except asyncio.CancelledError:
@@ -509,7 +509,7 @@ class _Step:
 
     async def _deliver(self, step: Json, position: int) -> Json:
         if not self._blocking:
-            await self._steps.replay().turn(position)
+            await self._steps.replay().await_turn(position)
         self._steps.history.see(step)
         return step
 
@@ -821,7 +821,7 @@ async def record(steps: Steps, step: Json, blocking: bool) -> Json:
 async def mark(steps: Steps, marker: Json, blocking: bool) -> None:
     """Records a marker. In the history, the marker follows all failures that the handler has received so far."""
     failures = steps.history.failures
-    with steps.doing(marker["name"]):
+    with steps.running_step(marker["name"]):
         _, answer = steps.record(marker)
         steps.last_marker = failures, answer
         await _confirm(steps, marker["name"], answer, blocking)
@@ -889,7 +889,7 @@ def _delay(policy: StepPolicy, earlier: int) -> float:
 
 
 def _text(error: Exception) -> str:
-    error = permanent_in(error) or error
+    error = find_permanent(error) or error
     name = type(error).__name__
     text = text_of(error) if isinstance(error, (Permanent, RetryAfter)) else f"{name}: {text_of(error)}"
     return cut(text, MAX_ERROR) or name

@@ -118,23 +118,23 @@ class Suspension:
         """Returns how many seconds after the monotonic time `since` a handler that cannot be kept may hold its slot."""
         attempt = self._steps.attempt
         if attempt._dry:
-            return min(self.allowance.in_slot(activity), allowance.DRY)
+            return min(self.allowance.in_slot(activity), allowance.REPLAY_TEST_TIMEOUT)
         if self.allowance.second_run and not attempt._may_hold_slot():
             self._postponed = True
             return 0.0
         left = attempt.deadline - since
-        return min(self.allowance.in_slot(activity), max(0.9 * left, left - allowance.BRIEF))
+        return min(self.allowance.in_slot(activity), max(0.9 * left, left - allowance.BRIEF_TIMEOUT))
 
     def plan_second_run(self, activity: Activity) -> None:
         """Schedules the second run for a handler that has to unwind while it still has work outside steps."""
         if self._postponed:
-            self._replay_after = allowance.POSTPONED
+            self._replay_after = allowance.POSTPONED_DELAY
         elif self.allowance.second_run:
             self._replay_after = 0.0
         elif activity is Activity.AWAITED_IO:
-            self._replay_after = allowance.SLACK
+            self._replay_after = allowance.REPORT_MARGIN
         else:
-            self._replay_after = allowance.MINUTE + allowance.SLACK
+            self._replay_after = allowance.FIRST_RUN_TIMEOUT + allowance.REPORT_MARGIN
         if activity is Activity.AWAITED_IO and not self._postponed:
             self._steps.warn(_CUT_OFF)
 
@@ -185,12 +185,12 @@ class Suspension:
         if self._first_kept is None:
             self._first_kept = self.since
         if activity is Activity.IDLE:
-            self._until = self.since + (self.advised_keep_time or allowance.BRIEF)
+            self._until = self.since + (self.advised_keep_time or allowance.BRIEF_TIMEOUT)
         else:
             # The handler is probed only when the advised time has passed, so its limit has to be later than that.
-            given = max(self.advised_keep_time + allowance.BRIEF, self.allowance.longest)
+            given = max(self.advised_keep_time + allowance.BRIEF_TIMEOUT, self.allowance.longest)
             self._until = self.since + given
-            handler["replay_after"] = duration(given + allowance.SLACK)
+            handler["replay_after"] = duration(given + allowance.REPORT_MARGIN)
         self._activity = activity
         self._fence = steps.attempt.fence
         self._woken = False
@@ -238,7 +238,7 @@ class Suspension:
         if not self.kept or self._woken:
             return
         self._woken = True
-        self._until = max(self._until, time.monotonic() + allowance.SLACK)
+        self._until = max(self._until, time.monotonic() + allowance.REPORT_MARGIN)
         attempt, fence = self._steps.attempt, self._fence
 
         def answered(answer: Future[str]) -> None:
@@ -257,7 +257,7 @@ class Suspension:
         """Continues a kept handler in a new attempt."""
         with self._steps.lock:
             self._steps.history.extend(assignment)
-            if self._first_kept is not None and time.monotonic() - self._first_kept >= allowance.SECOND_RUN:
+            if self._first_kept is not None and time.monotonic() - self._first_kept >= allowance.SECOND_RUN_TIMEOUT:
                 # With the long limits of a second run, a handler in a loop of waits would be kept for ever. The code
                 # before the loop, which may fetch a token that expires, would then never run again.
                 self.allowance.end_second_run()

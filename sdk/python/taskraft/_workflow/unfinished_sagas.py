@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Container, Coroutine, Iterator
 from typing import Any, NoReturn, Protocol
 
-from .._values.tracebacks import final_in
+from .._values.tracebacks import find_final_error
 from ..errors import Parked, Permanent, Stopped
 from . import idle, replay_errors
 from .context import inside
@@ -65,7 +65,7 @@ class SagaHost(HandlerRun, Protocol):
     async def fail(self, error: BaseException, blocking: bool) -> NoReturn: ...
     def notify(self) -> None: ...
     def replay(self) -> SagaReplay: ...
-    def went_on(self) -> Key | None: ...
+    def find_next_recorded(self) -> Key | None: ...
 
 
 class UnfinishedSagas:
@@ -146,7 +146,7 @@ class UnfinishedSagas:
         That proves that the branch's sagas were still open when the task was cancelled.
         """
         here = block_of.get()
-        if here is not None and self.awaits_cancellation and self._steps.went_on() is None:
+        if here is not None and self.awaits_cancellation and self._steps.find_next_recorded() is None:
             for block in here.outwards():
                 block.has_skipped_work = True
 
@@ -336,7 +336,12 @@ class UnfinishedSagas:
         """
         steps, loop = self._steps, asyncio.get_running_loop()
         wanted = [block for block in list(self._entered) if is_wanted(block) and block.owner is not None and block.owner.get_loop() is loop]
-        if not any(block.pending_results for block in wanted) or steps.park or steps.attempt.stopping or steps.went_on() is not None:
+        if (
+            not any(block.pending_results for block in wanted)
+            or steps.park
+            or steps.attempt.stopping
+            or steps.find_next_recorded() is not None
+        ):
             return
         for block in wanted:
             block.is_cancelled = block.is_draining = True
@@ -427,7 +432,7 @@ class UnfinishedSagas:
             return True
         if not is_leaving:
             return False
-        if is_replayed and steps.went_on() is not None:
+        if is_replayed and steps.find_next_recorded() is not None:
             return False
         return not await idle.cancels_itself()
 
@@ -460,7 +465,7 @@ class UnfinishedSagas:
 
         Compensations may be missing if the run ends before the history does, or if a repeated step has failed.
         """
-        key = self._steps.went_on()
+        key = self._steps.find_next_recorded()
         return self.find_failed_repeat() if key is None else self._handler_error or replay_errors.describe_unreached(key[1])
 
     def deliver_cancellation(self) -> bool:
@@ -483,7 +488,7 @@ class UnfinishedSagas:
         # The handler can also end with Compensating before the cancellation is met. That happens if a saga has lost a
         # race in an earlier run, and the winner of the race is now waiting to compensate too.
         if error is not None and not self.has_met_cancellation and not isinstance(error, Compensating):
-            if not isinstance(error, Exception) or steps.undo_error is not None or not (self or final_in(error)):
+            if not isinstance(error, Exception) or steps.undo_error is not None or not (self or find_final_error(error)):
                 return False  # the next attempt may get further
             self._handler_error = error
         self._has_handler_ended = True

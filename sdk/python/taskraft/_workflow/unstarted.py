@@ -94,9 +94,9 @@ class Unstarted:
     def _look_for_new_tasks(self, creator: idle.Task | None) -> None:
         self._is_check_scheduled = False
         if self._coroutines and idle.may_run_other_task(of_attempt.get(), creator):
-            self.hand_over()
+            self.check_and_stop_tracking()
 
-    def hand_over(self) -> None:
+    def check_and_stop_tracking(self) -> None:
         """Checks for dropped coroutines, and stops tracking the others, because other asyncio tasks may now own them."""
         self._find_dropped(None)
         self.stop_tracking()

@@ -21,11 +21,11 @@ from .history import (
     Key,
     Match,
     SignalWait,
+    describe_changed_kind,
     is_marker,
     is_replayed,
     key_of,
     marker_name,
-    describe_changed_kind,
     park_of,
 )
 from .idle import Activity
@@ -105,7 +105,7 @@ async def deliver(steps: Steps, step: Json, position: int, blocking: bool) -> Js
     """
     try:
         if not blocking:
-            await steps.replay().turn(position)
+            await steps.replay().await_turn(position)
     except asyncio.CancelledError:
         if not await steps.sagas.lets_branch_take_result(is_replayed=True):
             raise

@@ -19,7 +19,7 @@ from django.utils import timezone
 from .._client.client import Client, client, in_test_mode
 from .._tasks.call import Call
 from .._tasks.submitted import Submitted
-from .._transport.blobs import absent
+from .._transport.blobs import missing_reference
 from .._transport.numbers import unique_hex
 from ..errors import Refused, TaskraftError
 from . import commit, handlers, outbox, results
@@ -206,7 +206,7 @@ class TaskraftBackend(BaseTaskBackend):
                 f"task {result_id} is {record['state']}, but its queue archives "
                 "neither arguments nor return values"
             )
-        if absent(record["spec"], "payload") or absent(record, "result"):
+        if missing_reference(record["spec"], "payload") or missing_reference(record, "result"):
             raise TaskResultDoesNotExist(f"task {result_id} is {record['state']}, but retention has removed its large values")
         return results.from_record(handlers.declared[record["spec"]["kind"]], record)
 

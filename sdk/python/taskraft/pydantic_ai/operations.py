@@ -136,7 +136,7 @@ class Operation:
             return
         history = self._steps.history
         last_failure = history.positions[FAILURE, self._name, len(self._failed_tries) - 1]
-        await self._steps.replay().turn(min(start, last_failure) - 1)
+        await self._steps.replay().await_turn(min(start, last_failure) - 1)
         if history.steps[last_failure].get("result") == step_runner.FINAL:
             end = last_failure
         else:
@@ -152,7 +152,7 @@ class Operation:
         history, key = self._steps.history, (RUN, self._name, 0)
         position = history.positions[key]
         history.asked.add(key)
-        await self._steps.replay().turn(min(opened_at, position) - 1)
+        await self._steps.replay().await_turn(min(opened_at, position) - 1)
         relay.before_end = self.run
         durable_exec.record_durable_unit(executed=False)
         result = values.decode(*step_runner.open_result(self._steps, history.steps[position]))

@@ -99,9 +99,9 @@ def check_large_values(record: Json, can_download: bool) -> None:
     With `can_download`, the results of child tasks may be missing, because the replay downloads them when needed.
     """
     restarted = any(step["kind"] == RESTART for step in record["steps"])
-    missing = [] if restarted or not blobs.absent(record["spec"], "payload") else ["the payload"]
+    missing = [] if restarted or not blobs.missing_reference(record["spec"], "payload") else ["the payload"]
     for step in record["steps"]:
-        is_missing = blobs.absent(step, "result") or step.get("omitted")
+        is_missing = blobs.missing_reference(step, "result") or step.get("omitted")
         if is_missing and step["kind"] not in (VALUE, ANSWER) and not (step["kind"] == CALL and can_download):
             missing.append(f"the result of {step.get('name', 'the restart')!r}")
     if missing:

@@ -35,7 +35,7 @@ from .setup import Setup
 
 log = logging.getLogger("taskraft")
 
-LOOK = 0.05  # seconds between two checks of whether a handler has to stop, or its process has died
+POLL_INTERVAL = 0.05  # seconds between two checks of whether a handler has to stop, or its process has died
 EXIT_TIME = 5.0  # seconds for a retired process to run its exit handlers
 START_TIMEOUT = 600.0  # seconds for the imports and hooks of a process, unless its task's timeout is longer
 START_SHARE = 0.01  # the fraction of its timeout that an attempt may spend waiting for its process to start
@@ -199,7 +199,7 @@ def _await_start(process: _Process, attempt: Attempt) -> bool:
     began = time.monotonic()
     # If the timeout is the task's deadline, releasing the attempt would gain no time.
     timeout = math.inf if attempt.assignment.get("timeout_is_final") else attempt.deadline - began
-    while not process.prepared.wait(min(LOOK, timeout / 4)):
+    while not process.prepared.wait(min(POLL_INTERVAL, timeout / 4)):
         if attempt._stopping or time.monotonic() - began > timeout / 2:
             return False
     return process.start_error is not None or time.monotonic() - began <= START_SHARE * timeout
@@ -245,7 +245,7 @@ class _Process:
 
         Raises EOFError if the process has died.
         """
-        if not self._pipe.poll(LOOK):
+        if not self._pipe.poll(POLL_INTERVAL):
             # The process's own forks may keep the pipe open after the process has died.
             if not self._process.is_alive() and not self._pipe.poll():
                 raise EOFError
@@ -405,7 +405,7 @@ class _Process:
         self._process.join(min(max(kill_at - time.monotonic(), 0), EXIT_TIME))
         self._tree.terminate()
         while time.monotonic() < kill_at and self._tree.members():
-            time.sleep(LOOK)
+            time.sleep(POLL_INTERVAL)
         self.kill()
         self._process.join()
         self._ended = True
