@@ -75,6 +75,7 @@ async def fan_out(
     Raises:
         TaskDead: If the first unsuccessful child is `DEAD`.
         TaskCancelled: If the first unsuccessful child is `CANCELLED`.
+        TaskFailed: If a child has succeeded, but its result is no longer available.
         ValueError: If `limit` is negative or not a whole number.
 
     Example:
@@ -185,7 +186,7 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
         steps = current()
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         first = next((i, task.result()) for i, task in enumerate(tasks) if task.done())
-        # skipped after an error, because the attempt may then be retried
+        # If the first wait has failed, no branch is marked as a loser, because the attempt may be retried.
         for racer, task in zip(racers, tasks, strict=True):
             racer.has_lost = not task.done()
         if steps.has_sagas and not inside.get():
@@ -195,7 +196,7 @@ async def wait_any[R](*waits: Awaitable[R]) -> tuple[int, R]:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-    if steps.park:  # the task was parked while a losing branch ran its compensations
+    if steps.park:  # the task was suspended while a losing branch ran its compensations
         raise Parked(steps.park)
     return first
 
@@ -320,7 +321,7 @@ async def _await_compensable_results(steps: Steps, error: Exception) -> None:
 
 
 async def _await_repeats(steps: Steps) -> None:
-    """Waits until the sagas have rerun their cut-off (interrupted) steps, which asyncio.run would otherwise cancel.
+    """Waits until the sagas have repeated their cut-off steps, which asyncio.run would otherwise cancel.
 
     Such a step may not be running yet. A cancelled branch needs a few iterations of the event loop to start the step,
     and a cancelled task's step may be in a backoff.

@@ -31,6 +31,11 @@ async def publish(name: str, value: Any) -> None:
     Args:
         name: The name of the value. The new value replaces any earlier value with this name.
         value: The value, which is sent as JSON.
+
+    Raises:
+        Permanent: If the name is invalid, the value cannot be encoded or is too large, or the task has reached its
+            limit of 1,000 names or 32 MiB of published values.
+        LookupError: If no handler is running.
     """
     await published.publish(current(), name, value, blocking=False)
 

@@ -218,7 +218,7 @@ class Saga:
         if error is None:
             was_open = steps.history.has_passed_cancellation or self._block.has_skipped_work or self._block.recorded is not None
         elif steps.sagas.find_failed_repeat() is not None:
-            was_open = False  # the attempt fails, and the next attempt reruns the step whose rerun has failed
+            was_open = False  # the attempt fails, and the next attempt repeats the failed step (see cut_off.py)
         elif steps.sagas.has_got_cancelled_child:
             # the error may be the handler's reaction to the cancelled child, and must not hide a failed compensation
             was_open = isinstance(error, Exception)
@@ -338,7 +338,7 @@ class Saga:
         """
         failures, history, started = {}, steps.history, steps.sagas.started_compensations
         for name, undo in reversed(list(self._block.undos.items())):
-            if name in started:  # by an outer or inner saga, which has the same compensation
+            if name in started:  # an outer or inner saga has already started this compensation
                 self._block.forget(name)
                 continue
             started.add(name)
@@ -374,15 +374,15 @@ class Saga:
     async def _stop_cancelled(self, steps: Steps, blocking: bool) -> None:
         """Stops the other branches of a cancelled block, and records that the saga is compensating.
 
-        Unlike `_stop`, this method does not let the replay settle first. The handler continues after a cancelled block,
-        so the results of other branches must not overtake it.
+        Unlike `_stop`, this method does not wait for branches outside the block to receive their results. The handler
+        continues after a cancelled block, and has to do so before those branches receive anything further.
         """
         self._cancel_waits(steps, blocking)
         if not blocking:
             await self._await_results(steps)
         with steps.lock:
             failures = steps.unrecorded.take_failures(self._block)
-        # otherwise a replay would treat the failed steps as cut off (interrupted)
+        # Record the failures, or a replay would treat the failed steps as interrupted, and repeat them (see cut_off.py).
         await _record_failures(steps, failures, blocking)
         await self._mark(steps, _CANCELLED, blocking)
 

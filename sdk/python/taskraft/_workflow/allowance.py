@@ -10,10 +10,11 @@ from .history import Json
 from .idle import Activity
 
 BRIEF_TIMEOUT = 5.0  # the limit for a handler that may be doing nothing, and may hold a lock
-FIRST_RUN_TIMEOUT = 60.0
-SECOND_RUN_TIMEOUT = 600.0
+FIRST_RUN_TIMEOUT = 60.0  # the limit for I/O that the handler awaits in an ordinary run
+SECOND_RUN_TIMEOUT = 600.0  # the limit for I/O in a second run
 REPORT_MARGIN = 10.0  # the extra time for a report to reach the masters before their timer expires
-REPLAY_TEST_TIMEOUT = 1.0  # The limit in a replay test. A plain future looks like I/O, and would otherwise delay the test by a minute.
+# The limit in a replay test. A plain future looks like I/O, and would otherwise delay the test by a minute.
+REPLAY_TEST_TIMEOUT = 1.0
 POSTPONED_DELAY = 900.0  # the delay of a second run for which the worker has no capacity
 
 

@@ -153,7 +153,7 @@ class History:
         # The steps and waits that the handler has asked for in this run, including finished and cancelled ones.
         self.asked: set[Key] = set()
         self.closing: set[str] = set()  # the signal names that must have no pending signal when the task succeeds
-        # By step name, the index of the first try of the step's next call. It is set when a call fails finally.
+        # By step name, the index of the first try of the step's next call. It is set when a call's last try fails.
         self.tries: dict[str, int] = {}
         self.permanent: dict[str, Json] = {}  # the permanent failures that are not recorded, by step name
         # The steps without a retry policy that the handler is awaiting. Their failures usually leave no record.
@@ -179,10 +179,10 @@ class History:
         self._signals: dict[str, int] = {}  # by signal name, the index of the last signal that was sent, or -1
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # the handler has asked for, or skipped, all steps before this position
-        # The highest position that the handler has received. It is infinite once the handler has received a new step.
         # The compensations that a replay runs again, because they have failed permanently in an earlier run. Their records
         # follow steps that the replay has yet to reach, so receiving them is no progress.
         self._late_compensations: set[str] = set()
+        # The highest position that the handler has received. It is infinite once the handler has received a new step.
         self._last_delivered: float = -1
         self.cancellation: int | None = None  # the position of CANCELLATION
         # The values that earlier runs have published, by name.
@@ -348,9 +348,7 @@ class History:
         return {key for step in (*self.steps, *self.open.values()) if (key := self._unasked(step))}
 
     def _unasked(self, step: Json) -> Key | None:
-        """Returns the key of a step or a wait that an earlier run has asked for but this run has not, and otherwise
-        None.
-        """
+        """Returns the key of a step or a wait if only earlier runs have asked for it, and otherwise None."""
         key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
         was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
         return key if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}) else None

@@ -146,7 +146,8 @@ class Replay:
         self._gap_timeout = allowance.BRIEF_TIMEOUT if steps.attempt._dry else allowance.FIRST_RUN_TIMEOUT
         self._review_is_due = False
         self._timer: asyncio.TimerHandle | None = None
-        # The number of branches that await a response from the masters. No result is delivered until it is 0.
+        # The number of branches inside Steps.holding_results, for example to await a response from the masters. No
+        # result is delivered until this number is 0.
         self.result_holds = 0
         # The asyncio task of the latest request that the Replay itself has started, to send waits or prepare a
         # suspension.

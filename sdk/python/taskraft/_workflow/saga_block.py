@@ -19,7 +19,7 @@ Undos = dict[str, "functools.partial[Any]"]  # compensations by name
 
 # The innermost saga that the running code is inside.
 block_of: contextvars.ContextVar[Block | None] = contextvars.ContextVar("taskraft_saga", default=None)
-# The arguments of `wait_any` calls that the running code is part of.
+# A Racer for each argument of `wait_any` in which the running code executes, outermost first.
 racers_of: contextvars.ContextVar[tuple[Racer, ...]] = contextvars.ContextVar("taskraft_race", default=())
 
 
@@ -49,8 +49,8 @@ class Block:
         # a final error propagates out of the event loop of a `def` handler.
         self.is_draining = False
         self.has_lost_race = False  # whether `wait_any` cancels the block's owner because another argument has won
-        # Whether the block has skipped a published value or a reply that no run had reached before the task's
-        # cancellation.
+        # Whether the block has skipped a published value or a reply that no earlier run had reached. That proves that
+        # the block was still open when the task was cancelled.
         self.has_skipped_work = False
         self.waits: set[Key] = set()
         self.undos: Undos = {}

@@ -634,7 +634,7 @@ class Steps:
             return min(self.unconfirmed.values(), default=sys.maxsize)
 
     def confirm(self, name: str, answer: str) -> None:
-        """Checks the masters' response to a step as check_recorded does, and counts the step as progress of the task."""
+        """Passes the masters' response to check_recorded, and then counts the step as progress of the task."""
         self.check_recorded(name, answer)
         self.attempt._advanced = True
 

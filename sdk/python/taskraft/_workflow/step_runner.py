@@ -342,13 +342,13 @@ class _Step:
     async def _run(self, index: int, first: int) -> Json | None:
         """Runs the try with the number `index`, and returns its record. `first` is the number of this call's first try.
 
-        Returns None if the try has failed, and its backoff has finished without the handler unwinding.
+        If the try fails and another try is allowed, this method waits for the backoff, and then returns None.
         """
         history, name, policy = self._steps.history, self._name, self._policy
         is_due = await self._await_rerun()
         if not is_due and not self._precedes_cancellation:
             await self._await_start()
-        # A replay test runs no new step. Wait for ever instead, so that the other branches get as far as they can.
+        # A replay test runs no new step. Wait forever instead, so that the other branches get as far as they can.
         if self._steps.attempt._dry:
             self._steps.attempt._note_skipped(name)
             await waits.wait(self._steps, name, [park_of((RUN, name, 0))], self._blocking)
@@ -518,7 +518,8 @@ class _Step:
         self.lacks_record = False
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
         is_plain = failure.get("content_type") == PLAIN_PERMANENT
-        # Other failures do not count. They were recorded by a saga, and only a replay receives them here.
+        # A step without a policy can also have a failure that a saga has recorded. Only a replay receives such a failure
+        # here, so it must not count towards the usage of the history.
         if self._policy is not None or is_plain:
             self._consume(failure["error"], 0)
         if self._policy is None and is_plain:

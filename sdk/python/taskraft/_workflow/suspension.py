@@ -26,7 +26,7 @@ from .saga_steps import SagaSteps
 from .unfinished_sagas import SagaHost, UnfinishedSagas
 
 MAX_STARTS = 1000  # the most waits that one request starts
-MAX_START_BYTES = 768 << 10
+MAX_START_BYTES = 768 << 10  # the most bytes of waits that one request starts
 MAX_REPORTED_BYTES = 192 << 10  # the most bytes of waits in a report, which shares a request with other reports
 
 _CUT_OFF = "suspended while the handler awaits I/O outside a step: move it into a step"

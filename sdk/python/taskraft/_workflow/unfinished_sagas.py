@@ -81,8 +81,8 @@ class UnfinishedSagas:
         # The sagas that have completed in the replay of a cancelled task. Each entry also has the saga's compensations,
         # and the value of History.progress when the saga completed.
         self._completed: list[tuple[Block, Undos, float]] = []
-        # In a cancelled child task, the last completed saga, provided that no other saga was open then or since. The
-        # masters had not yet learned that this saga had completed.
+        # In a cancelled child task, the saga whose completion had not been reported to the masters. It is the last
+        # completed saga, provided that no other saga was open when it completed, and none has been entered since.
         self._unreported: Block | None = None
         self.reports_to_masters = False  # whether the cluster's feature level lets a cancelled task compensate
         self._has_handler_ended = False
@@ -161,7 +161,7 @@ class UnfinishedSagas:
                 self._unreported = block
 
     def _reopen_last_sagas(self, has_returned: bool) -> None:
-        """Makes the completed sagas compensate that were the last work of a cancelled task.
+        """Marks a cancelled task's completed sagas for compensation if they were the task's last work.
 
         They have to compensate because the task's caller never receives the result. A saga was the last work if the
         handler has only returned after it, or if a child task had not yet reported the saga's end to the masters.
@@ -221,7 +221,7 @@ class UnfinishedSagas:
     def repeating(self, step: str) -> Iterator[None]:
         """Surrounds the tries and backoffs of a repeated step in a cancelled task.
 
-        The compensations wait for the block.
+        No saga compensates until the `with` statement has ended.
         """
         steps = self._steps
         with steps.lock:
