@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -121,8 +122,9 @@ func (s *Saga) detachFromOuter(ctx context.Context) context.Context {
 // runCompensation runs u as a step of the branch, which may be nil.
 //
 // The permanent error of a compensation is not recorded, so that a manual retry runs the compensation
-// again. Every replay then does so too. Beside other branches, the marker "NAME (runs again)" therefore
-// holds the position at which the branch has got the error, and a replay keeps the turn there.
+// again. Every replay then does so too, and a late success is recorded behind the handler's later work.
+// That record must not move the cursor. The marker "NAME (runs again)" therefore holds the position at
+// which the branch has got the error, and a replay keeps the turn there.
 func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 	if b == nil {
 		return u.runAsStep(ctx)
@@ -131,13 +133,18 @@ func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 	markerID := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(u.name, "runs again")}
 	wf.mu.Lock()
 	marker, position := wf.history.find(markerID)
+	isLate := marker == nil && s.hasGoneOnWithout(ctx, u)
 	wf.mu.Unlock()
-	if marker != nil {
-		return b.replayStep(ctx, position, func(ctx context.Context) error {
-			ctx, release := s.stepContext(ctx)
-			defer release()
-			return wf.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
-		})
+	runAgain := func(ctx context.Context) error {
+		ctx, release := s.stepContext(ctx)
+		defer release()
+		return wf.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
+	}
+	switch {
+	case marker != nil:
+		return b.replayStep(ctx, position, runAgain)
+	case isLate:
+		return b.keepTurn(ctx, runAgain)
 	}
 	err := u.runAsStep(ctx)
 	// A manual retry removes the recorded failure of a step only if no marker follows it.
@@ -145,7 +152,9 @@ func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 		return err
 	}
 	wf.mu.Lock()
-	needsMarker := len(s.branches) > 1 && !s.isClosing
+	// If there is only one branch, a failure without a marker after it belongs to the compensation.
+	hidesRecordedFailure := len(s.branches) == 1 && wf.failuresSinceSuccess > wf.failuresBeforeMarker
+	needsMarker := !s.isClosing && !hidesRecordedFailure
 	if needsMarker {
 		wf.stepCount++
 	}
@@ -161,4 +170,15 @@ func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
 	}
 	b.yield(position, nil)
 	return err
+}
+
+// hasGoneOnWithout reports whether an earlier run of the only branch has recorded a later step while u had
+// no outcome. It recognizes a failed compensation that has no marker. The caller must hold workflowRun.mu.
+func (s *scheduler) hasGoneOnWithout(ctx context.Context, u *compensation) bool {
+	wf := s.workflow
+	end := min(wf.outcomePosition(u.name), len(wf.history.steps))
+	return len(s.branches) == 1 && slices.ContainsFunc(wf.history.steps[min(s.cursor, end):end], func(step *taskraftv1.Step) bool {
+		// Waits do not count, because the history does not show whether they were inside the compensation.
+		return step.GetKind() == taskraftv1.StepKind_STEP_RUN && wf.isUnused(step.GetKind(), step.GetName()) && !isNestedStep(step, sealerFrom(ctx))
+	})
 }

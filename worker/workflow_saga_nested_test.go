@@ -358,3 +358,122 @@ func TestACancellationDoesNotCompleteASagaThatTheHandlerHasLeftBehind(t *testing
 	})
 	r.wantEnd("CANCELLED", "", "charge, refund")
 }
+
+// refundOnceRepaired is a saga that fails. Its compensation fails with the result of refuse until isRepaired is set.
+func (r *workflowRig) refundOnceRepaired(ctx context.Context, isRepaired *atomic.Bool, refuse func(context.Context) error) error {
+	return withSaga(ctx, "card", func(ctx context.Context, saga *worker.Saga) error {
+		saga.OnFailure("refund card", func(ctx context.Context) error {
+			if !isRepaired.Load() {
+				return refuse(ctx)
+			}
+			r.record("refund card")
+			return nil
+		})
+		return runStep(ctx, "confirm", decline)
+	})
+}
+
+func (r *workflowRig) retry() {
+	r.Helper()
+	_, err := r.master.Client().Retry(r.Context(), r.id)
+	r.must(err)
+}
+
+func TestALateCompensationDoesNotAdvanceTheReplay(t *testing.T) {
+	// A compensation that returns a StepError gets no marker.
+	refuseWithoutMarker := func(context.Context) error { return worker.Permanent(&worker.StepError{Step: "bank", Text: "closed"}) }
+	byStep := func(ctx context.Context, name string) error { return runStep(ctx, name, succeed) }
+	byChild := func(ctx context.Context, name string) error { return callChild(ctx, name, "") }
+	for name, c := range map[string]struct {
+		refuse  func(context.Context) error
+		work    func(context.Context, string) error
+		isAlive bool
+	}{
+		"in a dead task":                     {decline, byStep, false},
+		"in a waiting task":                  {decline, byStep, true},
+		"before child tasks":                 {decline, byChild, true},
+		"in a dead task without a marker":    {refuseWithoutMarker, byStep, false},
+		"in a waiting task without a marker": {refuseWithoutMarker, byStep, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newWorkflowRig(t)
+			var isRepaired atomic.Bool
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
+				return 0, r.inSaga(ctx, "a", func(ctx context.Context) error {
+					return withSaga(ctx, "order", func(ctx context.Context, order *worker.Saga) error {
+						_ = r.refundOnceRepaired(ctx, &isRepaired, c.refuse)
+						if err := withSaga(ctx, "invoice", func(ctx context.Context, saga *worker.Saga) error {
+							saga.OnFailure("void invoice", r.effect("void invoice"))
+							return c.work(ctx, "send invoice")
+						}); err != nil {
+							return err
+						}
+						order.OnFailure("credit", r.effect("credit"))
+						r.check(c.work(ctx, "ship"))
+						// The outage causes a further replay, whose history has the late compensation.
+						order.OnFailure("unship", r.effectAtSecondTry("unship"))
+						if c.isAlive {
+							return awaitApproval(ctx)
+						}
+						return errDeclined
+					})
+				})
+			})
+			if c.isAlive {
+				r.awaitWait("approve")
+			} else {
+				r.wantEnd("DEAD", "declined", "charge a")
+			}
+			isRepaired.Store(true)
+			r.cancel()
+			r.wantEnd("CANCELLED", "", "charge a, refund card, outage, unship, credit, refund a")
+		})
+	}
+}
+
+func TestALateCompensationDoesNotUndoASagaThatHadEnded(t *testing.T) {
+	r := newWorkflowRig(t)
+	var isRepaired atomic.Bool
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, withSaga(ctx, "order", func(ctx context.Context, order *worker.Saga) error {
+			_ = r.refundOnceRepaired(ctx, &isRepaired, decline)
+			if err := r.inSaga(ctx, "b", succeed); err != nil {
+				return err
+			}
+			order.OnFailure("undo b", r.effect("undo b"))
+			r.check(r.step(ctx, "ship"))
+			order.OnFailure("unship", r.effect("unship"))
+			return nil
+		})
+	})
+	r.wantEnd("DEAD", `compensation "refund card" failed`, "charge b, ship")
+	isRepaired.Store(true)
+	r.cancel()
+	r.wantEnd("CANCELLED", "", "charge b, ship, refund card, unship, undo b")
+}
+
+func TestARetryRepeatsTheFailedStepInsideACompensation(t *testing.T) {
+	r := newWorkflowRig(t)
+	var isRepaired atomic.Bool
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, withSaga(ctx, "order", func(ctx context.Context, saga *worker.Saga) error {
+			saga.OnFailure("refund", func(ctx context.Context) error {
+				_, err := worker.StepWith(ctx, "bank", worker.StepPolicy{MaxAttempts: 1}, func(context.Context) (int, error) {
+					if !isRepaired.Load() {
+						return 0, errDeclined
+					}
+					return r.record("refund"), nil
+				})
+				if err != nil {
+					return worker.Permanent(errors.New("the bank has refused"))
+				}
+				return nil
+			})
+			return decline(ctx)
+		})
+	})
+	r.wantEnd("DEAD", "the bank has refused", "")
+	isRepaired.Store(true)
+	r.retry()
+	r.wantEnd("DEAD", "declined", "refund")
+}
