@@ -190,6 +190,36 @@ func (b *branch) blockIfWindingDown(ctx context.Context) {
 	}
 }
 
+// blockStep is called instead of starting a step in a run that winds down. It returns only if resumeLoser
+// chooses the branch.
+func (b *branch) blockStep(ctx context.Context, name string) error {
+	wf := b.scheduler.workflow
+	wf.mu.Lock()
+	b.blockedStepCtx = ctx
+	wf.mu.Unlock()
+	b.yield(noPosition, nil)
+	return fmt.Errorf("step %q was not run, because its branch has lost a race and its task was cancelled: %w", name, context.Canceled)
+}
+
+// resumeLoser is called when no branch of a cancelled task can continue. It ends the blocked step of one
+// branch that has lost a race inside a saga, and reports whether there was one. The handler may be waiting
+// for that branch before it adds the compensation of the winner.
+func (s *scheduler) resumeLoser() bool {
+	i := slices.IndexFunc(s.queue, func(b *branch) bool {
+		ctx := b.blockedStepCtx
+		return ctx != nil && sagaFrom(ctx) != nil && s.isCancelledByHandler(ctx) && context.Cause(ctx) == context.Canceled
+	})
+	if i < 0 || s.phase != phaseRunning {
+		return false
+	}
+	// The sagas that end from now on were still open at the cancellation.
+	_, cancellation := s.workflow.history.find(cancellationID)
+	s.cursor = max(s.cursor, cancellation+1)
+	s.queue[i].blockedStepCtx, s.queue[i].position = nil, anyPosition
+	s.passTurn()
+	return true
+}
+
 // isInUndoneSaga reports whether ctx belongs to a saga of a run that winds down. The branch then passes
 // what has no effect to undo, such as a reply, because it may have yet to add a compensation. b may be nil.
 func (b *branch) isInUndoneSaga(ctx context.Context) bool {
@@ -296,8 +326,9 @@ func (b *branch) compensateLostSagas() {
 	}
 }
 
-// startClosingBranch is called when no branch of a run that winds down can continue. It adds a branch
-// that compensates the open sagas and ends the run. The other branches only get unwound.
+// startClosingBranch is called when no branch of a run that winds down can continue. Unless the loser of a
+// race has yet to return, it adds a branch that compensates the open sagas and ends the run. The other
+// branches only get unwound.
 func (s *scheduler) startClosingBranch() {
 	wf := s.workflow
 	s.stopIfRejectionIsOwed()
@@ -306,6 +337,9 @@ func (s *scheduler) startClosingBranch() {
 	}
 	if wf.isCancelled() {
 		s.stopIfCancelledBeyondReach()
+		if s.resumeLoser() {
+			return
+		}
 		s.reopenUnreportedSaga()
 	}
 	if s.phase == phaseRunning {

@@ -477,3 +477,47 @@ func TestARetryRepeatsTheFailedStepInsideACompensation(t *testing.T) {
 	r.retry()
 	r.wantEnd("DEAD", "declined", "refund")
 }
+
+func TestTheLoserOfARaceReturnsFromItsSagaInACancelledTask(t *testing.T) {
+	// chargeAndCancel cancels the task once the winner has completed.
+	chargeAndCancel := func(ctx context.Context, r *workflowRig, saga *worker.Saga, outcome error) error {
+		err := r.slowStep(ctx, "charge b", func(ctx context.Context) error {
+			_, _, err := r.master.Client().Cancel(ctx, worker.TaskOf(ctx).ID, "")
+			return errors.Join(err, outcome)
+		})
+		if err == nil {
+			saga.OnFailure("refund b", r.effect("refund b"))
+		}
+		return err
+	}
+	race := func(loser func(context.Context, *workflowRig, *worker.Saga) error, effects string) workflowCase {
+		return workflowCase{func(ctx context.Context, r *workflowRig) error {
+			return withSaga(ctx, "order", func(ctx context.Context, order *worker.Saga) error {
+				order.OnFailure("release", r.effect("release"))
+				g := raceWithRival(ctx, r, func(ctx context.Context) error {
+					return withSaga(ctx, "b", func(ctx context.Context, saga *worker.Saga) error { return loser(ctx, r, saga) })
+				})
+				if err := g.Wait(); !errors.Is(err, context.Canceled) {
+					return err
+				}
+				// The outage causes a further replay.
+				order.OnFailure("undo rival", r.effectAtSecondTry("undo rival"))
+				return r.step(ctx, "ship")
+			})
+		}, "CANCELLED", "", effects}
+	}
+	runWorkflowCases(t, map[string]workflowCase{
+		"before another step": race(func(ctx context.Context, r *workflowRig, saga *worker.Saga) error {
+			return errors.Join(chargeAndCancel(ctx, r, saga, nil), r.step(ctx, "confirm b"))
+		}, "refund b, outage, undo rival, release"),
+		"before a wait": race(func(ctx context.Context, r *workflowRig, saga *worker.Saga) error {
+			return errors.Join(chargeAndCancel(ctx, r, saga, nil), awaitApproval(ctx))
+		}, "refund b, outage, undo rival, release"),
+		"in its last step": race(func(ctx context.Context, r *workflowRig, saga *worker.Saga) error {
+			return chargeAndCancel(ctx, r, saga, nil)
+		}, "refund b, outage, undo rival, release"),
+		"in a step that has no outcome": race(func(ctx context.Context, r *workflowRig, saga *worker.Saga) error {
+			return chargeAndCancel(ctx, r, saga, errDeclined)
+		}, "outage, undo rival, release"),
+	})
+}

@@ -38,7 +38,9 @@ func (b *branch) step(ctx context.Context, name string, call func(context.Contex
 	if isRepeat {
 		ctx = context.WithValue(ctx, repeatedStepKey{}, name)
 	}
-	b.blockIfWindingDown(ctx)
+	if !b.mayStartWork(ctx) {
+		return b.blockStep(ctx, name)
+	}
 	return b.runNewStep(ctx, name, call)
 }
 
