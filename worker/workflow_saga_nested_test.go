@@ -521,3 +521,23 @@ func TestTheLoserOfARaceReturnsFromItsSagaInACancelledTask(t *testing.T) {
 		}, "outage, undo rival, release"),
 	})
 }
+
+func TestTheErrorOfASagaOmitsACompensationThatHasSucceededSince(t *testing.T) {
+	r := newWorkflowRig(t)
+	var isRepaired atomic.Bool
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.inSaga(ctx, "a", func(ctx context.Context) error { return r.refundOnceRepaired(ctx, &isRepaired, decline) })
+	})
+	wantMentions := func(want int, effects string) {
+		r.wantEnd("DEAD", `step "confirm" failed`, effects)
+		if text := r.history().Task.GetError(); strings.Count(text, `compensation "refund card" failed`) != want {
+			t.Errorf("the error is %q, want %d mentions of the compensation", text, want)
+		}
+	}
+	wantMentions(1, "charge a, refund a")
+	r.retry()
+	wantMentions(1, "charge a, refund a")
+	isRepaired.Store(true)
+	r.retry()
+	wantMentions(0, "charge a, refund a, refund card")
+}
