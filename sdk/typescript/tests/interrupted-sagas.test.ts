@@ -46,6 +46,10 @@ class Shop {
     this.#events.add(event);
   }
 
+  has(event: string): boolean {
+    return this.#events.has(event);
+  }
+
   /** Resolves once an event or an effect has happened. */
   after(event: string): Promise<void> {
     return until(() => this.#events.has(event) || this.effects.includes(event), event, 10);
@@ -233,6 +237,85 @@ test("a saga that has continued after an inner saga's failed compensation undoes
   await assert.rejects(order.run(undefined, PATIENCE), /sold out/);
   assert.deepEqual(shop.effects, ["ship", "undo ship", "undo reserve"]);
 });
+
+/** Runs a saga that charges and then calls `confirm` in its last step. */
+function confirmedCharge(a: Attempt, shop: Shop, confirm: () => unknown = ignore): Wait<unknown> {
+  return shop.saga(a, "charge", () => a.step("confirm", confirm));
+}
+
+/** Adds the compensation for a payment that has completed. */
+const addRefund = (shop: Shop, onFailure: OnFailure): void => onFailure("undo payment", () => shop.undo("charge"));
+
+/** Handlers that add a compensation of their own when the saga `pay` has completed. */
+const payers: Record<string, (a: Attempt, shop: Shop, pay: () => Promise<unknown>) => Promise<unknown>> = {
+  "is inside a saga": (a, shop, pay) => a.saga((onFailure) => pay().then(() => (addRefund(shop, onFailure), shop.step(a, "ship")))),
+  "is the last work of an outer saga": (a, shop, pay) => a.saga((onFailure) => pay().then(() => addRefund(shop, onFailure))),
+  "is in a race": (a, shop, pay) => a.saga((onFailure) => Promise.race([pay(), a.waitSignal("never")]).then(() => addRefund(shop, onFailure))),
+  "runs beside a sleep": (a, shop, pay) => a.saga((onFailure) => Promise.all([pay().then(() => addRefund(shop, onFailure)), a.sleep("cool", "1h")])),
+  "precedes another saga": (a, shop, pay) => pay().then(() => a.saga((onFailure) => (addRefund(shop, onFailure), shop.step(a, "ship")))),
+};
+
+for (const [where, payer] of Object.entries(payers)) {
+  for (const isCutOff of [false, true]) {
+    test(`a saga that ${where} is undone once if the task is cancelled ${isCutOff ? "after a shutdown " : ""}in its last step`, async (t) => {
+      const shop = new Shop();
+      const confirm = ({ signal }: Attempt): Promise<void> => {
+        shop.note("confirming");
+        return isCutOff && !shop.has("cancelled") ? setTimeout(600_000, undefined, { signal }) : shop.after("cancelled");
+      };
+      const order = flow((a) => payer(a, shop, () => confirmedCharge(a, shop, () => confirm(a))), RETRIED);
+      shop.outages.set("charge", 1);
+      const first = serve(t, [order], { drainTimeout: 0.01 });
+      const sent = await order.submit();
+      await shop.after("confirming");
+      if (isCutOff) {
+        await first.stop();
+      }
+      await sent.cancel();
+      shop.note("cancelled");
+      serve(t, [order]);
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(shop.effects, ["charge", "undo charge"]);
+    });
+  }
+}
+
+/** Starts a saga that fails. Its refund fails permanently until the test has noted "healed". */
+function declinedCard(a: Attempt, shop: Shop): Wait<unknown> {
+  const refund = (): unknown => (shop.has("healed") ? shop.undo("card") : Promise.reject(new Permanent("the bank refuses")));
+  return a.saga((onFailure) => (onFailure("refund", refund), soldOut()));
+}
+
+/** Ways to pay with a saga that completes, although a compensation has failed permanently. */
+const fallbacks: Record<string, (a: Attempt, shop: Shop) => Promise<unknown>> = {
+  before: (a, shop) => declinedCard(a, shop).catch(() => confirmedCharge(a, shop)),
+  inside: (a, shop) => shop.saga(a, "charge", () => declinedCard(a, shop).catch(ignore)),
+};
+
+for (const [where, pay] of Object.entries(fallbacks)) {
+  for (const action of ["cancel", "retry"] as const) {
+    test(`a ${action} undoes a completed inner saga once if it repeats a compensation ${where} that saga`, async (t) => {
+      const shop = new Shop();
+      const handler = (a: Attempt): Promise<unknown> =>
+        a.saga(async (onFailure) => {
+          onFailure("release", () => shop.undo("reserve"));
+          await pay(a, shop);
+          addRefund(shop, onFailure);
+          await shop.step(a, "ship");
+          onFailure("undo ship", () => shop.undo("ship"));
+          await (action === "retry" && soldOut());
+        });
+      const order = flow(handler, { timeout: 4 }); // the replay waits half of the timeout before it repeats the refund
+      serve(t, [order]);
+      const sent = await order.submit();
+      await assert.rejects(sent.result(PATIENCE), TaskDead);
+      shop.note("healed");
+      await sent[action]();
+      await assert.rejects(sent.result(PATIENCE), action === "cancel" ? TaskCancelled : TaskDead);
+      assert.deepEqual(shop.effects.toSorted(), ["charge", "ship", "undo card", "undo charge", "undo reserve", "undo ship"]);
+    });
+  }
+}
 
 /** Starts a saga that fails. Its refund fails permanently once the event "gone" has happened. */
 function refusedRefund(a: Attempt, shop: Shop): Wait<unknown> {

@@ -56,7 +56,7 @@ export class Cancellation {
    */
   noteStep(step: Durable<unknown>): void {
     const { attempt, history } = this.session;
-    if (attempt.assignment.cut_off === true && step.block !== undefined && history.given < history.cancelledAt!) {
+    if (attempt.assignment.cut_off === true && step.block !== undefined && history.cancelledAt !== undefined && !history.isPastCancellation) {
       this.#repeats.add(step);
     }
   }

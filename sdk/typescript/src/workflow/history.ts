@@ -90,6 +90,9 @@ export interface Moment {
   readonly own?: string;
 }
 
+/** The origin of a result: a step or a wait of the handler itself, a compensation, or a step inside another step. */
+export type ResultSource = "handler" | "compensation" | "nested step";
+
 /** The steps and open waits of earlier attempts, and the changes that this attempt makes. */
 export class History {
   readonly steps: Json[] = [];
@@ -121,6 +124,14 @@ export class History {
    * itself.
    */
   given = -1;
+  /**
+   * The position of the last result that the handler has received, apart from compensations and nested steps. It is
+   * Infinity for a step that the handler has recorded itself.
+   *
+   * Unlike `given`, this position can decrease. A replay calls a compensation again that has failed permanently, and
+   * then continues with results that are older than the result of that compensation.
+   */
+  latest = -1;
   /** The point that the handler has reached in its run. */
   seen: Moment = { time: "" };
   /** The number of failures that the handler has received, and that no successful step follows in the history. */
@@ -141,6 +152,8 @@ export class History {
   readonly rerunMarkers: number[] = [];
   /** The position of the last step that succeeded at its first try. */
   #lastFirstTrySuccess = -1;
+  /** The position of the last compensation that has finished, or -1 if the handler has received another result since. */
+  #latestCompensation = -1;
   readonly #stepsSize = new HistorySize();
 
   /** Updates the history from the assignment of a new attempt: adds the new steps, and replaces the open waits. */
@@ -215,11 +228,36 @@ export class History {
     return [...new Set(left.filter(({ kind, name }) => kind !== "STEP_FAILURE" || !gaveUp.has(name)).map(({ name }) => name))];
   }
 
+  /** Reports whether the history has a result before `position` that the handler has not requested yet. */
+  hasGapBefore(position: number): boolean {
+    return this.steps.slice(0, position).some((step) => !isSignal(step) && this.expects(step));
+  }
+
+  /**
+   * Whether the handler has reached a point of its run that is later than the task's cancellation. A late compensation
+   * does not show that if older results follow, because the handler had continued after that compensation's failure.
+   */
+  get isPastCancellation(): boolean {
+    const { cancelledAt = Infinity } = this;
+    return this.latest > cancelledAt || (this.#latestCompensation > cancelledAt && !this.hasGapBefore(cancelledAt));
+  }
+
+  /** Records the position of a result that the handler receives. */
+  advance(position: number, source: ResultSource): void {
+    this.given = Math.max(this.given, position);
+    if (source === "compensation") {
+      this.#latestCompensation = position;
+    } else if (source === "handler") {
+      this.latest = position;
+      this.#latestCompensation = -1;
+    }
+  }
+
   /** Records that the handler receives the result of a step. */
-  see(step: Json): void {
+  see(step: Json, source: ResultSource = "handler"): void {
     const { time = "", error } = step;
     const position = this.positions.get(keyOf(step))!;
-    this.given = Math.max(this.given, position);
+    this.advance(position, source);
     if (error && position > this.#lastFirstTrySuccess) {
       this.failures++;
     }

@@ -1,6 +1,9 @@
 /**
  * This module runs sagas. A saga compensates, which means that it undoes its earlier steps, when a later step fails
  * permanently or the saga is cancelled. saga-block.ts explains the terms block, stopped, closed and marker.
+ *
+ * A saga never both delivers its value and leaves its compensations to an outer saga. A caller that gets the value may
+ * add a compensation of its own, and the work would then be undone twice.
  */
 
 import { cut } from "../core/describe.js";
@@ -11,7 +14,7 @@ import { CONTENT_TYPE, encode } from "../core/values.js";
 import { insideBlock, runningBlock, runningStep } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
-import { isSignal, keyOf } from "./history.js";
+import { keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { unobserved } from "./promises.js";
 import { Block } from "./saga-block.js";
@@ -171,11 +174,16 @@ export class Saga implements OpenSaga {
     }
     const ending = await this.#runBlock(body);
     const hasFailed = ending !== undefined && "error" in ending && isFinal(ending.error);
-    if (ending && "value" in ending && !block.stopped && this.#isTakenOver && block.undos.size > 0 && !this.#hasRecordedUndo) {
-      // Without a marker, a replay would assume that this saga had completed before the outer saga began to compensate.
-      const [first] = block.undos.keys();
-      await replay.running(() => this.#recordMarker(first!, CANCELLED));
-      return never();
+    if (ending && "value" in ending && !block.stopped && block.closed && block.undos.size > 0) {
+      if (this.#ownCompensations.some((name) => this.#isRecorded(name))) {
+        return never(); // an outer saga has already undone some of this saga's work
+      }
+      if (this.#isTakenOver) {
+        // Without a marker, a replay would assume that this saga had completed before the outer saga began to compensate.
+        const [first] = block.undos.keys();
+        await replay.running(() => this.#recordMarker(first!, CANCELLED));
+        return never();
+      }
     }
     if (ending && !block.stopped && !hasFailed) {
       await this.#stayOpen(ending);
@@ -224,8 +232,9 @@ export class Saga implements OpenSaga {
    * Keeps the saga open after its function has finished, for as long as the compensations may be needed.
    *
    * After a retryable error, or if the task was cancelled before the function finished, the saga stays open until the
-   * run ends. After a lost race, it stays open until the handler awaits the saga again. A saga that is the last work of
-   * a cancelled task also stays open and compensates, because the task's caller never gets the result.
+   * run ends, and delivers no value. After a lost race, it stays open until the handler awaits the saga again. A saga
+   * that is the last work of a cancelled task also stays open and compensates, because the task's caller never gets the
+   * result.
    */
   async #stayOpen(ending: Ending): Promise<void> {
     const { block, promise } = this;
@@ -251,6 +260,8 @@ export class Saga implements OpenSaga {
     this.#hasSettled = true;
     if ("error" in ending) {
       promise.fail(ending.error);
+    } else if (block.outlastsCancellation) {
+      this.flow.cancellation.reach(); // the branch ends here, so no later step or wait can report this
     } else if (!sagas.closing) {
       promise.resolve(ending.value);
     }
@@ -262,20 +273,17 @@ export class Saga implements OpenSaga {
    * compensations of inner sagas that are still open.
    */
   #complete(ending: Ending): unknown {
-    const { block } = this;
     if ("error" in ending) {
       throw ending.error;
     }
-    if (block.closed && (this.#isTakenOver || this.#hasRecordedUndo)) {
-      return ending.value;
-    }
-    const inner = this.flow.sagas.inside(block);
-    for (const name of block.undos.keys()) {
-      if (!inner.some((saga) => saga.block.undos.has(name))) {
-        block.forget(name);
-      }
-    }
+    this.#ownCompensations.forEach((name) => this.block.forget(name));
     return ending.value;
+  }
+
+  /** The names of the block's compensations, except the compensations of inner sagas that are still open. */
+  get #ownCompensations(): string[] {
+    const inner = this.flow.sagas.inside(this.block);
+    return [...this.block.undos.keys()].filter((name) => !inner.some((saga) => saga.block.undos.has(name)));
   }
 
   /**
@@ -283,12 +291,8 @@ export class Saga implements OpenSaga {
    * enough, because a replay stops the outer block earlier.
    */
   get #isTakenOver(): boolean {
-    const { given } = this.flow.session.history;
-    return this.block.outwards.slice(1).some(({ stopped, recordedAt = -1 }) => stopped && given >= recordedAt);
-  }
-
-  get #hasRecordedUndo(): boolean {
-    return [...this.block.undos.keys()].some((name) => this.#isRecorded(name));
+    const { latest } = this.flow.session.history;
+    return this.block.outwards.slice(1).some(({ stopped, recordedAt = -1 }) => stopped && latest >= recordedAt);
   }
 
   /** Returns the position of a block's marker with the given name, or undefined if the history has no such marker. */
@@ -424,9 +428,8 @@ export class Saga implements OpenSaga {
    * replay has to reach those results, because the outer saga needs their compensations.
    */
   get #hasOuterSagaContinued(): boolean {
-    const { history } = this.flow.session;
     const end = Math.max(...this.block.outwards.slice(1).map(({ recordedAt = 0 }) => recordedAt));
-    return history.steps.slice(0, end).some((step) => !isSignal(step) && history.expects(step));
+    return this.flow.session.history.hasGapBefore(end);
   }
 
   #isRecorded(step: string): boolean {

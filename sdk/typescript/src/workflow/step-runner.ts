@@ -20,7 +20,7 @@ import type { Cancellation } from "./cancellation.js";
 import { insideStep, runningStep } from "./context.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
-import { FINAL, keyOf, NESTED } from "./history.js";
+import { FINAL, keyOf, NESTED, type ResultSource } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
 import { markerName } from "./marker-name.js";
 import type { Owner } from "./protocols.js";
@@ -83,7 +83,7 @@ export interface StepHost {
   failed: number;
   catchUp(promise: Durable<any>, name: string, note: string): Promise<unknown>;
   checkType(kind: "STEP_RUN" | "STEP_CALL", names: string[]): Promise<void>;
-  deliver(position: number): Promise<Json>;
+  deliver(position: number, source?: ResultSource): Promise<Json>;
   wait(promise: Durable<any>, name: string, parks: Json[], checked?: Promise<void>): Promise<Json[]>;
 }
 
@@ -133,6 +133,13 @@ export class Step {
     }
   }
 
+  get #source(): ResultSource {
+    if (this.#nested) {
+      return "nested step";
+    }
+    return this.compensation ? "compensation" : "handler";
+  }
+
   /** Replays the step's recorded tries, and makes new tries if the history has no final outcome. */
   async #replay(): Promise<unknown> {
     const { flow, name, policy } = this;
@@ -146,7 +153,7 @@ export class Step {
     for (let at; (at = positions.get(keyOf({ kind: "STEP_FAILURE", name, index }))) !== undefined; index++) {
       if (steps[at]!.result === FINAL) {
         asked.add(keyOf(steps[at]!));
-        this.#throwFailure(await flow.deliver(at));
+        this.#throwFailure(await flow.deliver(at, this.#source));
       }
       this.#retried.push(steps[at]!);
     }
@@ -160,7 +167,7 @@ export class Step {
     }
     if (recorded !== undefined) {
       this.#releaseRejection(steps[recorded]!);
-      return this.#read(await flow.deliver(recorded));
+      return this.#read(await flow.deliver(recorded, this.#source));
     }
     if (policy) {
       check(name, policy);
@@ -348,7 +355,7 @@ export class Step {
     }
     const { step, turn, error } = tried;
     await turn;
-    session.history.given = Infinity;
+    session.history.advance(Infinity, this.#source);
     if (!this.#nested && (!step.error || step.result === FINAL)) {
       session.history.seen = { time: session.history.seen.time, own: keyOfOwn(step) };
     }

@@ -21,7 +21,7 @@ import { Branches } from "./branches.js";
 import { Cancellation } from "./cancellation.js";
 import { runningBlock, runningStep } from "./context.js";
 import { fanOutName, InputDigests } from "./digests.js";
-import { isMarker, keyOf, MAX_NAME, SIGNAL } from "./history.js";
+import { isMarker, keyOf, MAX_NAME, SIGNAL, type ResultSource } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
@@ -526,7 +526,7 @@ export class Workflow {
     const at = parks.map((park) => positions.get(keyOf(park))!);
     if (at.length > 0) {
       await replay.turn(at.reduce((a, b) => Math.max(a, b)));
-      at.forEach((position) => session.history.see(steps[position]!));
+      at.toSorted((a, b) => a - b).forEach((position) => session.history.see(steps[position]!));
     }
     if (cancelled) {
       return never();
@@ -631,10 +631,10 @@ export class Workflow {
   }
 
   /** Waits until the step at `position` is next in the recorded order, and returns that step. */
-  async deliver(position: number): Promise<Json> {
+  async deliver(position: number, source?: ResultSource): Promise<Json> {
     const { history } = this.session;
     await this.replay.turn(position);
-    history.see(history.steps[position]!);
+    history.see(history.steps[position]!, source);
     return history.steps[position]!;
   }
 
@@ -767,7 +767,7 @@ export class Workflow {
         this.leftovers.delete(promise);
         this.#newCalls.clear();
         this.branches.noteOutcome(promise);
-        if (history.given > (history.cancelledAt ?? Infinity)) {
+        if (history.isPastCancellation) {
           promise.block?.outwards.forEach((block) => (block.outlastsCancellation = true));
         }
         noteDurableTurn();
