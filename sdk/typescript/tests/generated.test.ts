@@ -34,6 +34,8 @@ async function inHelpers(leaf: () => Promise<unknown>): Promise<unknown> {
 class Trial {
   readonly effects = new Set<string>();
   readonly decisions = new Map<string, unknown>();
+  /** The compensation that has undone each piece of work. */
+  readonly undoneBy = new Map<string, string>();
   readonly violations: string[] = [];
   points = 0;
 
@@ -68,6 +70,12 @@ class Trial {
         }
         done.add(name);
         this.effects.add(name);
+      },
+      undone: (work, compensation) => {
+        if ((this.undoneBy.get(work) ?? compensation) !== compensation) {
+          this.violations.push(`${work} was undone twice`);
+        }
+        this.undoneBy.set(work, compensation);
       },
       decided: (name, value) => {
         if (this.decisions.has(name) && JSON.stringify(this.decisions.get(name)) !== JSON.stringify(value)) {

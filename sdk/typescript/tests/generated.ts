@@ -15,6 +15,8 @@ export interface Probe {
   /** A place where the handler can be killed. */
   point(): void;
   effect(name: string): void;
+  /** Notes that a compensation has undone some work. No other compensation may undo the same work. */
+  undone(work: string, compensation: string): void;
   /** A decision that depends on timing, but has to be the same in every replay. */
   decided(name: string, value: unknown): void;
 }
@@ -25,6 +27,11 @@ function act(p: Probe, name: string): string {
   p.effect(name);
   p.point();
   return name;
+}
+
+function undo(p: Probe, work: string, compensation: string): string {
+  p.undone(work, compensation);
+  return act(p, compensation);
 }
 
 const step = (p: Probe, name: string): Promise<string> => p.attempt.step(name, () => act(p, name));
@@ -139,10 +146,24 @@ const forms: Record<string, (p: Probe, a: Part, b: Part, name: string) => Promis
     p.attempt
       .saga(async (onFailure) => {
         await a(p);
-        onFailure(`undo ${name}`, () => act(p, `undo ${name}`));
+        onFailure(`undo ${name}`, () => undo(p, name, `undo ${name}`));
         await refuse(p, name);
       })
       .catch(async (e: Error) => [e.message, await b(p)]),
+  nestedSaga: (p, a, b, name) =>
+    p.attempt
+      .saga(async (onFailure) => {
+        onFailure(`close ${name}`, () => act(p, `close ${name}`)); // a replay finds the marker before the inner saga starts
+        await p.attempt.saga(async (onInnerFailure) => {
+          await step(p, `pay ${name}`);
+          onInnerFailure(`inner undo ${name}`, () => undo(p, name, `inner undo ${name}`));
+          await a(p);
+        });
+        onFailure(`outer undo ${name}`, () => undo(p, name, `outer undo ${name}`));
+        await b(p);
+        await refuse(p, name);
+      })
+      .catch((e: Error) => e.message),
 };
 
 /** Returns a handler, and its shape as text. */

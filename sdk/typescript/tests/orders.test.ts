@@ -35,10 +35,12 @@ function findViolations(entries: Entry[], crashes: boolean): string[] {
   const [done, undone] = [named("do"), named("undo")];
   const violations = named("repeat").map((name) => `${name} has run again after it was recorded`);
   const check = (isViolated: boolean, text: string): void => void (isViolated && violations.push(text));
-  for (const [i, { word, name, effects = [] }] of entries.entries()) {
+  for (const [i, { word, name, step, effects = [] }] of entries.entries()) {
     const before = (earlier: Entry["word"]): boolean => entries.slice(0, i).some((entry) => entry.word === earlier && entry.name === name);
     if (word === "do" || word === "undo") {
       check(!crashes && before(word), `${word} ${name} has happened twice`);
+      const isUndoneByOther = entries.some((entry) => entry.word === "undo" && entry.name === name && entry.step !== step);
+      check(word === "undo" && isUndoneByOther, `${name} was undone by two compensations`);
       check(word === "do" && before("undo"), `${name} has followed its compensation`);
       check(word === "undo" && !crashes && !before("do"), `${name} was undone without being done`);
       check(name.startsWith("card") && done.includes(name.replace("card", "invoice")), `${name} was paid twice`);

@@ -34,6 +34,8 @@ export interface Entry {
   word: "do" | "undo" | "repeat" | "saga" | "completed" | "lost" | "position" | "task";
   name: string;
   effects?: string[];
+  /** The step that has had an effect. */
+  step?: string;
 }
 
 export interface Ledger {
@@ -78,11 +80,10 @@ class Run {
     }
   }
 
-  /** Is the function of the step with this name. */
-  async act(word: "do" | "undo", name: string): Promise<void> {
-    const step = word === "do" ? name : `undo ${name}`;
+  /** Is the function of the step that has or undoes the effect with this name. */
+  async act(word: "do" | "undo", name: string, step = word === "do" ? name : `undo ${name}`): Promise<void> {
     await this.position(`before ${step}`);
-    this.note(this.#recorded.has(step) ? "repeat" : word, name);
+    this.ledger.write({ trial: this.order.trial, word: this.#recorded.has(step) ? "repeat" : word, name, step });
     this.#recorded.add(step);
     await this.position(`after ${step}`);
   }
@@ -113,6 +114,14 @@ class Run {
       await this.undoable(effects[1]!, onFailure);
       return name;
     });
+  }
+
+  /** Runs an inner saga, and then adds compensations for its effects to the outer saga. */
+  async innerSaga(name: string, middle: () => Promise<unknown>, onOuterFailure: OnFailure): Promise<void> {
+    await this.saga(name, middle);
+    for (const effect of [`${name} first`, `${name} last`]) {
+      onOuterFailure(`outer undo ${effect}`, () => this.act("undo", effect, `outer undo ${effect}`));
+    }
   }
 
   /** Starts a wait, during which the task may be cancelled. */
@@ -194,6 +203,15 @@ const forms: Record<string, (run: Run, a: Part, b: Part, name: string) => Promis
     const fail = (): Promise<never> => a(run).then(() => Promise.reject(new Permanent("sold out")));
     await run.saga(name, fail).catch(only(Permanent));
     await b(run);
+  },
+  nestedSaga: (run, a, b, name) =>
+    run.attempt.saga(async (onFailure) => {
+      await run.innerSaga(name, () => a(run), onFailure);
+      await b(run);
+    }),
+  async failedNestedSaga(run, a, b, name) {
+    const fail = (): Promise<never> => b(run).then(() => Promise.reject(new Permanent("sold out")));
+    await run.attempt.saga((onFailure) => Promise.all([run.innerSaga(name, () => a(run), onFailure), fail()])).catch(only(Permanent));
   },
   race: (run, a, b, name) => race(run, run.saga(name, () => a(run)), b, name),
   async lostRace(run, a, b, name) {
