@@ -317,6 +317,26 @@ for (const [where, pay] of Object.entries(fallbacks)) {
   }
 }
 
+for (const isCaught of [false, true]) {
+  test(`a task's error names the ${isCaught ? "caught " : ""}failure of an inner saga's compensation until a retry cures it`, async (t) => {
+    const shop = new Shop();
+    const order = flow((a) => shop.saga(a, "reserve", () => (isCaught ? declinedCard(a, shop).catch(soldOut) : declinedCard(a, shop))), { timeout: 2 });
+    serve(t, [order]);
+    const sent = await order.submit();
+    const countFailures = async (): Promise<number> => {
+      await assert.rejects(sent.result(PATIENCE), TaskDead);
+      return (await sent.get()).error.split('compensation "refund" failed: the bank refuses').length - 1;
+    };
+    assert.equal(await countFailures(), 1);
+    await sent.retry();
+    assert.equal(await countFailures(), 1);
+    shop.note("healed");
+    await sent.retry();
+    assert.equal(await countFailures(), 0);
+    assert.deepEqual(shop.effects, ["reserve", "undo reserve", "undo card"]);
+  });
+}
+
 /** Starts a saga that fails. Its refund fails permanently once the event "gone" has happened. */
 function refusedRefund(a: Attempt, shop: Shop): Wait<unknown> {
   return a.saga(async (onFailure) => {

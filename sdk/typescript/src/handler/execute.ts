@@ -209,7 +209,7 @@ export class Execution {
       again();
     } else {
       const forgotten = returned && !this.settled ? flow.checkOpenCalls("returned") : undefined;
-      const failure = returned ? (flow.sagas.finalFailure ?? (forgotten && { error: forgotten })) : (flow.sagas.failure ?? { error: outcome });
+      const failure = returned ? (flow.sagas.finalFailure ?? (forgotten && { error: forgotten })) : (flow.sagas.failure ?? { error: flow.sagas.withFailedCompensations(outcome) });
       this.leave();
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));

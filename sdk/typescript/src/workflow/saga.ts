@@ -382,6 +382,7 @@ export class Saga implements OpenSaga {
       // If an outer saga has taken over, that saga reports these failures instead.
       failed.forEach((name) => block.forget(name));
     }
+    texts[0] &&= this.#withoutOutdatedFailures(texts[0], failed);
     const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
     if (texts.length > 1 && (isInterrupted || this.#isUnawaited)) {
       // No branch would receive the saga's error, so the attempt fails with it. Task lists show only an error's first
@@ -391,7 +392,18 @@ export class Saga implements OpenSaga {
     if (texts[0] === LOST && texts.length === 1) {
       return new Permanent(`${LOST}, so ${LOST_ADVICE}`);
     }
-    return same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
+    return texts[0] === own && same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
+  }
+
+  /**
+   * Removes outdated lines from a saga's error. A marker's text may report a failed compensation of an inner saga, and
+   * that compensation may have succeeded since. `failed` lists the compensations that this saga reports by itself.
+   */
+  #withoutOutdatedFailures(text: string, failed: string[]): string {
+    const { session, sagas } = this.flow;
+    const outdated = [...session.compensations.keys()].filter((name) => failed.includes(name) || !sagas.failedCompensations.has(name));
+    const isOutdated = (line: string): boolean => outdated.some((name) => line.startsWith(`compensation "${name}" failed: `));
+    return text.split("\n").filter((line) => !isOutdated(line)).join("\n");
   }
 
   /** Whether no branch will receive the saga's outcome, because the handler has abandoned the saga or has ended. */

@@ -2,6 +2,8 @@
 
 import { Permanent } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
+import { permanentIn } from "../core/intentions.js";
+import { isFinal } from "./failure.js";
 import type { Block } from "./saga-block.js";
 import type { Session } from "./session.js";
 
@@ -67,6 +69,19 @@ export class Sagas {
       return this.failure;
     }
     return { error: new Permanent([...this.failedCompensations.values(), NOT_UNDONE].join("\n")) };
+  }
+
+  /**
+   * Returns the error with which a run has to fail if its handler has thrown `error`. A final error also names the
+   * failed compensations whose errors the handler has caught.
+   */
+  withFailedCompensations(error: unknown): unknown {
+    if (this.failedCompensations.size === 0 || !isFinal(error)) {
+      return error;
+    }
+    const { message } = permanentIn(error) ?? error;
+    const missing = [...this.failedCompensations.values()].filter((text) => !message.includes(text));
+    return missing.length === 0 ? error : new Permanent([message, ...missing].join("\n"), { cause: error });
   }
 
   /**
