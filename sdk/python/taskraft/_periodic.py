@@ -47,9 +47,10 @@ def periodic(
         name: The name of the schedule. The default is the task's kind in lower case.
         kwargs: The task's arguments by name. By default, there are none.
         time_zone: The time zone of the expression. The default is Django's `TIME_ZONE`, or UTC.
-        misfire: Which missed fire times are made up for: the `"last"` (the default), `"all"`, or none (`"skip"`).
+        misfire: The missed fire times that run after an outage: the `"last"` (the default), `"all"`, or none (`"skip"`).
         overlap: The policy for a fire time at which the previous run has not finished. By default, the new run waits
-            for the previous run.
+            for the previous run (`"latest"`, or usually `"queue"` with `misfire="all"`). Below feature level 8, the
+            default is `"allow"`.
         jitter: The maximum random delay of a run, in seconds or as a `timedelta`. The default is 0.
         start: If set, the schedule fires only at or after this time.
         end: If set, the schedule fires only before this time.

@@ -229,7 +229,7 @@ class QueueCalls(Calls):
                 its own.
 
         Raises:
-            Refused: If the queue has unfinished tasks.
+            Refused: If the queue has unfinished tasks, or if a schedule submits to the queue.
         """
         answer = await self.masters.write(
             "DELETE", f"/v1/queues/{segment(name)}?{query(records=records)}", timeout=timeout

@@ -42,7 +42,7 @@ class TaskFilter(TypedDict, total=False):
     batch: int
     worker: str
     waits_for: str
-    scheduled_for: str  # why a task is SCHEDULED: delay, retry, snooze, parents or workflow
+    scheduled_for: str  # the reason why a task is SCHEDULED: delay, retry, snooze, parents or workflow
     error: str  # the id of a DeadGroup; with scheduled_for="retry" it selects retrying tasks
     since: datetime.datetime | datetime.timedelta | str  # a duration, such as "2h", means that long before now
     until: datetime.datetime | datetime.timedelta | str
@@ -322,7 +322,7 @@ class TaskCalls(Calls):
         """Cancels the unfinished tasks that match a filter. No matching task starts after this call.
 
         Args:
-            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            filter: A filter expression, such as `"queue=mail kind=welcome"`. A task must also match `fields`.
             reason: An optional explanation, which is recorded with the cancellation.
             dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
@@ -347,12 +347,12 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
         **fields: Unpack[TaskFilter],
     ) -> SweepRecord:
-        """Kills the unfinished tasks that match a filter. Unlike a cancellation, a kill runs no saga compensations.
+        """Kills the unfinished tasks that match a filter, which makes them `DEAD`.
 
-        This method needs feature level 8.
+        Unlike a cancellation, a kill runs no saga compensations. This method needs feature level 8.
 
         Args:
-            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            filter: A filter expression, such as `"queue=mail kind=welcome"`. A task must also match `fields`.
             reason: An optional explanation, which is recorded with the kill.
             dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
@@ -379,7 +379,7 @@ class TaskCalls(Calls):
         """Changes the options of the waiting tasks that match a filter, as `Submitted.update` does for one task.
 
         Args:
-            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            filter: A filter expression, such as `"queue=mail kind=welcome"`. A task must also match `fields`.
             dry_run: If true, only counts the matching tasks and changes nothing. The default is false.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
                 its own.
@@ -442,7 +442,7 @@ class TaskCalls(Calls):
 
         Args:
             action: The bulk operation to preview.
-            filter: A filter expression, such as `"queue=mail state=DEAD"`. A task must also match `fields`.
+            filter: A filter expression, such as `"queue=mail kind=welcome"`. A task must also match `fields`.
             dependents: Whether a retry includes the tasks that were cancelled because a matching task did not succeed.
                 The default is true.
             timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of

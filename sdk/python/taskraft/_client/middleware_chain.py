@@ -72,7 +72,7 @@ class Chain:
             except BaseException as e:
                 self.value, self.error = None, e
                 if error is not None and _passed_through(error, e):
-                    self.error = error.with_traceback(frames)  # without two frames for each layer
+                    self.error = error.with_traceback(frames)  # restores the traceback, to which each layer adds two frames
 
 
 def _passed_through(thrown: BaseException, raised: BaseException) -> bool:

@@ -78,8 +78,8 @@ async def run_all[R](
 async def _submit[R](client: Submitter, calls: Sequence[Call[R]]) -> Sequence[Submitted[R] | Refused]:
     """Submits calls, and returns the submitted task or the rejection for each call.
 
-    Calls are sent together only if they fit into one atomic request. A request that is too large, or that one of its
-    tasks may have caused to be rejected, is split in half.
+    Calls are sent together only if they fit into one atomic request. A request is split in half if it is too large,
+    or if the masters reject it for a reason that a single task may have caused.
     """
     if len(calls) == 1:
         try:

@@ -10,7 +10,7 @@ from typing import Protocol
 class StandIn(Protocol):
     """A test fixture that runs handlers until the application starts its own worker.
 
-    The fixture must yield to that worker, because the worker's handlers need the application's event loop.
+    The fixture must then leave the tasks to that worker, because the worker's handlers need the application's event loop.
     """
 
     def make_way(self, kinds: Collection[str], loop: asyncio.AbstractEventLoop) -> None:

@@ -1,1 +1,1 @@
-"""The lowest layer: conversions, durations, timeouts, and the bridge between asyncio and blocking callers."""
+"""Contains the SDK's lowest layer: conversions, durations, timeouts, and the bridge between asyncio and blocking callers."""

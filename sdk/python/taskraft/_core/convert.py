@@ -173,7 +173,7 @@ def to_label(value: Any) -> str:
     """Converts a label's value, which can be any object, to text.
 
     Idempotency keys cover labels, so this text must not change between SDK versions. The exception is a member of a
-    string enum, which is converted to its value although str() returns "Class.NAME". See enum_labels.py.
+    string enum, which is converted to its value although str() returns "Class.NAME".
     """
     if isinstance(value, str) and type(value).__str__ is enum.Enum.__str__:
         return str.__str__(value)

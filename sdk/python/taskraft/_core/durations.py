@@ -21,7 +21,7 @@ RetryDelay = Duration | Time | None  # text may also be the HTTP date of a Retry
 # The delay in seconds that replaces a negative delay, so that a provider whose clock is behind is not flooded with
 # requests.
 _OVERDUE_DELAY = 1.0
-_LONGEST_DELAY = 364 * 86400  # seconds
+_LONGEST_DELAY = 364 * 86400  # a number within this many seconds of the current Unix time is a time, not a delay
 
 # The length in seconds of each unit that the masters accept, by its lower-case spelling.
 _UNITS = {

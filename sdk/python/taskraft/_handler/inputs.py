@@ -53,6 +53,7 @@ class Input[R]:
 
         Raises:
             Permanent: If the task is unavailable, or its payload cannot be decoded.
+            Refused: If the payload was a large value that retention has removed.
         """
         return self._decode("payload", "content_type", None)
 
@@ -63,6 +64,7 @@ class Input[R]:
             TaskDead: If the task is `DEAD`.
             TaskCancelled: If the task is `CANCELLED`.
             Permanent: If the task is unavailable, or its result cannot be decoded.
+            Refused: If the result was a large value that retention has removed.
         """
         if self.state in ("DEAD", "CANCELLED"):
             raise (TaskDead if self.state == "DEAD" else TaskCancelled)(self._record)

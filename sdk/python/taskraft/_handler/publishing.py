@@ -68,6 +68,10 @@ class Request(Signal[R]):
         Args:
             check: A function that receives the request's value. It returns a reason to reject the request, or `None` to
                 accept it. The function must have no side effects, steps or waits. If it raises, the attempt fails.
+
+        Raises:
+            Permanent: If the request has already been validated, answered or rejected.
+            TypeError: If `check` returns something other than a string or `None`.
         """
         return await self._reply.validate(functools.partial(to_function(check, "check"), self.value), blocking=False)
 

@@ -20,12 +20,19 @@ from .output import Output, read_chunk
 
 @dataclass(frozen=True)
 class Update:
-    """A change in a task that you follow. `Submitted.follow` yields these objects."""
+    """A change in a task that you follow. `Submitted.follow` yields these objects.
 
-    task: TaskRecord | None  # the task's record without its payload, or None if the record has not changed
+    Attributes:
+        task: The task's record without its payload, or `None` if the record has not changed.
+        output: The new chunks of the task's output.
+        progress: The handler's latest progress report, or `None` if there is no new report.
+        done: True if the task has finished, which makes this update the last.
+    """
+
+    task: TaskRecord | None
     output: list[Output]
     progress: Progress | None
-    done: bool  # True if the task has finished, which makes this update the last
+    done: bool
 
 
 async def follow(

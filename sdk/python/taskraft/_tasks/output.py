@@ -27,7 +27,7 @@ class Output:
     attempt: int
     data: bytes
     stderr: bool = False
-    dropped: int = 0  # bytes before this chunk that were lost, or exceeded a limit
+    dropped: int = 0
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ async def read_output(
 ) -> AsyncIterator[Output]:
     """Yields the output of a task: see Submitted.output."""
     place: dict[str, Any] = {}
-    received: dict[str, int] = {}  # bytes, by fence
+    received: dict[str, int] = {}  # the number of received bytes, by the fence of their attempt
     token = ""
     while True:
         path = f"/v1/tasks/{id}/output?{query(attempt=attempt, page_token=token)}"

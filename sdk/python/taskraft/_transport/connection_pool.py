@@ -51,7 +51,8 @@ class Pool:
         self._idle: list[Connection] = []
         self._numbers = Numbers()
         self._in_outage = False
-        self.last_answered_send_time = -math.inf  # the monotonic time at which the latest request that a master has answered was sent
+        # The monotonic time at which the client sent the latest request that a master has answered.
+        self.last_answered_send_time = -math.inf
         self._index_by_address = {str(address): i for i, address in enumerate(addresses)}
         # The idle WebSockets by request path, each with the index of its master.
         self.streams: dict[str, tuple[int, WebSocket]] = {}

@@ -179,7 +179,7 @@ class Search:
     def _rejection_error(self) -> Refused | None:
         """Returns the error for a JWT that is still expired or for a blocked request.
 
-        Returns None if neither applies, or if the call may have taken effect.
+        Returns None if neither applies. An expired JWT is not reported if the call may have taken effect.
         """
         return (None if self.maybe else self.expired) or self._blocked_error()
 

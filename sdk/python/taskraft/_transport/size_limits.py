@@ -9,7 +9,7 @@ from .masters import Masters
 
 DEFAULT_SIZE = 64 << 10  # the default of the masters' --max-payload and --max-result, in bytes
 MAX_SIZE = 1 << 20  # the highest value of --max-payload and --max-result, in bytes
-MAX_BLOB = 16 << 20
+MAX_BLOB = 16 << 20  # the largest value that can be sent as a blob, in bytes
 # The content type of encrypted values. It is defined here because the module `sealed` needs an optional package.
 SEALED = "application/vnd.taskraft.sealed"
 

@@ -1,4 +1,4 @@
-"""Python values as the JSON of payloads and results, in the format of Go's package task.
+"""Converts Python values to and from the JSON of payloads and results, in the format of Go's package task.
 
 An annotation decides how a value is written and read. A value arrives equal to what was sent, or
 writing it raises EncodeError. The JSON never names a type, so a payload cannot make a worker
@@ -6,11 +6,11 @@ import or call anything.
 
     evaluation.py   evaluates annotations, also those under TYPE_CHECKING
     shapes.py       chooses the Shape for an annotation
-    shape.py        the base class, and values without a usable annotation
-    scalars.py, containers.py, records.py, unions.py, models.py (pydantic)   the shapes
-    plain.py        JSON for a value without an annotation
-    codecs.py       types that travel as text, and custom codecs
-    arguments.py    the arguments and the result of a function
+    shape.py        defines the base class Shape, and the shapes of values without a usable annotation
+    scalars.py, containers.py, records.py, unions.py, models.py (pydantic)   define the other shapes
+    plain.py        encodes values that have no annotation
+    codecs.py       defines the codecs of types that are sent as text, and stores custom codecs
+    arguments.py    converts the arguments and the result of a function
 """
 
 from __future__ import annotations

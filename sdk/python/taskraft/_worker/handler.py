@@ -93,7 +93,7 @@ async def _enter(chain: Chain, attempt: Attempt) -> bool:
 
 
 def observe_failure(task: Task[Any, Any], attempt: Attempt, error: BaseException) -> None:
-    """Runs the observer middleware for a failed attempt whose pool process could not run it.
+    """Runs the observer middleware in the worker, for a failure that the attempt's pool process could not observe.
 
     The caller must provide a separate contextvars context.
     """

@@ -283,7 +283,7 @@ class Kept:
             self.drop(handler.attempt.task, handler.fence, expired=False)
 
     def wait_unwound(self, timeout: float) -> bool:
-        """Waits until the dropped handlers have ended."""
+        """Waits up to `timeout` seconds until the dropped handlers have ended, and returns True if they have."""
         with self._changed:
             return self._changed.wait_for(lambda: not self._detached, timeout)
 

@@ -103,7 +103,7 @@ class Middleware:
         return contextlib.nullcontext()
 
     def _on_collector_thread(self, link: Host) -> contextlib.AbstractContextManager[None]:
-        """Surrounds a collector's `def` function, on the thread that a worker runs it on."""
+        """Wraps a collector's `def` function, on the worker thread that runs the function."""
         return contextlib.nullcontext()
 
 

@@ -41,7 +41,8 @@ class Uploader(SupervisedThread):
         self._me, self._table, self._complete = me, table, complete
         self._interrupt = Interrupt()
         self._wake = threading.Event()
-        self._reports: dict[Attempt, tuple[Report, float]] = {}  # the waiting reports, each with its monotonic time
+        # The reports that wait for their attempts' output, each with the monotonic time at which its wait began.
+        self._reports: dict[Attempt, tuple[Report, float]] = {}
         self._refusal = ""  # the last rejection that was logged
 
     def open(self, attempt: Attempt) -> OutputBuffer:

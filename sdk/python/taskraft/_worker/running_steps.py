@@ -30,7 +30,7 @@ class RunningSteps:
         ]
         if not running and not self._leader_has_some:
             return None
-        self._leader_has_some = True  # even if the response is lost
+        self._leader_has_some = True  # the leader may store these steps even if its response is lost
         steps = [
             {"task": str(task), "fence": str(fence), "name": name, "elapsed": duration(max(now - began, 0.0))}
             for began, task, fence, name in heapq.nsmallest(MAX_LISTED, running)
@@ -38,5 +38,5 @@ class RunningSteps:
         return {"steps": steps}
 
     def accepted(self, report: dict[str, Any]) -> None:
-        """Notes that the leader has a report."""
+        """Notes that the leader has accepted a heartbeat with this RunningSteps message."""
         self._leader_has_some = bool(report["steps"])

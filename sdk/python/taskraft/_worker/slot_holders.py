@@ -20,8 +20,8 @@ ABSENCE = 60.0
 class SlotHolders:
     """Limits holders to half of the worker's slots. Further second runs are postponed, and are woken one at a time.
 
-    A run is postponed only because of holders that are waiting. Each such holder settles or continues before the
-    postponed run's timer expires.
+    A run is postponed only because of holders that are waiting. Each such holder reaches its time limit or
+    continues before the postponed run's timer expires.
     """
 
     def __init__(self, slots: int, wake: Callable[[int, int], None]) -> None:
@@ -30,7 +30,7 @@ class SlotHolders:
         self._lock = threading.Lock()
         self._holders: dict[Attempt, float] = {}  # the monotonic time at which each holder was last admitted
         self._rejected: set[Attempt] = set()  # the attempts that were rejected and are still unwinding
-        # the expiry of the masters' timer, the task and the fence
+        # The postponed runs, oldest first. Each entry has the expiry time of the masters' timer, the task and the fence.
         self._postponed: deque[tuple[float, int, int]] = deque()
 
     def admit(self, attempt: Attempt) -> bool:

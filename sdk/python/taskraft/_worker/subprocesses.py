@@ -55,7 +55,7 @@ class Leftovers:
         return attempt in self._held
 
     def terminate(self, timeout: float) -> None:
-        """Sends SIGTERM to the programs, and waits for them to exit."""
+        """Sends SIGTERM to the subprocesses, and waits up to `timeout` seconds for them to exit."""
         end = time.monotonic() + timeout
         self._programs.terminate()
         while time.monotonic() < end and self._programs.members():

@@ -9,7 +9,7 @@ The histories of unfinished tasks contain notes, so their format must not change
     partial    the partial response that a failed try has streamed to the handler
     opened_at  the length of the history when a response started to stream to the handler
 
-Notes are encrypted if results are. Steps that earlier SDK versions have recorded have no notes.
+If a task's results are encrypted, so are its notes. Steps that earlier SDK versions have recorded have no notes.
 """
 
 from __future__ import annotations

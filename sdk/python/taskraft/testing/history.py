@@ -176,7 +176,7 @@ class History:
     def skip_time(self) -> bool:
         """Expires the earliest timer, and returns True.
 
-        Returns False if there is none, or a signal or child task is awaited.
+        Returns False, and does nothing, if the task has no timer, or waits for a signal or a child task.
         """
         waits = self._waits.values()
         if not waits or any(wait["kind"] in (SIGNAL, CALL) for wait in waits):

@@ -1,9 +1,9 @@
-"""The process pool, for handlers with process=True.
+"""Implements the process pool, which runs the handlers that have process=True.
 
-    pool.py     the worker's side: lends a process to an attempt, and retires it
-    child.py    the pool process: runs one handler at a time
-    setup.py    what a pool process takes over from the worker
-    forward.py  log records on their way from a pool process to the worker
+    pool.py     lends pool processes to the worker's attempts, and retires the processes
+    child.py    runs one handler at a time inside a pool process
+    setup.py    copies the worker's modules, hooks, middleware and log levels into a pool process
+    forward.py  forwards log records from a pool process to the worker
 """
 
 from .pool import Limits, Processes

@@ -168,7 +168,7 @@ class Processes:
         return process
 
     def _keep(self, process: _Process) -> bool:
-        """Keeps a process for the next attempt, unless it has reached a limit."""
+        """Makes a process idle for the next attempt. Returns False if the caller has to retire the process instead."""
         limits = self._limits
         if not process.usable or 0 < limits.tasks <= process.tasks:
             return False
