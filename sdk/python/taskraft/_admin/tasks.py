@@ -33,7 +33,26 @@ R = TypeVar("R")
 
 
 class TaskFilter(TypedDict, total=False):
-    """Conditions that select tasks. A task must meet all of the conditions. See docs/guides/search.md."""
+    """Conditions that select tasks. A task must meet all of the conditions. See docs/guides/search.md.
+
+    Attributes:
+        state: The task's state, such as `"DEAD"`, or several states of which one must match.
+        queue: The name of the task's queue.
+        kind: The task's kind, or its decorated function.
+        labels: The labels that the task must have, with their values.
+        batch: The ID of the task's batch.
+        worker: The ID of the worker on which the task is running, or last ran.
+        waits_for: The name of the signal, sleep or child task for which the task is suspended.
+        scheduled_for: The reason why the task is `SCHEDULED`: `"delay"`, `"retry"`, `"snooze"`, `"parents"` or
+            `"workflow"`.
+        error: The ID of a `DeadGroup`. With `scheduled_for="retry"`, it selects the tasks that retry after that error.
+        since: Selects the tasks that were submitted at or after this time. A duration, such as `"2h"`, means that long
+            before now.
+        until: Selects the tasks that were submitted before this time. A duration means that long before now.
+        text: Text to search for in the task's payload, result, errors and keys, ignoring case.
+        unique: The unique key with which the task was submitted. Finished tasks match too.
+        archived: True selects only archived tasks, and false excludes archived tasks.
+    """
 
     state: str | Sequence[str]
     queue: str
@@ -42,13 +61,13 @@ class TaskFilter(TypedDict, total=False):
     batch: int
     worker: str
     waits_for: str
-    scheduled_for: str  # the reason why a task is SCHEDULED: delay, retry, snooze, parents or workflow
-    error: str  # the id of a DeadGroup; with scheduled_for="retry" it selects retrying tasks
-    since: datetime.datetime | datetime.timedelta | str  # a duration, such as "2h", means that long before now
+    scheduled_for: str
+    error: str
+    since: datetime.datetime | datetime.timedelta | str
     until: datetime.datetime | datetime.timedelta | str
-    text: str  # text to search for in the payload, the result, an error or a key
-    unique: str  # a unique key; also matches finished tasks
-    archived: bool  # True selects only archived tasks, and False excludes archived tasks
+    text: str
+    unique: str
+    archived: bool
 
 
 class FilterAndChanges(TaskFilter, Changes, total=False):

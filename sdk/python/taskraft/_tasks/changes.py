@@ -17,15 +17,27 @@ _KEYWORDS = {"queue": "to_queue", "timeout": "task_timeout"}
 
 
 class Changes(TypedDict, total=False):
-    """The options that an update or a retry can change in an existing task. See docs/guides/updating.md."""
+    """The options that an update or a retry can change in an existing task. See docs/guides/updating.md.
 
-    to_queue: str  # the queue to move the task to; the task keeps its ID and its other options
+    Attributes:
+        to_queue: The queue to move the task to. The task keeps its ID and its other options.
+        priority: The task's new priority.
+        delay: The time from now until the task starts, in seconds or as a `timedelta`. 0 runs the task now.
+        run_at: The task's new start time.
+        keep_start: Only for a retry. By default, a task that has never started keeps a start time that is in the
+            future. False runs the task now.
+        task_timeout: The time limit of each further attempt, in seconds or as a `timedelta`. It sets the task's option
+            `timeout`, because the keyword `timeout` limits the update call itself.
+        max_attempts: The most attempts, including the failed attempts. The task always keeps at least one more attempt.
+    """
+
+    to_queue: str
     priority: int
-    delay: Duration  # the time from now until the task starts; 0 runs the task now
+    delay: Duration
     run_at: datetime.datetime
-    keep_start: bool  # only for a retry: False runs the task now, even if its start time is in the future
-    task_timeout: Duration  # sets the task's `timeout`; the keyword `timeout` limits the update call itself
-    max_attempts: int  # includes the failed attempts; the task always keeps at least one more attempt
+    keep_start: bool
+    task_timeout: Duration
+    max_attempts: int
 
 
 def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
