@@ -43,7 +43,7 @@ export class Admin {
   }
 
   /**
-   * Returns the status of the master that responds, including the leader that this master knows.
+   * Returns the status of the master that responds. The status names the leader, if that master knows of a leader.
    *
    * @param options The `timeout` of the call (default: the client's timeout) and an abort `signal`.
    * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.
@@ -64,7 +64,7 @@ export class Admin {
   }
 
   /**
-   * Adds a master to the cluster. The master must already be running and waiting to join.
+   * Adds a master to the cluster. The master must already be running, with no data, and waiting to join.
    *
    * @param name The name of the new master.
    * @param raft The Raft address of the new master, as host:port.
@@ -150,7 +150,7 @@ export class Admin {
   /**
    * Limits the total size of all large values (blobs) that the cluster stores.
    *
-   * @param limit The limit in bytes. 0 restores the default.
+   * @param limit The limit in bytes, at least 32 MiB. 0 restores the default of 2 GiB.
    * @param options The `timeout` of the call (default: the client's timeout) and an abort `signal`.
    * @returns The limit in effect, in bytes.
    * @throws `Refused` if the masters reject the request, or `NoMaster` if no master responds in time.

@@ -175,7 +175,8 @@ export class Queues {
   }
 
   /**
-   * Deletes a queue. The queue must have no unfinished tasks.
+   * Deletes a queue. The masters reject the call while the queue has unfinished tasks, or a schedule submits to the
+   * queue.
    *
    * @param name The name of the queue.
    * @param options `records` also deletes the records of the queue's finished tasks (default: false). `timeout` and

@@ -186,7 +186,8 @@ export class Tasks {
   }
 
   /**
-   * Releases idempotency keys for reuse. Otherwise the masters retain a key for a day.
+   * Releases idempotency keys for reuse. Otherwise the masters retain a key for its queue's `idempotencyWindow`, which
+   * is 24 hours by default.
    *
    * @param requestIds Up to 1,000 idempotency keys.
    * @param options The `timeout` of the call (default: the client's timeout) and an abort `signal`.

@@ -14,8 +14,8 @@ export const OPTION_HINTS: Readonly<Record<string, string>> = {
 
 /**
  * Adds a getter to a class for each BullMQ method in `remedies`. The getter logs the remedy once, and returns
- * undefined, because applications may test whether the method exists. It uses the log, because a process warning would
- * be emitted only after the TypeError that follows.
+ * undefined, because applications may test whether the method exists. The remedy goes to the log, because a process
+ * warning would be emitted only after the TypeError that follows.
  */
 export function hintAtMethods(type: { prototype: object }, remedies: Record<string, string>): void {
   for (const [name, remedy] of Object.entries(remedies)) {

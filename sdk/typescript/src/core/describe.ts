@@ -6,7 +6,10 @@ import { inspect, types } from "node:util";
 const MAX_CAUSES = 40;
 /** The maximum number of errors to list for an AggregateError. */
 const MAX_ERRORS = 5;
-/** The length to which a message is truncated, so that the causes fit too. */
+/**
+ * The maximum length of the message of an error that has a cause, so that the causes fit too. The limit also applies to
+ * a thrown object that is not an error.
+ */
 const MAX_MESSAGE_CHARS = 1500;
 /** The size to which a stack trace is truncated. */
 const MAX_STACK_BYTES = 2 << 10;

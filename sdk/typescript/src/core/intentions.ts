@@ -32,8 +32,8 @@ export function intentionIn(error: unknown): Error | undefined {
 }
 
 /**
- * Implements `intentionIn`. `alternatives` caches the relevant intentions of each `Promise.any` error that the search
- * has reached.
+ * Implements `intentionIn`. `alternatives` caches the result of `intentionsOfAlternatives` for each `Promise.any` error
+ * that the search has reached.
  */
 function searchIntention(error: unknown, alternatives: Map<Error, unknown[]>): Error | undefined {
   let strongest: Error | undefined;

@@ -65,8 +65,8 @@ export function inline(holder: Json, field: string): string | undefined {
 }
 
 /**
- * Makes a record's property throw on access if its value is a blob that has not been downloaded. Otherwise the value
- * would look empty. The property is not enumerable, so the record can still be printed.
+ * Makes a record's property throw on access if its value is a blob that has not been downloaded, so that the value is
+ * not mistaken for an empty value. The property is not enumerable, so the record can still be printed.
  */
 export function guard(record: object, property: string, holder: Json, field: string): void {
   if (absent(holder, field)) {

@@ -10,7 +10,7 @@ import { shared } from "./shared.js";
 export interface RunningTask {
   readonly task: number;
   readonly cluster: string;
-  /** The cluster's feature level, up to the level whose features the worker uses. */
+  /** The feature level that the worker uses in this cluster. The cluster's own level may be higher. */
   readonly level: number;
   /**
    * The running attempt. The reference is weak, because a socket that the handler has opened keeps the async context

@@ -86,7 +86,7 @@ export class Isolate {
   readonly #remote: Remote;
   /** The host of each cluster, which receives the late requests of dropped handlers. */
   readonly #hosts = new Map<string, Host>();
-  /** Whether a finished handler has thrown an uncaught error in the isolate, which must then not be reused. */
+  /** Whether code left behind by a finished handler has thrown an uncaught error. The isolate is then not reused. */
   #hadStrayError = false;
   #receive: ((message: FromIsolate) => void) | undefined;
   #interrupt: ((why: Error) => void) | undefined;

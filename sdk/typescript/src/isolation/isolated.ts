@@ -22,8 +22,8 @@ export type ToIsolate =
   | { exit: true };
 
 /**
- * A message to the worker. `fence` identifies the handler's run by the fence of its first attempt. It is needed because
- * a timer of a finished handler may still send messages.
+ * A message to the worker. `fence` identifies the handler's run by the fence of its first attempt. Each message needs
+ * the fence, because a timer of a finished handler may still send messages.
  */
 export type FromIsolate = { fence: string } & (
   | { progress: Json; message: string }

@@ -33,8 +33,8 @@ export class Isolates {
   /**
    * Reserves an isolate for an attempt until `unreserve`, and waits for the isolate to start.
    *
-   * Returns false if the start has used too much of the attempt's timeout, which runs on the masters during the wait.
-   * The caller must then release the attempt, so that the task is assigned again with its full timeout.
+   * The attempt's timeout keeps running on the masters during the wait. Returns false if the start has used too much of
+   * that timeout. The caller must then release the attempt, so that the task is assigned again with its full timeout.
    */
   async reserve(task: AnyTask, attempt: Attempt): Promise<boolean> {
     const isolate = this.#take(task, attempt);

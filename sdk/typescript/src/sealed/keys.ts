@@ -28,8 +28,8 @@ export interface Binding {
 }
 
 /**
- * The use of an encrypted value. A signal is bound to its name in place of a kind, because its sender may not know the
- * task's queue and kind.
+ * The purpose for which a value is encrypted. A signal is bound to its name in place of a kind, because its sender may
+ * not know the task's queue and kind.
  */
 type Role = "payload" | "result" | "signal";
 
@@ -67,7 +67,10 @@ export class Keys {
     return new Keys(this.#file, this.#ring, true);
   }
 
-  /** @internal Encrypts a value with the key that it names, or with the primary key if that key is unknown. */
+  /**
+   * @internal Encrypts a value with the key whose id is `key`, or with the primary key if that id is missing or
+   * unknown.
+   */
   seal(role: Role, to: Binding, { data = "", type = "", key = -1 }: Content): Content {
     const id = this.#ring.byId.has(key) ? key : this.#ring.primary;
     const plain = Buffer.concat([Buffer.from([Buffer.byteLength(type)]), Buffer.from(type), Buffer.from(data, "base64")]);

@@ -7,7 +7,10 @@ import { guard, inline } from "../core/size-limits.js";
 import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 
-/** A task's record, with its input and result decoded. By default, tasks in a list have no `input` and no `value`. */
+/**
+ * A task's record, with its input and result decoded. A task from a list has no `input` and no `value`, unless the list
+ * was requested with `full`.
+ */
 export interface TaskInfo<Result = unknown> extends TaskRecord {
   /** The task's current state, such as "READY" or "SUCCEEDED". */
   state: NonNullable<TaskRecord["state"]>;

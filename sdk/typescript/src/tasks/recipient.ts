@@ -19,8 +19,9 @@ import { type ByKey, inScope, type KeyScope } from "./key-scope.js";
 import { findKeys } from "./recipient-keys.js";
 
 /**
- * How long the call that delivers a request waits for the answer, before polling takes over. A call with a call number
- * should be short, and its early response provides the task's id for a later timeout error.
+ * How long the call that delivers a request waits for the answer, before polling takes over. The wait is short for two
+ * reasons. A call that is numbered for deduplication should not stay open for long, and the response provides the
+ * task's id for a later timeout error.
  */
 const FIRST_WAIT_SECONDS = 1;
 /** The extra time after a wait in which the masters' response can still arrive. */
@@ -171,8 +172,8 @@ export class Recipient {
   }
 
   /**
-   * Returns the first response whose value is newer than `version`. Returns a response without a value if `waits` is
-   * false, the task has finished, or the time is up.
+   * Reads a published value, and returns the first response whose value is newer than `version`. Returns a response
+   * without a value if `waits` is false, the task has finished, or the time is up.
    */
   async #nextValue(name: string, version: number, waits: boolean): Promise<Json> {
     const which = { name, after: version || undefined };

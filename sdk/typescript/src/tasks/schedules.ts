@@ -23,7 +23,8 @@ export interface SchedulePolicies {
   /**
    * The overlap policy, which applies while the previous run is unfinished: "latest", "skip", "queue", "cancel_old" or
    * "allow". Default: "latest", with which a run waits for the previous run, and at most one run waits. With the
-   * misfire policy "all", the default is "queue".
+   * misfire policy "all" and a task without a unique key, the default is "queue". Below feature level 8, the default is
+   * "allow".
    */
   overlap?: string;
   /** Delays each run by a random duration below this limit, given as seconds or as text. Default: no delay. */
@@ -32,13 +33,19 @@ export interface SchedulePolicies {
   start?: Date;
   /** The schedule fires only before this time. */
   end?: Date;
-  /** If true, the task is also submitted when the schedule is created, but not when it is updated. Default: false. */
+  /**
+   * If true, the task is also submitted when the schedule is created, unless the schedule is paused or outside its
+   * `start` and `end`. Updating the schedule submits nothing. Default: false.
+   */
   runAtCreate?: boolean;
 }
 
 /** The options of `client.schedule`. */
 export interface ScheduleOptions extends RequestOptions, SchedulePolicies {
-  /** If true, the schedule is created in the paused state. Default: false. */
+  /**
+   * If true, the schedule is created in the paused state, and a schedule that this call replaces is paused. The
+   * default, false, does not resume a paused schedule.
+   */
   paused?: boolean;
   /**
    * Whether to replace an existing schedule that has the same name and different content. If false, such a schedule

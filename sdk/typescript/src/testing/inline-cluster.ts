@@ -22,7 +22,7 @@ import type { SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
 import { TIMES } from "../workflow/times.js";
 import { Clock, InlineTask } from "./inline-task.js";
 
-/** The time that a busy handler gets to reach its next step, before the submit or signal that ran it returns. */
+/** How long a submit or a signal waits for a handler that is busy with I/O to reach its next step. */
 const LINGER_SECONDS = 1;
 /** A task becomes DEAD after this many snoozes and releases. */
 const MAX_SNOOZES = 100;

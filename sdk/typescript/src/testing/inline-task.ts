@@ -259,9 +259,9 @@ export class InlineTask {
   }
 
   /**
-   * Returns the signals of signal-with-start that the task has not received before it succeeded. If the task has
-   * received no signal at all, the signals that started it are left out. Each task thereby uses up a signal, so every
-   * chain of successors ends.
+   * Returns the signals to pass on to a successor: the signals from signal-with-start that the task had not received
+   * when it succeeded. If the task has received no signal at all, the signals that started it are left out. Each task
+   * thereby uses up a signal, so every chain of successors ends.
    */
   signalsForSuccessor(): Json[] {
     const signals = this.#history.filter((step) => isSignal(step) && !step.error);

@@ -8,7 +8,7 @@ const SCRIPT = 'read -r _ && exit; if [ -n "$1" ]; then kill -9 "$1"; else sleep
 
 /**
  * Starts a helper process that kills `pid`, or else removes `directory`, when this process exits. Call `dismiss` to
- * cancel the cleanup.
+ * cancel the cleanup. On Windows, the function does nothing.
  */
 export function reap({ pid, directory = "" }: { pid?: number; directory?: string }): { dismiss(): void } {
   if (process.platform === "win32") {

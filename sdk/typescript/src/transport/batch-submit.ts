@@ -1,6 +1,5 @@
 /**
- * Sends the messages of a batch. It uses one request, and falls back to a WebSocket if a proxy limits the size of
- * requests.
+ * Sends the messages of a batch in one request, and falls back to a WebSocket if a proxy limits the size of requests.
  */
 
 import { NoMaster, Refused } from "../core/errors.js";
@@ -17,8 +16,8 @@ const MAX_TRIES = 5;
 const STORE_TIMEOUT_SECONDS = 20;
 
 /**
- * Sends a batch, and returns the masters' response. The batch must have an idempotency key, because it may be sent
- * twice.
+ * Sends a batch, and returns the masters' response. The batch must have an idempotency key, because it may be sent more
+ * than once.
  */
 export async function sendBatch(masters: Masters, messages: string[], limit: Limit): Promise<Json> {
   let tooLarge: Refused;

@@ -16,7 +16,7 @@ import type { CallOptions } from "./timeouts.js";
 
 /** A larger upload is announced to the masters first, because a proxy may reject a much larger request. */
 const PREPARE_THRESHOLD_BYTES = 768 << 10;
-/** How often a multipart upload is tried. */
+/** The maximum number of tries of a multipart upload. */
 const MAX_UPLOAD_TRIES = 4;
 // The errors after which a multipart upload restarts: the masters have lost the earlier parts, or a new leader does not
 // accept parts.

@@ -33,7 +33,9 @@ export class Local {
   numbers = new Numbers();
   /** Lists each failed address with the reason for its failure. It is reset to "" when a master responds. */
   trouble = "";
-  /** The last response, if it was TOKEN_EXPIRED and the token file may still receive a new JWT. */
+  /**
+   * The error from the last response, if its reason was TOKEN_EXPIRED and the token file may still receive a new JWT.
+   */
   expired: Refused | undefined;
   /** The time of the first failure since the last successful response. */
   #firstFailure = Infinity;

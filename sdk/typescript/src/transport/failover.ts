@@ -24,8 +24,8 @@ export class Search {
   /** True while all failures have come from the version check, so that the call itself has not been sent. */
   unsent = true;
   /**
-   * True if the call may have reached a master. Unlike `maybe`, it trusts a proxy that claims to have rejected the
-   * request.
+   * True if the call may have reached a master. If a proxy reports that it has rejected the request, this flag stays
+   * false, whereas `maybe` can become true.
    */
   #forwarded = false;
   /** True if a master has responded to another request since this call's first failure. */

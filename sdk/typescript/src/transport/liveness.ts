@@ -26,12 +26,12 @@ import { now, pause, Trigger } from "../core/pause.js";
 const QUIET_SECONDS = 0.3;
 /** Replaces QUIET_SECONDS for calls that ask the master to wait, such as long polls. */
 const LONG_POLL_QUIET_SECONDS = 1;
-/** The timeout of a probe, unless the master is known to be slow. */
+/** How long a master may take to answer a probe before it counts as silent, unless the master is known to be slow. */
 const PROBE_TIMEOUT_SECONDS = 0.5;
 const MAX_PROBE_TIMEOUT_SECONDS = 10;
 /** How long a master continues to count as silent, unreachable or slow. */
 const PENALTY_SECONDS = 30;
-/** The timeout of the first probe of a learned member. */
+/** The timeout of a probe that checks whether a learned member is reachable. */
 const EXPLORE_TIMEOUT_SECONDS = 2;
 /** The delay before a learned member that has not responded is probed again. */
 const EXPLORE_RETRY_SECONDS = 0.5;

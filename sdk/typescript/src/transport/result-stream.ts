@@ -13,13 +13,13 @@ const FINISHED = new Set(["SUCCEEDED", "DEAD", "CANCELLED"]);
 const MAX_IDS = 10_000;
 /** The maximum number of tasks on one stream. Further tasks are queued until the stream has capacity. */
 const MAX_WATCHED = 60_000;
-/** How long long polling is used before the client tries to open a stream again. */
+/** After a fallback to long polling, the client waits this long before it tries to open a stream again. */
 const POLL_FALLBACK_SECONDS = 60;
 /** The minimum timeout for opening a stream, even if the earliest callers are about to time out. */
 const MIN_CONNECT_SECONDS = 3;
 /**
- * A wait with a shorter timeout only checks whether the task has finished. It uses a request of its own, because it
- * needs a response.
+ * A wait with a timeout below this value only checks whether the task has finished. Such a wait uses a separate
+ * request, because the stream sends nothing for an unfinished task.
  */
 const SHORT_WAIT_SECONDS = 0.25;
 

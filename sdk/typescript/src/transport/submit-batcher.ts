@@ -15,7 +15,7 @@ export const MAX_BYTES = 900 << 10;
 
 // Requests are sent concurrently only if they take longer than this. While requests are fast, sending one at a time
 // puts the most tasks into each. On a slow link, a submit must not have to wait for the whole request of other submits.
-const FAST_REQUEST_SECONDS = 0.01; // seconds
+const FAST_REQUEST_SECONDS = 0.01;
 const MAX_REQUESTS = 4;
 
 // Most submits finish within this time. Until then they share one timer, instead of each having a timer for its

@@ -13,7 +13,7 @@ import type { Identity } from "./identity.js";
 import { released } from "./report.js";
 import type { Table } from "./table.js";
 
-/** After this time, a rejection is final if another process has the worker's id or the token is invalid. */
+/** How long the worker retries while another process has the worker's id, or its token is no longer valid. */
 const REJECTION_TIMEOUT_SECONDS = 15;
 // Occasionally a poll or a stream is replaced by a delayed copy of itself. CLONE_REPLACEMENTS replacements within
 // CLONE_WINDOW_SECONDS indicate a clone of this process that uses the same boot id, such as a restored VM.
@@ -37,7 +37,7 @@ export class Intake {
   #wasAccepted = false;
   /** The message of the last logged rejection, which is not logged again. */
   #loggedRejection = "";
-  /** The length of the latest pause in seconds, which doubles if the worker is still unhealthy. */
+  /** The basis for the next pause, in seconds. `unwell` doubles the value, and `well` halves it. */
   #pause = 0;
   /** The time at which the current pause ends. */
   #resumeAt = 0;

@@ -1,4 +1,4 @@
-/** Runs middleware, which is a function that wraps a worker's handlers. */
+/** Runs middleware: the functions that wrap a worker's handlers. */
 
 import { warn } from "../core/log.js";
 import type { Attempt } from "../handler/attempt.js";

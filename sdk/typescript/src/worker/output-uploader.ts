@@ -13,7 +13,10 @@ import type { Identity } from "./identity.js";
 import { failed, released, type Report } from "./report.js";
 import type { Table } from "./table.js";
 
-/** The output in one request. With one more chunk and in base64, the request stays below 1 MiB. */
+/**
+ * The target size of the output in one request. Even with one more chunk, and encoded in base64, a request stays below
+ * 1 MiB.
+ */
 const MAX_REQUEST_BYTES = 512 << 10;
 /** The total size of the output windows of all slots. */
 const TOTAL_WINDOW_BYTES = 64 << 20;

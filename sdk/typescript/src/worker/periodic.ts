@@ -71,7 +71,7 @@ export function declarations(): Map<string, Declaration> {
  *
  * const report = task("report", (team: string) => console.log(team));
  * periodic(report, "0 9 * * MON", { input: "sales", timeZone: "Europe/Berlin" });
- * await applySchedules(); // not needed if a worker starts in this process
+ * await applySchedules(); // not needed if a worker for this task starts
  * ```
  */
 export function periodic<Input, Result>(task: Task<Input, Result>, cron: string, ...[options]: PeriodicArguments<Input>): Task<Input, Result> {

@@ -14,7 +14,7 @@ import { Vitals } from "./shared-state.js";
 
 /**
  * The thread sends a heartbeat after this fraction of the TTL without contact. The worker's own heartbeat is due after
- * a third.
+ * a third of the TTL.
  */
 const OVERDUE_TTL_FRACTION = 0.4;
 /** The event loop counts as blocked after this time without a tick of the worker's clock. */

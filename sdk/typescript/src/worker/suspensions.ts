@@ -47,8 +47,8 @@ export class Suspensions {
   readonly #kept = new Map<number, KeptHandler>();
   readonly #unsettled = new ExpiringNotes<Unsettled>((task, note) => this.#settle(task, note));
   /**
-   * The delay of each task's late request, in seconds. The worker stores it because the masters ignore a late request
-   * if a wait has ended before the request.
+   * For each task, the seconds from its handler's wait to the handler's late request. The worker stores these delays,
+   * because the masters ignore a late request if a wait has ended before the request.
    */
   readonly #delays = new ExpiringNotes<number>();
   /** The fences of the second runs that are postponed until they can hold a slot, by task. */
@@ -304,8 +304,8 @@ export class Suspensions {
 }
 
 /**
- * Returns the fields of a suspension after which the masters give the handler `time` seconds, plus a grace period,
- * before they replay it.
+ * Returns the fields that describe a handler in a suspension. The masters replay the task if the handler has not
+ * settled within `time` seconds plus a grace period.
  */
 function handlerFields(time: number, handler: Json): Json {
   return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };

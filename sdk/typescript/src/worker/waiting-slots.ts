@@ -8,8 +8,8 @@ import type { Attempt } from "../handler/attempt.js";
 const WARN_AFTER_SECONDS = 10;
 
 /**
- * @internal Logs one warning whenever the same handlers have occupied all slots with their waits for
- * WARN_AFTER_SECONDS.
+ * @internal Logs a warning if every slot holds a handler that waits for another task, and those handlers have not
+ * changed for WARN_AFTER_SECONDS. The warning is repeated only after the handlers have changed.
  */
 export class WaitingSlots {
   /** The attempts that were waiting at the last check. */

@@ -93,8 +93,8 @@ export class Requests {
   }
 
   /**
-   * Reports the same as `allows`, but from the cache, without waiting. A stale level is refreshed in the background for
-   * later calls.
+   * Reports whether the cached feature level is at least `level`, without waiting for a master. A stale level is
+   * refreshed in the background for later calls.
    */
   allowsNow(level: number): boolean {
     if (this.#level < level && now() >= Math.max(this.#levelReadAt, this.#rejectedAt) + LEVEL_CACHE_SECONDS) {
