@@ -25,7 +25,8 @@ export function divide(specs: readonly Json[]): Part[] {
   let size = 0;
   specs.forEach((spec, i) => {
     const text = JSON.stringify(spec);
-    const bytes = (first: number): number => Buffer.byteLength(text) + ID_BYTES * dependencyPositions(spec).filter((item) => item < first).length;
+    const bytes = (first: number): number =>
+      Buffer.byteLength(text) + ID_BYTES * dependencyPositions(spec).filter((item) => item < first).length;
     let part = parts.at(-1);
     if (!part || part.specs.length === MAX_TASKS || size + bytes(part.first) > MAX_BYTES) {
       parts.push((part = { first: i, specs: [], texts: [] }));

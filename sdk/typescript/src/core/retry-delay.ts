@@ -14,7 +14,7 @@ export type RetryDelay = number | string | Date | null | undefined;
 /** The delay for a time in the past. It is not 0, so that a provider with a slow clock is not flooded with requests. */
 const OVERDUE_DELAY_SECONDS = 1;
 /** A number within this many seconds of the current Unix time is read as a Unix time. */
-const MAX_DELAY_SECONDS = 364 * 86_400;
+const UNIX_TIME_RANGE_SECONDS = 364 * 86_400;
 /** The delay of a Snooze whose own delay is missing or unreadable. */
 const DEFAULT_SNOOZE_SECONDS = 10;
 
@@ -37,7 +37,7 @@ export function readRetryDelay(given: unknown): number {
     throw new TypeError("delay: got an object, want seconds, a date, or the header Retry-After as it is");
   }
   const untilUnixTime = number - Date.now() / 1000; // some providers send a Unix time
-  const seconds = Math.abs(untilUnixTime) < MAX_DELAY_SECONDS ? untilUnixTime : number;
+  const seconds = Math.abs(untilUnixTime) < UNIX_TIME_RANGE_SECONDS ? untilUnixTime : number;
   return seconds < 0 ? OVERDUE_DELAY_SECONDS : seconds;
 }
 

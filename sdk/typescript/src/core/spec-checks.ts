@@ -102,7 +102,9 @@ function findViolations(prefix: string, given: Json, maxPayload: number, isCallb
   add(limit ?? "", limit && "the task would never run: want more than the time until its start, because both count from the submit");
   add("unique_until", spec.unique_until && !spec.unique_key && "given without a unique_key");
   for (const name of ["on_success", "on_dead"]) {
-    (spec[name] ?? []).forEach((callback: Json, i: number) => found.push(...findViolations(`${prefix}${name}[${i}].`, callback, maxPayload, true)));
+    (spec[name] ?? []).forEach((callback: Json, i: number) =>
+      found.push(...findViolations(`${prefix}${name}[${i}].`, callback, maxPayload, true)),
+    );
   }
   return found;
 }

@@ -71,13 +71,16 @@ function toFlat(error: Error, path: unknown[], room: { left: number }): FlatErro
       if (above.includes(value) || room.left-- <= 0) {
         return [];
       }
-      return [isError(value) ? { error: toFlat(value, above, room) } : { value: isJsonScalar(value) || value === null ? value : show(value) }];
+      return [isError(value)
+        ? { error: toFlat(value, above, room) }
+        : { value: isJsonScalar(value) || value === null ? value : show(value) }];
     } catch {
       // The inner error is dropped, so that the outer error still has its effect on the task.
       return [];
     }
   };
-  const own = Object.entries(Object.getOwnPropertyDescriptors(error)).filter(([, { enumerable, value }]) => enumerable && isJsonScalar(value));
+  const own = Object.entries(Object.getOwnPropertyDescriptors(error))
+    .filter(([, { enumerable, value }]) => enumerable && isJsonScalar(value));
   return {
     type,
     name: String(error.name),

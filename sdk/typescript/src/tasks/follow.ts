@@ -13,7 +13,7 @@ import { fill } from "../transport/blobs.js";
 import type { Masters } from "../transport/masters.js";
 import { REQUEST, type RequestOptions } from "../transport/timeouts.js";
 import { type TaskInfo, toInfo } from "./info.js";
-import { type Output, Place } from "./output.js";
+import { type Output, OutputCursor } from "./output.js";
 
 /** Following fails after this many consecutive streams have closed without a message. */
 const MAX_SILENT_STREAMS = 20;
@@ -51,10 +51,10 @@ export async function* follow<Result>(
 ): AsyncGenerator<Update<Result>, void, void> {
   requireOptions("follow()", options, FOLLOW);
   const { output = true, wait = true, timeout, signal } = options;
-  const place = new Place();
+  const cursor = new OutputCursor();
   let resumed = false;
   for (let silent = 0; silent < MAX_SILENT_STREAMS; silent++) {
-    const query = `fence=${place.fence}&offset=${place.offset}&resumed=${resumed}&no_output=${!output}&once=${!wait}`;
+    const query = `fence=${cursor.fence}&offset=${cursor.offset}&resumed=${resumed}&no_output=${!output}&once=${!wait}`;
     const limit = masters.limit({ timeout, signal });
     const { stream, at } = await masters.call("GET", `/v1/tasks/${id}:follow?${query}`, undefined, { limit, streams: true });
     const waiting = masters.attend(at);
@@ -74,7 +74,7 @@ export async function* follow<Result>(
         if (task?.result_blob) {
           await fill(masters, id, task, "result", { timeout, signal });
         }
-        const pieces = ((result.output ?? []) as Json[]).map((chunk) => place.pass(chunk));
+        const pieces = ((result.output ?? []) as Json[]).map((chunk) => cursor.pass(chunk));
         yield { task: task && toInfo(task, keys), output: pieces, progress: progress && toRecord("Progress", progress), done };
         if (done) {
           return;

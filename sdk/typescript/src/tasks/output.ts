@@ -48,7 +48,7 @@ export function toLine({ task, attempt = 0, stream, text = "" }: Json): OutputLi
 }
 
 /** @internal A cursor in a task's output. `pass` decodes the next chunk, and advances the cursor past it. */
-export class Place {
+export class OutputCursor {
   fence = "0";
   offset = 0;
   readonly #decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
@@ -71,7 +71,7 @@ export class Place {
 /** @internal Yields the output that a task has written so far. */
 export async function* readOutput(masters: Masters, id: number, options: OutputOptions): AsyncGenerator<Output, void, void> {
   const request = checked("output()", options, { attempt: integer, complete: boolean });
-  const place = new Place();
+  const cursor = new OutputCursor();
   // The number of bytes received for each attempt, by fence.
   const received = new Map<string, number>();
   let page: Json = {};
@@ -79,7 +79,7 @@ export async function* readOutput(masters: Masters, id: number, options: OutputO
     const parameters = query({ attempt: options.attempt, page_token: page.next_page_token });
     page = await masters.get(`/v1/tasks/${id}/output?${parameters}`, request);
     for (const chunk of page.output ?? []) {
-      const piece = place.pass(chunk);
+      const piece = cursor.pass(chunk);
       received.set(chunk.fence, (received.get(chunk.fence) ?? 0) + piece.data.length);
       if (piece.data.length + piece.dropped > 0) {
         yield piece;

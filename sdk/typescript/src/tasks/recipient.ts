@@ -129,7 +129,10 @@ export class Recipient {
   /** Looks up the task's encryption keys, unless the caller has passed a definition with keys. Call it before `ask`. */
   async findKeys(name: string): Promise<void> {
     const task = this.#id || { ...this.#scope, uniqueKey: this.#uniqueKey! };
-    this.keys ??= await findKeys(this.masters, task, name, { timeout: this.#hasTimeout ? this.#secondsLeft + GRACE_SECONDS : undefined, signal: this.#signal });
+    this.keys ??= await findKeys(this.masters, task, name, {
+      timeout: this.#hasTimeout ? this.#secondsLeft + GRACE_SECONDS : undefined,
+      signal: this.#signal,
+    });
   }
 
   /** Sends a request, and returns its answer. `start` is the task to submit if no task has the unique key. */
@@ -198,12 +201,15 @@ export class Recipient {
   async #poll(parameters: Json): Promise<Json> {
     this.#signal?.throwIfAborted();
     const over = new AbortController();
-    const disarm = after(this.#secondsLeft + GRACE_SECONDS, () => over.abort(new NoMaster(`no master has answered in time (${this.masters.trouble || "no response"})`)));
+    const disarm = after(this.#secondsLeft + GRACE_SECONDS, () =>
+      over.abort(new NoMaster(`no master has answered in time (${this.masters.trouble || "no response"})`)),
+    );
     const ignore = onAbort(this.#signal, () => over.abort(this.#signal!.reason));
     try {
       for (;;) {
         try {
-          const wait = (scope: Json): Promise<Json> => this.masters.wait((timeout) => this.#path({ ...parameters, timeout }, scope), this.#secondsLeft, over.signal);
+          const wait = (scope: Json): Promise<Json> =>
+            this.masters.wait((timeout) => this.#path({ ...parameters, timeout }, scope), this.#secondsLeft, over.signal);
           return await this.#awaitResponse(inScope(this.#scope, wait));
         } catch (e) {
           if (!(e instanceof NoMaster && this.#hasTimeout) || over.signal.aborted) {

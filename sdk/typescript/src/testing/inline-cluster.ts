@@ -159,7 +159,9 @@ export class InlineCluster {
 
   /** Expires the earliest timer of a task and its child tasks. Returns false if they have no timer. */
   async passTime(id: number): Promise<boolean> {
-    const [next] = this.#withDescendants(this.#task(id)).filter((one) => !one.busy && one.timer).sort((a, b) => a.timer!.due - b.timer!.due);
+    const [next] = this.#withDescendants(this.#task(id))
+      .filter((one) => !one.busy && one.timer)
+      .sort((a, b) => a.timer!.due - b.timer!.due);
     if (next) {
       await this.#run(next, true);
     }

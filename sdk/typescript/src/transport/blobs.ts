@@ -75,7 +75,9 @@ export async function upload(masters: Masters, { reference, data, sealed }: Blob
   const about = { ...owner, sha256: reference.split("-")[0], sealed: sealed || undefined };
   for (let tries = 1; ; tries++) {
     // A large blob is announced first, so that a rejection does not waste the transfer.
-    const prepared = data.length > PREPARE_THRESHOLD_BYTES ? (await masters.call("POST", "/v1/blobs:prepare", { ...about, size: data.length }, options)).json() : {};
+    const prepared = data.length > PREPARE_THRESHOLD_BYTES
+      ? (await masters.call("POST", "/v1/blobs:prepare", { ...about, size: data.length }, options)).json()
+      : {};
     if (prepared.blob) {
       return;
     }

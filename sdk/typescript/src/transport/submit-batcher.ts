@@ -129,7 +129,8 @@ export class Submitter {
   }
 
   #mayRequest(): boolean {
-    return this.#requests === 0 || (this.#requests < MAX_REQUESTS && Math.max(this.#lastDuration, now() - this.#lastStart) > FAST_REQUEST_SECONDS);
+    return this.#requests === 0
+      || (this.#requests < MAX_REQUESTS && Math.max(this.#lastDuration, now() - this.#lastStart) > FAST_REQUEST_SECONDS);
   }
 
   /** Removes and returns as many queued submits as fit into one request. */

@@ -57,7 +57,8 @@ export class Transfers {
     }
     // A kept handler that is resumed already has its input.
     const payload: ValueLocation[] = assignment.resumes ? [] : [[assignment, "payload"]];
-    const wanted = [...payload, ...stepBlobs(assignment).map((holder): ValueLocation => [holder, "result"])].filter((place) => absent(...place));
+    const wanted = [...payload, ...stepBlobs(assignment).map((holder): ValueLocation => [holder, "result"])]
+      .filter((place) => absent(...place));
     return wanted.length > 0 ? this.#fetch(attempt, wanted) : undefined;
   }
 

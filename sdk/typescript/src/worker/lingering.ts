@@ -59,7 +59,8 @@ export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Wat
       stream?.stopAttaching();
     }
     sending = true;
-    const error = await me.ask("report", body, { patience: REPORT_TIMEOUT_SECONDS, answerTime: REPORT_TIMEOUT_SECONDS }).then(() => undefined, (e: Error) => e);
+    const error = await me.ask("report", body, { patience: REPORT_TIMEOUT_SECONDS, answerTime: REPORT_TIMEOUT_SECONDS })
+      .then(() => undefined, (e: Error) => e);
     sending = false;
     if (error instanceof NoMaster && !body.goodbye) {
       return;
