@@ -194,6 +194,7 @@ func (*GetStatusRequest) Descriptor() ([]byte, []int) {
 	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{1}
 }
 
+// GetStatusResponse is the state of one master, and its view of the cluster.
 type GetStatusResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId          string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -2252,6 +2253,7 @@ func (x *GetStateHashRequest) GetIndex() uint64 {
 	return 0
 }
 
+// GetStateHashResponse is the running hash of a master's state at a log index.
 type GetStateHashResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -2348,6 +2350,7 @@ func (*GetStateDigestRequest) Descriptor() ([]byte, []int) {
 	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
+// GetStateDigestResponse is the SHA-256 digest of a master's whole state at a log index.
 type GetStateDigestResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`

@@ -363,6 +363,7 @@ func (x *ScheduleRun) GetSkippedCount() uint64 {
 	return 0
 }
 
+// Schedule is a cron schedule, with its definition and its current state.
 type Schedule struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

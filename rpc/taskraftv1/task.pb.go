@@ -6167,6 +6167,7 @@ func (x *PreviewTasksRequest) GetMinIndex() uint64 {
 	return 0
 }
 
+// PreviewTasksResponse describes what an action would do to the selected tasks.
 type PreviewTasksResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Count        uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`                                  // The selected tasks that the action would change.
@@ -6371,6 +6372,7 @@ func (x *AffectedTasks) GetCount() uint64 {
 	return 0
 }
 
+// SkippedTasks counts the tasks that an action would leave out for one reason.
 type SkippedTasks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"` // Text for people, such as "its queue is full".

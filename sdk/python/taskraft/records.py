@@ -832,6 +832,7 @@ class ScheduleRun(Record):
 
 
 class ScheduleRecord(Record):
+    """ScheduleRecord is a cron schedule, with its definition and its current state."""
 
     name: Field[str] = Field(str, "")
     spec: Field[ScheduleSpec] = Field(ScheduleSpec, {})
@@ -1146,6 +1147,7 @@ class BlobStatus(Record):
 
 
 class MasterStatus(Record):
+    """MasterStatus is the state of one master, and its view of the cluster."""
 
     cluster_id: Field[str] = Field(str, "")
     name: Field[str] = Field(str, "")
@@ -1234,6 +1236,7 @@ class Member(Record):
 
 
 class StateDigest(Record):
+    """StateDigest is the SHA-256 digest of a master's whole state at a log index."""
 
     index: Field[int] = Field(int, 0)
     sha256: Field[str] = Field(str, "")
@@ -1241,6 +1244,7 @@ class StateDigest(Record):
 
 
 class StateHash(Record):
+    """StateHash is the running hash of a master's state at a log index."""
 
     index: Field[int] = Field(int, 0)
     hash: Field[str] = Field(str, "")
@@ -1353,6 +1357,7 @@ class AffectedTasks(Record):
 
 
 class SkippedTasks(Record):
+    """SkippedTasks counts the tasks that an action would leave out for one reason."""
 
     reason: Field[str] = Field(str, "")
     """Text for people, such as `its queue is full`."""
@@ -1362,6 +1367,7 @@ class SkippedTasks(Record):
 
 
 class Preview(Record):
+    """Preview describes what an action would do to the selected tasks."""
 
     count: Field[int] = Field(int, 0)
     """The selected tasks that the action would change."""

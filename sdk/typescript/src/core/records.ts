@@ -817,6 +817,7 @@ export interface ScheduledCountsRecord {
   workflow: number;
 }
 
+/** ScheduleRecord is a cron schedule, with its definition and its current state. */
 export interface ScheduleRecord {
   name: string;
   spec: ScheduleSpecRecord | undefined;
@@ -1082,6 +1083,7 @@ export interface MemberRecord {
   featureLevel: number;
 }
 
+/** StatusRecord is the state of one master, and its view of the cluster. */
 export interface StatusRecord {
   clusterId: string;
   name: string;
@@ -1328,6 +1330,7 @@ export interface PercentilesRecord {
   max: number | undefined;
 }
 
+/** PreviewTasksRecord describes what an action would do to the selected tasks. */
 export interface PreviewTasksRecord {
   /** The selected tasks that the action would change. */
   count: number;
@@ -1367,6 +1370,7 @@ export interface AffectedTasksRecord {
   count: number;
 }
 
+/** SkippedTasksRecord counts the tasks that an action would leave out for one reason. */
 export interface SkippedTasksRecord {
   /** Text for people, such as "its queue is full". */
   reason: string;
