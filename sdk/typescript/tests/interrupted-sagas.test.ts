@@ -264,7 +264,7 @@ for (const [where, payer] of Object.entries(payers)) {
         return isCutOff && !shop.has("cancelled") ? setTimeout(600_000, undefined, { signal }) : shop.after("cancelled");
       };
       const order = flow((a) => payer(a, shop, () => confirmedCharge(a, shop, () => confirm(a))), RETRIED);
-      shop.outages.set("charge", 1);
+      shop.outages.set("charge", Number(isCutOff));
       const first = serve(t, [order], { drainTimeout: 0.01 });
       const sent = await order.submit();
       await shop.after("confirming");
