@@ -43,7 +43,10 @@ interface Item {
    * For a last retry that shares its call with other items: the time at which the item stops waiting for the result.
    */
   readonly giveUpAt: number;
-  /** Ends the wait that `#awaitCallAfterTimeout` starts. It is set only while a timed-out task waits for the call. */
+  /**
+   * Ends the wait that `#awaitCallAfterTimeout` starts. The function is set only while a timed-out task waits for the
+   * call.
+   */
   endLateWait?: (() => void) | undefined;
   /** Gives the handler the item's result or Error. Later invocations do nothing. */
   readonly settle: (outcome: unknown) => void;

@@ -24,8 +24,8 @@ export interface CollectorOptions {
 /** The second argument of a collector's function. */
 export interface CollectorCall {
   /**
-   * Is aborted when all tasks in the call have been stopped, or when a call with several tasks on their last retry is
-   * about to time out. The call then no longer counts towards the collector's limit `calls`.
+   * A signal that is aborted when all tasks in the call have been stopped, or when a call with several tasks on their
+   * last retry is about to time out. The call then no longer counts towards the collector's limit `calls`.
    */
   readonly signal: AbortSignal;
 }
@@ -119,8 +119,8 @@ export function collector(fn: CollectorFunction<any, unknown>, options: Collecto
 }
 
 /**
- * Returns the attempt of the calling handler, if it is known and unfinished. It is the default for the argument
- * `attempt`.
+ * Returns the attempt of the calling handler, if it is known and unfinished. A collector uses this attempt if the
+ * handler passes none.
  */
 function trackedAttempt(): Attempt | undefined {
   const attempt = runningTask()?.attempt.deref() as Attempt | undefined;
@@ -165,7 +165,7 @@ async function runCall(fn: CollectorFunction<unknown, unknown>, values: unknown[
  * function has returned a non-empty array of another length.
  */
 function toOutcomes(returned: unknown, count: number): unknown[] {
-  // Pg returns an object with `rowCount`, and Knex passes that object on.
+  // The driver pg returns an object with `rowCount`, and Knex passes that object on.
   const rows = (returned as { rowCount?: unknown } | undefined)?.rowCount ?? returned;
   const isRowCount = Number.isInteger(rows) || typeof rows === "bigint";
   if (returned === undefined || returned === null || isRowCount) {

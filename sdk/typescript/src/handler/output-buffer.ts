@@ -30,7 +30,10 @@ export class OutputBuffer {
   #spool: Spool | undefined;
   /** The last bytes of the output that fitted into neither `#queue` nor `#spool`. */
   #tail = new Pieces();
-  /** The last bytes that were sent. They are kept for a new leader, because only the current leader may have them. */
+  /**
+   * The last bytes that were sent. They are sent again after a change of leader, because the old leader may have had
+   * the only copy.
+   */
   #recent = new Pieces();
   /** The Raft term of the leader that has received `#recent`. */
   #term = 0;

@@ -65,7 +65,8 @@ export class Admission {
 
   /**
    * Resolves when the handler may start a new operation. If a rule forbids the operation, the attempt fails. If the run
-   * is ending, the promise stays pending.
+   * is ending, the promise stays pending, except for a step that has to run again before its saga compensates. Throws
+   * `Stopped` if the task has just been cancelled inside a saga.
    *
    * `next` describes the operation in error messages. If the operation is a step, `step` is its name, because the
    * handler is allowed to call a failed step again.

@@ -19,12 +19,13 @@ export class Branches {
   /** For each unfinished operation, the async functions that have started with that operation. */
   readonly #entered = new Map<Durable<unknown>, Trace[]>();
   /**
-   * The keys of `#entered` since whose start the handler has only awaited steps and waits directly, without a
-   * combinator or `then`. These operations cannot have lost a hand-written race.
+   * The operations in `#entered` that cannot have lost a hand-written race. Since each of them started, the handler has
+   * awaited steps and waits only directly, without a combinator or `then`.
    */
   readonly #neverRaced = new Set<Durable<unknown>>();
   /**
-   * The steps and sagas in `#entered` since whose start no result and no I/O has arrived, each with its description.
+   * The steps and sagas in `#entered` that have just started, each with its description. The map is cleared as soon as
+   * a result or other I/O can arrive.
    */
   readonly #newWork = new Map<Durable<unknown>, string>();
   /**

@@ -35,8 +35,9 @@ export class Frontier {
   }
 
   /**
-   * Whether the handler has reached an entry of the snapshot since the snapshot was taken. The mere existence of an
-   * entry proves nothing, because changed code may no longer have that step.
+   * Whether the handler has reached an entry of the snapshot since the snapshot was taken. If so, an earlier run has
+   * continued past the point of the snapshot. An entry that the handler never reaches does not show that, because
+   * changed code may no longer have the step.
    */
   get isCrossed(): boolean {
     const { requests, compensations } = this.#session;

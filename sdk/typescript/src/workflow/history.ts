@@ -120,7 +120,7 @@ export class History {
   /** The waits that the handler has cancelled. The cancellations are sent to the masters with the next suspension. */
   readonly cancels: Json[] = [];
   /**
-   * The highest position whose result the handler has received. It is Infinity once the handler has recorded a step
+   * The highest position whose result the handler has received. The value is Infinity once this run has recorded a step
    * itself.
    */
   given = -1;
@@ -134,7 +134,10 @@ export class History {
   latest = -1;
   /** The point that the handler has reached in its run. */
   seen: Moment = { time: "" };
-  /** The number of failures that the handler has received, and that no successful step follows in the history. */
+  /**
+   * The number of failures that the handler has received. A failure does not count if a later step in the history has
+   * succeeded at its first try.
+   */
   failures = 0;
   /** Whether a saga may have begun to compensate in an earlier attempt. */
   compensates = false;

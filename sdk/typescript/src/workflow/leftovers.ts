@@ -9,8 +9,8 @@ import { Stopped } from "../core/errors.js";
 import { expectLateRejection } from "./rejections.js";
 import type { Durable } from "./wait.js";
 
-// These limits cap the rejections of distinct names and of repeated names. Further steps never settle, which stops a
-// loop that catches every error.
+// A run rejects steps with at most MAX_NAMES different names, and at most MAX_REPEATS steps that reuse a name. Further
+// steps never settle, which stops a loop that catches every error.
 const MAX_NAMES = 20_000;
 const MAX_REPEATS = 100;
 

@@ -33,7 +33,7 @@ export interface SuspendAnswer {
    * report must include these fields in `suspend`.
    */
   dropped?: Json;
-  /** Whether middleware has ended this second run early, so that another second run would get no more time. */
+  /** Whether middleware has ended this second run early. The middleware would end another second run just as early. */
   outOfTime?: boolean;
   /**
    * Is set if the attempt keeps its slot to wait for the handler's I/O. The value is the I/O's expected duration in

@@ -1,6 +1,6 @@
 /**
- * This module builds the errors for a replay that contradicts its history, such as the reply that a request's sender
- * has got.
+ * This module builds the errors for a replay that contradicts its history, for example by rejecting a request that an
+ * earlier run has answered.
  */
 
 import { Permanent } from "../core/errors.js";

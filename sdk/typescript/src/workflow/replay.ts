@@ -49,8 +49,8 @@ export class Replay {
    */
   readonly detours = new Map<string, { from: number; to: number }>();
   /**
-   * For each running rerun (see reruns.ts), a position. Results after that position are held back until the rerun has
-   * finished.
+   * Maps the name of each running rerun (see reruns.ts) to a position. Results after that position are held back until
+   * the rerun has finished.
    */
   readonly barriers = new Map<string, number>();
   /**
@@ -135,8 +135,8 @@ export class Replay {
   }
 
   /**
-   * Resolves when the task is not suspended, no result is due, and `condition` holds. A pending call prevents a
-   * suspension.
+   * Resolves when the task is not suspended, no result is due, and `condition` holds. No new suspension starts while a
+   * caller waits here.
    */
   until(condition: Condition): Promise<void> {
     this.poke();
@@ -193,8 +193,8 @@ export class Replay {
   }
 
   /**
-   * Reports whether the replay should stop waiting for the handler to request the results in gaps. It is meant for the
-   * conditions of `until`.
+   * Reports whether the replay should pass its gaps, instead of waiting for the handler to request the missing results.
+   * The method is meant for the conditions of `until`.
    */
   passesGaps(): boolean {
     for (const { from, to } of this.detours.values()) {

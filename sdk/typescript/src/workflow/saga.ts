@@ -32,7 +32,7 @@ type Ending = { value: unknown } | { error: unknown };
  * Adds a compensation to a saga. The saga's function gets this callback as its argument. If the saga has to compensate,
  * its compensations run in reverse order.
  *
- * @param name The name of the step as which the compensation runs.
+ * @param name The name of the compensation, which runs as a step with this name.
  * @param undo The function that undoes earlier work. It may be async, and its result is ignored.
  * @throws Permanent if the attempt has already used the name for a step or a compensation.
  */
@@ -143,7 +143,8 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Runs the saga's function, and returns the function's result. If the saga is cancelled, the promise never settles.
+   * Runs the saga's function, and returns the function's result. After a permanent failure, it runs the compensations
+   * and then throws. If the saga is cancelled, the promise never settles.
    */
   async run(body: Body): Promise<unknown> {
     const { sagas, attempt } = this.flow;

@@ -34,7 +34,8 @@ export class Sealer {
 
 /**
  * Returns a copy of a step with its result decrypted, and with the `key` that `decodeContent` needs. `of` is the task
- * that has produced the result. Throws `Permanent` unless the cause is a missing key, which another worker may have.
+ * that has produced the result. If the key is unknown, the function throws `CannotDecrypt`, which is retryable because
+ * another worker may have the key. Any other failure to decrypt throws `Permanent`.
  */
 export function openStep(keys: Keys, of: Binding, step: Json): Json {
   let plain: Content;

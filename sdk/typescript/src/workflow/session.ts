@@ -40,8 +40,8 @@ export class Session {
   /** Whether the worker has kept the handler during a suspension, and the handler has continued in a later attempt. */
   hasResumed = false;
   /**
-   * The number of sagas that are compensating. A limit of the history may have caused their failure, so compensations
-   * may use the margin that the masters allow beyond the limit.
+   * The number of sagas that are compensating. While this number is above 0, `reserve` does not check the history's
+   * limits. A limit may be the reason why a saga has failed, and the masters allow a margin beyond each limit.
    */
   compensating = 0;
   /**
@@ -121,8 +121,8 @@ export class Session {
   }
 
   /**
-   * Sends a request to the worker, and returns the response. Throws if the request is rejected.
-   * worker/workflow-requests.ts lists the requests.
+   * Sends a request to the worker, and returns the response. Throws if the request is rejected. The attempt handles the
+   * requests "suspend", "wake" and "watch", and worker/workflow-requests.ts lists the other requests.
    */
   async ask(request: Json): Promise<Json> {
     const said: Json = JSON.parse(await this.attempt.request(request));

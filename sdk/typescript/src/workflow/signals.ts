@@ -59,7 +59,10 @@ export class Signals {
    */
   readonly #received = new Map<string, { first: number; later: Set<number> }>();
   readonly #undecodable = new Set<Json>();
-  /** The names for which `mayFinish` has returned true. The task may succeed only if no such signal is pending. */
+  /**
+   * The signal names for which `mayFinish` has returned true. The task may succeed only while no signal with any of
+   * these names is pending.
+   */
   readonly #nonePending = new Set<string>();
   /** For each signal name, how many indexes the waits have examined. The report of a replay uses these counts. */
   readonly asked = new Map<string, number>();

@@ -106,7 +106,9 @@ export class Step {
   readonly #retried: Json[] = [];
   /** The position of the rerun marker that lists this step, if there is one. See reruns.ts. */
   #rerunMarker: number | undefined;
-  /** Whether an error that this call throws is missing from the history. */
+  /**
+   * Whether this call has no recorded outcome so far. An error that the call throws is then missing from the history.
+   */
   #lacksRecord = true;
 
   constructor(

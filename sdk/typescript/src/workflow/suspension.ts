@@ -1,5 +1,5 @@
 /**
- * This module suspends a task whose handler awaits only waits that have not finished.
+ * This module suspends a task whose handler cannot continue until a wait finishes.
  *
  * The worker decides what happens to the handler. A kept handler stays in memory, and continues in the next attempt. A
  * dropped handler is replayed later. Its waits never settle, but its I/O continues.

@@ -10,6 +10,9 @@ export const TIMES = {
   grace: 10,
   /** The interval at which the worker checks whether its kept handlers are still needed. */
   check: 2,
-  /** How long a handler that holds a slot gets for its next request, when it may never make that request. */
+  /**
+   * How long the SDK waits for a handler to request its next step or wait. The handler holds a slot during this time,
+   * and may never make the request.
+   */
   stall: 10,
 };

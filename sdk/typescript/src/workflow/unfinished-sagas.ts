@@ -105,7 +105,7 @@ export class Sagas {
   }
 
   /**
-   * The completed saga of a child task whose end the masters have not been told of, if any. See
+   * The last saga of a child task, if that saga has completed and the masters have not been told. See
    * `OpenSaga.unreportedAt`.
    */
   get unreported(): OpenSaga | undefined {

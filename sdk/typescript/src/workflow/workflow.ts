@@ -57,8 +57,8 @@ export interface SignalOptions<Value> {
    */
   timeout?: Duration | undefined;
   /**
-   * A schema that validates the signal's payload. A signal that fails validation is skipped, and such a request is
-   * rejected. Default: no validation.
+   * A schema that validates the signal's payload. An invalid signal is skipped, and an invalid request is rejected.
+   * Default: no validation.
    */
   input?: StandardSchema<any, Value> | undefined;
 }
@@ -101,7 +101,8 @@ export interface IncomingRequest<Value, Answer> extends Signal<Value> {
   answer(this: void, value: Answer): Promise<void>;
   /**
    * Rejects the request, so that the sender's `ask` throws `RequestRejected`. The promise resolves when the rejection
-   * is recorded.
+   * is recorded. If a timeout or a shutdown has stopped the attempt, the call does nothing, because the next attempt
+   * continues with the request.
    *
    * @param reason The explanation for the sender. It is not encrypted, even if the task is.
    */
@@ -170,7 +171,10 @@ export class Workflow {
    * unfinished calls.
    */
   readonly #openCalls = new Map<Durable<unknown>, () => Json[]>();
-  /** The child calls since whose start no result and no I/O has arrived. These calls cannot have lost a race yet. */
+  /**
+   * The child calls that have just started. No result and no I/O has arrived since, so these calls cannot have lost a
+   * race yet.
+   */
   readonly #newCalls = new Set<Durable<unknown>>();
 
   constructor(readonly attempt: Owner) {
@@ -325,9 +329,9 @@ export class Workflow {
   }
 
   /**
-   * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. If
-   * the branch of an older call may have lost a race, there is no error, and a handler that returns gets a warning
-   * instead.
+   * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. A
+   * call is not an error if it was started earlier, in a branch that may have lost a race since. If the handler
+   * returns, such a call causes a warning instead.
    */
   checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
     const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
@@ -694,8 +698,8 @@ export class Workflow {
   }
 
   /**
-   * Ends the run, and rejects the steps that are left unsettled. It is called when the run fails, or after its
-   * middleware has finished.
+   * Ends the run, and rejects the steps that are left unsettled. The method is called when the SDK fails the run or
+   * drops the handler, and after the middleware has finished.
    */
   close(): void {
     this.replay.close();
