@@ -52,13 +52,13 @@ export function checkInline(message: Json, what: string): Json {
  * Returns the blob reference of `holder[field]` if that value has not been downloaded. `field` is "payload" or
  * "result".
  */
-export function absent(holder: Json, field: string): string | undefined {
+export function missingBlobReference(holder: Json, field: string): string | undefined {
   return holder[field] ? undefined : holder[`${field}_blob`];
 }
 
 /** Returns the base64 value `holder[field]`. Throws Refused if the value is a blob that has not been downloaded. */
 export function inline(holder: Json, field: string): string | undefined {
-  if (absent(holder, field)) {
+  if (missingBlobReference(holder, field)) {
     throw new Refused(404, { reason: "BLOB_GONE", detail: `the ${field} is a blob that this record lacks: use get(), unless retention has removed it` });
   }
   return holder[field];
@@ -69,7 +69,7 @@ export function inline(holder: Json, field: string): string | undefined {
  * not mistaken for an empty value. The property is not enumerable, so the record can still be printed.
  */
 export function guard(record: object, property: string, holder: Json, field: string): void {
-  if (absent(holder, field)) {
+  if (missingBlobReference(holder, field)) {
     Object.defineProperty(record, property, { enumerable: false, get: () => inline(holder, field) });
   }
 }

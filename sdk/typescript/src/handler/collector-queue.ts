@@ -16,7 +16,7 @@ import { Permanent, Snooze, Stopped } from "../core/errors.js";
 import { intentionIn } from "../core/intentions.js";
 import { after, now } from "../core/pause.js";
 import type { Attempt } from "./attempt.js";
-import { LONGEST_STOP } from "./deferral.js";
+import { DEFAULT_STOP_GRACE_SECONDS } from "./deferral.js";
 
 /** How long a snoozed task waits before it runs again. */
 const SNOOZE_SECONDS = 1;
@@ -185,7 +185,7 @@ export class CollectorQueue {
    * keep the slot from other tasks.
    */
   #awaitCallAfterTimeout(item: Item, attempt: Attempt): void {
-    const disarm = after(seconds(attempt.assignment.stop_grace) || LONGEST_STOP, () => item.settle(new Stopped("timed_out")));
+    const disarm = after(seconds(attempt.assignment.stop_grace) || DEFAULT_STOP_GRACE_SECONDS, () => item.settle(new Stopped("timed_out")));
     attempt.awaitedCalls++;
     item.endLateWait = () => {
       disarm();

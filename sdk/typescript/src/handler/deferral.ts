@@ -6,7 +6,7 @@
 import { now } from "../core/pause.js";
 
 /** @internal How many seconds the masters wait for a stopped attempt if its queue has no `stop_grace`. */
-export const LONGEST_STOP = 3600;
+export const DEFAULT_STOP_GRACE_SECONDS = 3600;
 
 /**
  * @internal Counts the running saga steps of one attempt, and holds back new steps during a deferred cancellation. For
@@ -24,7 +24,7 @@ export class Deferral {
    * `stop_grace` in seconds, or 0 if the queue has none.
    */
   defers(grace: number): boolean {
-    this.until ??= now() + (grace || LONGEST_STOP);
+    this.until ??= now() + (grace || DEFAULT_STOP_GRACE_SECONDS);
     return this.steps > 0;
   }
 

@@ -123,7 +123,7 @@ export class Execution {
   }
 
   #watch(): IoWatch {
-    const watch = new IoWatch(() => this.attempt.workflow?.replay.review());
+    const watch = new IoWatch(() => this.attempt.workflow?.replay.scheduleReview());
     if (this.attempt.running !== this) {
       watch.close();
     }
@@ -200,7 +200,7 @@ export class Execution {
       }
     } else if (flow.sagas.compensating) {
       void flow.finishSagas().then(again);
-    } else if (returned && flow.replay.owes) {
+    } else if (returned && flow.replay.owesRejection) {
       flow.finishRejections().then(again, (error) => this.#conclude(false, error));
     } else if (returned && flow.sagas.hasOpen && !flow.sagas.failure && !this.settled) {
       flow.closeSagas().then(again, (error) => this.#conclude(false, error));
@@ -209,7 +209,9 @@ export class Execution {
       again();
     } else {
       const forgotten = returned && !this.settled ? flow.checkOpenCalls("returned") : undefined;
-      const failure = returned ? (flow.sagas.finalFailure ?? (forgotten && { error: forgotten })) : (flow.sagas.failure ?? { error: flow.sagas.withFailedCompensations(outcome) });
+      const failure = returned
+        ? (flow.sagas.finalFailure ?? (forgotten && { error: forgotten }))
+        : (flow.sagas.failure ?? { error: flow.sagas.withFailedCompensations(outcome) });
       this.leave();
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));

@@ -5,11 +5,11 @@
  * dropped if the handler writes faster than they can be sent.
  */
 
-import { CHUNK, OVERHEAD, type Piece, Pieces } from "./output-queue.js";
+import { CHUNK_BYTES, type Piece, PIECE_OVERHEAD_BYTES, Pieces } from "./output-queue.js";
 import { Spool } from "./output-spool.js";
 
 /** The default for how many bytes of one attempt's output may wait in memory to be sent. */
-export const WINDOW = 1 << 20;
+export const WINDOW_BYTES = 1 << 20;
 
 /** How many bytes of one attempt's output the masters are assumed to store, until they report their limit. */
 const MAX_STORED_BYTES = 1 << 30;
@@ -48,7 +48,7 @@ export class OutputBuffer {
    */
   constructor(
     readonly complete: boolean,
-    readonly window = WINDOW,
+    readonly window = WINDOW_BYTES,
     readonly wake = (): void => undefined,
   ) {}
 
@@ -59,7 +59,7 @@ export class OutputBuffer {
 
   /** Whether to send output immediately, because the handler or the attempt's report may be waiting for it. */
   get urgent(): boolean {
-    return !this.done && (this.#closed || this.#spool !== undefined || this.#queue.size >= CHUNK);
+    return !this.done && (this.#closed || this.#spool !== undefined || this.#queue.size >= CHUNK_BYTES);
   }
 
   get #isFull(): boolean {
@@ -71,8 +71,8 @@ export class OutputBuffer {
    */
   write(data: Uint8Array, stderr: boolean, skipped = 0): void {
     this.#size += this.#closed ? 0 : skipped;
-    for (let at = 0; at < data.length && !this.#closed; at += CHUNK) {
-      const piece = { offset: this.#size, stderr, data: data.subarray(at, at + CHUNK) };
+    for (let at = 0; at < data.length && !this.#closed; at += CHUNK_BYTES) {
+      const piece = { offset: this.#size, stderr, data: data.subarray(at, at + CHUNK_BYTES) };
       this.#size += piece.data.length;
       if (piece.offset < this.#limit && ((this.complete && !this.failure) || this.#queue.size < this.window)) {
         this.#enqueue(piece);
@@ -110,7 +110,7 @@ export class OutputBuffer {
 
   #queueTail(): void {
     while (this.#tail.size > 0) {
-      (this.#spool ?? this.#queue).add(this.#tail.pop(CHUNK));
+      (this.#spool ?? this.#queue).add(this.#tail.pop(CHUNK_BYTES));
     }
   }
 
@@ -151,15 +151,15 @@ export class OutputBuffer {
     this.#readFromSpool(room);
     const queue = this.#queue;
     if (queue.all[0] && queue.all[0].offset >= this.#limit) {
-      queue.dropBefore(this.#size - CHUNK);
+      queue.dropBefore(this.#size - CHUNK_BYTES);
     }
     if (!this.#spool && queue.size < Math.min(room, this.window)) {
       this.#queueTail();
     }
     const pieces: Piece[] = [];
-    for (let left = room; queue.all[0] && left > 0; left -= pieces.at(-1)!.data.length + OVERHEAD) {
+    for (let left = room; queue.all[0] && left > 0; left -= pieces.at(-1)!.data.length + PIECE_OVERHEAD_BYTES) {
       // A partial chunk is sent first, because the leader keeps the end of the output in whole chunks.
-      pieces.push(queue.pop(queue.all[0].data.length % CHUNK || CHUNK));
+      pieces.push(queue.pop(queue.all[0].data.length % CHUNK_BYTES || CHUNK_BYTES));
     }
     if (this.#closed && !this.done && !this.#spool && queue.size + this.#tail.size === 0) {
       pieces.push({ offset: this.#size, stderr: false, data: new Uint8Array(), last: true });

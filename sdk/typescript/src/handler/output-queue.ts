@@ -1,9 +1,9 @@
 /** This module queues a handler's output in memory. */
 
 /** The maximum size of a chunk in bytes. This many bytes at the end of the output are always kept. */
-export const CHUNK = 64 << 10;
+export const CHUNK_BYTES = 64 << 10;
 /** The bytes that a piece needs in addition to its data, both in memory and in a request. */
-export const OVERHEAD = 128;
+export const PIECE_OVERHEAD_BYTES = 128;
 
 const MAX_TAIL_PIECES = 4096;
 
@@ -27,7 +27,7 @@ export function base64({ data }: Pick<Piece, "data">): string {
  */
 export class Pieces {
   readonly all: Piece[] = [];
-  /** The total size of the pieces in bytes, including `OVERHEAD` for each piece. */
+  /** The total size of the pieces in bytes, including `PIECE_OVERHEAD_BYTES` for each piece. */
   size = 0;
 
   constructor(pieces: Piece[] = []) {
@@ -41,7 +41,7 @@ export class Pieces {
       this.size += data.length;
     } else if (data.length > 0) {
       this.all.push({ offset, stderr, data: new Uint8Array(data) });
-      this.size += data.length + OVERHEAD;
+      this.size += data.length + PIECE_OVERHEAD_BYTES;
     }
   }
 
@@ -49,7 +49,7 @@ export class Pieces {
   pop(count: number): Piece {
     const first = this.all[0]!;
     if (count >= first.data.length) {
-      this.size -= first.data.length + OVERHEAD;
+      this.size -= first.data.length + PIECE_OVERHEAD_BYTES;
       return this.all.shift()!;
     }
     this.all[0] = { ...first, offset: first.offset + count, data: first.data.subarray(count) };
@@ -63,12 +63,12 @@ export class Pieces {
     }
   }
 
-  /** Drops all output except the last `CHUNK` bytes, and keeps at most `MAX_TAIL_PIECES` pieces. */
+  /** Drops all output except the last `CHUNK_BYTES` bytes, and keeps at most `MAX_TAIL_PIECES` pieces. */
   keepEnd(): void {
     const last = this.all.at(-1);
-    this.dropBefore(last ? last.offset + last.data.length - CHUNK : 0);
+    this.dropBefore(last ? last.offset + last.data.length - CHUNK_BYTES : 0);
     while (this.all.length > MAX_TAIL_PIECES) {
-      this.pop(CHUNK);
+      this.pop(CHUNK_BYTES);
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Forwards the output of an isolated handler to its worker. */
 
-import { OutputBuffer, WINDOW } from "../handler/output-buffer.js";
-import { base64, OVERHEAD } from "../handler/output-queue.js";
+import { OutputBuffer, WINDOW_BYTES } from "../handler/output-buffer.js";
+import { base64, PIECE_OVERHEAD_BYTES } from "../handler/output-queue.js";
 
 /** A chunk of output that an isolate sends to the worker. */
 export interface Relayed {
@@ -20,7 +20,7 @@ export interface Relayed {
  */
 export class Relay {
   readonly buffer = new OutputBuffer(true);
-  #credit = WINDOW;
+  #credit = WINDOW_BYTES;
   #offset = 0;
   #emptied = (): void => undefined;
 
@@ -58,7 +58,7 @@ export class Relay {
         if (piece.last) {
           this.buffer.discard();
         } else {
-          const credit = piece.data.length + OVERHEAD;
+          const credit = piece.data.length + PIECE_OVERHEAD_BYTES;
           this.send({ output: base64(piece), stderr: piece.stderr, skipped: piece.offset - this.#offset, credit });
           this.#offset = piece.offset + piece.data.length;
           this.#credit -= credit;

@@ -4,7 +4,7 @@ import { type Shape, text } from "../core/checks.js";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestRejected } from "../core/errors.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
-import { absent, checkInline, SEALED } from "../core/size-limits.js";
+import { checkInline, missingBlobReference, SEALED } from "../core/size-limits.js";
 import { waitingForTask } from "../core/tracking.js";
 import { CONTENT_TYPE, decodeContent, encodeInput, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
@@ -185,7 +185,7 @@ export class Recipient {
       const response = await (waits ? waitingForTask(this.#poll(which)) : this.#awaitResponse(inScope(this.#scope, get)));
       await this.#download(response);
       // The value's blob is missing if a newer version has replaced it since the response.
-      const missing = response.value && absent(response.value, "result");
+      const missing = response.value && missingBlobReference(response.value, "result");
       if (response.value ? !missing || missing === gone : !waits || hasEnded(response) || this.#secondsLeft === 0) {
         return response;
       }
@@ -254,7 +254,7 @@ export class Recipient {
 
   #decode({ value, queue, kind }: Json): unknown {
     const what = value.request_id ? `the request "${value.name}" was carried out, but the answer` : `the value "${value.name}"`;
-    if (absent(value, "result")) {
+    if (missingBlobReference(value, "result")) {
       throw new Refused(404, { reason: "BLOB_GONE", detail: `${what} of task ${this.#id} is gone: it was large, and retention has removed it` });
     }
     const given = { data: value.result, type: value.content_type };

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 
 import { isObject } from "../core/checks.js";
 import { CannotReplay } from "../core/errors.js";
-import { absent } from "../core/size-limits.js";
+import { missingBlobReference } from "../core/size-limits.js";
 import { decodeText } from "../core/textfile.js";
 import type { Json } from "../core/values.js";
 import { countReceived, isMarker, isSagaWait, isSignal } from "../workflow/history.js";
@@ -108,10 +108,10 @@ function hasData(holder: Json): boolean {
  */
 export function checkLargeValues({ id, spec, steps }: Json, canDownload: boolean): void {
   const restarted = steps.some(({ kind }: Json) => kind === "STEP_RESTART");
-  const missing = absent(spec, "payload") && !restarted ? ["the payload"] : [];
+  const missing = missingBlobReference(spec, "payload") && !restarted ? ["the payload"] : [];
   for (const step of steps) {
     const needed = step.kind === "STEP_CALL" ? !canDownload : step.kind !== "STEP_VALUE" && step.kind !== "STEP_ANSWER";
-    if (needed && (absent(step, "result") || step.omitted)) {
+    if (needed && (missingBlobReference(step, "result") || step.omitted)) {
       missing.push(`the result of "${step.name ?? "the restart"}"`);
     }
   }

@@ -8,7 +8,7 @@
 import { webcrypto } from "node:crypto";
 
 import { Refused, TaskraftError } from "../core/errors.js";
-import { absent, decodedSize, DEFAULT_SIZE, largest, SEALED, tooLarge } from "../core/size-limits.js";
+import { decodedSize, DEFAULT_SIZE, largest, missingBlobReference, SEALED, tooLarge } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import { query } from "./api.js";
 import type { Masters } from "./masters.js";
@@ -117,7 +117,7 @@ export async function download(masters: Masters, task: number | string, blob: st
  * stays unset, so that the rest of the record can still be read.
  */
 export async function fill(masters: Masters, task: number | string, holder: Json, field: string, options: CallOptions, input?: string): Promise<Json> {
-  const blob = absent(holder, field);
+  const blob = missingBlobReference(holder, field);
   try {
     return blob ? Object.assign(holder, { [field]: await download(masters, task, blob, options, input) }) : holder;
   } catch (e) {
@@ -149,7 +149,7 @@ export async function fillTask(masters: Masters, record: Json, options: CallOpti
 export function stepBlobs({ steps = [] }: Json): Json[] {
   const alone: Json[] = [];
   const bundles = new Map<string, Json>();
-  for (const step of steps.filter((one: Json) => one.kind === "STEP_RUN" && absent(one, "result"))) {
+  for (const step of steps.filter((one: Json) => one.kind === "STEP_RUN" && missingBlobReference(one, "result"))) {
     if (step.bundle) {
       const holder = bundles.get(step.bundle) ?? { result_blob: step.bundle, bundled: [] };
       holder.bundled.push(step);

@@ -8,7 +8,7 @@
 
 import { Permanent, Refused, Stopped } from "../core/errors.js";
 import { pause } from "../core/pause.js";
-import { absent, isLarge } from "../core/size-limits.js";
+import { isLarge, missingBlobReference } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import { type Blob, download, stepBlobs, toBlob, unbundle, upload } from "../transport/blobs.js";
@@ -58,13 +58,15 @@ export class Transfers {
     // A kept handler that is resumed already has its input.
     const payload: ValueLocation[] = assignment.resumes ? [] : [[assignment, "payload"]];
     const wanted = [...payload, ...stepBlobs(assignment).map((holder): ValueLocation => [holder, "result"])]
-      .filter((place) => absent(...place));
+      .filter((place) => missingBlobReference(...place));
     return wanted.length > 0 ? this.#fetch(attempt, wanted) : undefined;
   }
 
   async #fetch(attempt: Attempt, wanted: ValueLocation[]): Promise<Report | undefined> {
     const fill = async ([holder, field]: ValueLocation): Promise<void> => {
-      holder[field] = await this.#retry(attempt.assignment, () => download(this.me.masters, attempt.task, absent(holder, field)!, this.#options));
+      holder[field] = await this.#retry(attempt.assignment, () =>
+        download(this.me.masters, attempt.task, missingBlobReference(holder, field)!, this.#options),
+      );
       unbundle(holder);
     };
     try {

@@ -2,7 +2,7 @@
 
 import type { Json } from "../core/values.js";
 import type { Attempt, Suspended, Teller } from "../handler/attempt.js";
-import { WINDOW } from "../handler/output-buffer.js";
+import { WINDOW_BYTES } from "../handler/output-buffer.js";
 import type { SuspendAnswer } from "../workflow/protocols.js";
 
 /** @internal The callbacks through which a kept handler notifies its owner. */
@@ -39,7 +39,7 @@ export class KeptHandler implements Suspended {
     if (!this.#ended) {
       this.#output.push([Buffer.from(data), stderr, skipped]);
       this.#outputSize += data.length;
-      if (this.#outputSize > WINDOW) {
+      if (this.#outputSize > WINDOW_BYTES) {
         void this.wake();
       }
       this.owner.buffered?.(data.length);

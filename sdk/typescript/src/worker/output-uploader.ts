@@ -6,8 +6,8 @@ import { Refused, TaskraftError } from "../core/errors.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
-import { OutputBuffer, WINDOW } from "../handler/output-buffer.js";
-import { base64, CHUNK, OVERHEAD, type Piece } from "../handler/output-queue.js";
+import { OutputBuffer, WINDOW_BYTES } from "../handler/output-buffer.js";
+import { base64, CHUNK_BYTES, type Piece, PIECE_OVERHEAD_BYTES } from "../handler/output-queue.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
 import { failed, released, type Report } from "./report.js";
@@ -47,7 +47,7 @@ export class Uploader {
 
   /** Returns a buffer for the output of an attempt. */
   open(attempt: Attempt): OutputBuffer {
-    const window = Math.max(CHUNK, Math.min(WINDOW, TOTAL_WINDOW_BYTES / this.table.slots));
+    const window = Math.max(CHUNK_BYTES, Math.min(WINDOW_BYTES, TOTAL_WINDOW_BYTES / this.table.slots));
     const output = new OutputBuffer(this.complete, window, () => this.#wake.ring());
     if (!this.table.runs(attempt)) {
       // The attempt has finished, so the writer is a leftover, such as a timer of the handler.
@@ -108,7 +108,7 @@ export class Uploader {
     for (const attempt of [...writers.slice(first), ...writers.slice(0, first)]) {
       const pieces = room > 0 ? attempt.output!.take(room) : [];
       if (pieces.length > 0) {
-        room -= pieces.reduce((sum, { data }) => sum + data.length + OVERHEAD, 0);
+        room -= pieces.reduce((sum, { data }) => sum + data.length + PIECE_OVERHEAD_BYTES, 0);
         batch.push([attempt, pieces]);
       }
     }

@@ -54,7 +54,7 @@ export class Admission {
    */
   watchRaces(promise: Durable<unknown>, isUnfinished: () => boolean, describe: () => string): void {
     promise.raceEnded = (isReplayable) => {
-      promise.lostAt = this.session.history.given;
+      promise.lostAt = this.session.history.deliveredPosition;
       if (isReplayable) {
         this.#lostToIo.delete(promise);
       } else if (isUnfinished() && !this.session.attempt.stopReason) {

@@ -56,7 +56,8 @@ export class Cancellation {
    */
   noteStep(step: Durable<unknown>): void {
     const { attempt, history } = this.session;
-    if (attempt.assignment.cut_off === true && step.block !== undefined && history.cancelledAt !== undefined && !history.isPastCancellation) {
+    if (attempt.assignment.cut_off === true && step.block !== undefined
+      && history.cancelledAt !== undefined && !history.isPastCancellation) {
       this.#repeats.add(step);
     }
   }
@@ -142,7 +143,8 @@ export class Cancellation {
     if (!this.#hasReachedEnd && history.unreached().length > 0) {
       throw this.#handlerFailure!.error; // the replay has failed before it has found all compensations
     }
-    const skipped = history.steps.slice(history.given + 1, history.cancelledAt).find((step) => !isSignal(step) && history.expects(step));
+    const skipped = history.steps.slice(history.deliveredPosition + 1, history.cancelledAt)
+      .find((step) => !isSignal(step) && history.expects(step));
     if (skipped) {
       throw unreachedDisagreement(skipped.name);
     }

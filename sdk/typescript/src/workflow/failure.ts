@@ -19,7 +19,7 @@ const MAX_TRACED_BYTES = 256 << 10;
  */
 export function describeTry(error: unknown, { attempt, history }: Session): string {
   const plain = error instanceof RetryAfter ? error : permanentIn(error);
-  const text = (plain ? plain.message : printed(error)) || "error";
+  const text = (plain ? plain.message : errorToText(error)) || "error";
   const traced = isError(error) && !attempt.sealer && history.size.inline < MAX_TRACED_BYTES
     && Buffer.byteLength(text + TRACE_HEADING) < MAX_ERROR;
   return cut(traced ? text + TRACE_HEADING + describe(error) : text, MAX_ERROR);
@@ -38,7 +38,7 @@ export function isFinal(error: unknown): error is Error {
 }
 
 /** Converts any thrown value to text. */
-export function printed(error: unknown): string {
+export function errorToText(error: unknown): string {
   try {
     const text = String(error);
     return !isError(error) && text.includes("[object ") ? describe(error) : text;

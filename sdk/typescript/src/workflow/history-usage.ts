@@ -12,7 +12,7 @@ export const NEARLY_FULL =
  * Counts the history entries that the handler has received. Only entries that every replay also receives are counted,
  * so the totals are equal at the same point of every run.
  */
-export class Consumed {
+export class HistoryUsage {
   #entries = 0;
   /** The total size of names, errors and signal payloads. */
   #textBytes = 0;

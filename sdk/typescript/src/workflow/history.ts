@@ -123,13 +123,13 @@ export class History {
    * The highest position whose result the handler has received. The value is Infinity once this run has recorded a step
    * itself.
    */
-  given = -1;
+  deliveredPosition = -1;
   /**
    * The position of the last result that the handler has received, apart from compensations and nested steps. It is
    * Infinity for a step that the handler has recorded itself.
    *
-   * Unlike `given`, this position can decrease. A replay calls a compensation again that has failed permanently, and
-   * then continues with results that are older than the result of that compensation.
+   * Unlike `deliveredPosition`, this position can decrease. A replay calls a compensation again that has failed
+   * permanently, and then continues with results that are older than the result of that compensation.
    */
   latest = -1;
   /** The point that the handler has reached in its run. */
@@ -199,7 +199,7 @@ export class History {
    * Adds a new step to the size totals, and returns the step to send. A step with a large result gets an empty
    * `result_blob`, which tells the worker to upload the result as a blob.
    */
-  weigh(step: Json): Json {
+  countNewStep(step: Json): Json {
     if (decodedSize(step.result) > DEFAULT_SIZE) {
       step = { ...step, result_blob: "" };
     }
@@ -247,7 +247,7 @@ export class History {
 
   /** Records the position of a result that the handler receives. */
   advance(position: number, source: ResultSource): void {
-    this.given = Math.max(this.given, position);
+    this.deliveredPosition = Math.max(this.deliveredPosition, position);
     if (source === "compensation") {
       this.#latestCompensation = position;
     } else if (source === "handler") {

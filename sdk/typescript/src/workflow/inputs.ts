@@ -4,7 +4,7 @@
  */
 
 import { Permanent, TaskCancelled, TaskDead } from "../core/errors.js";
-import { absent, decodedSize, inline } from "../core/size-limits.js";
+import { decodedSize, inline, missingBlobReference } from "../core/size-limits.js";
 import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { keyOf } from "./history.js";
@@ -105,7 +105,7 @@ export async function listInputs(session: Session, token: string, children: stri
  */
 export async function fetchBlobs(session: Session, input: string, holder: Json): Promise<Json> {
   for (const field of ["payload", "result"]) {
-    const blob = absent(holder, field);
+    const blob = missingBlobReference(holder, field);
     if (blob) {
       holder[field] = (await session.ask({ ask: "blob", blob, input })).result;
     }

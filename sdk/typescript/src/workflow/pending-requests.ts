@@ -22,18 +22,18 @@ interface Work {
  * A handler receives one result at a time, and runs until it needs the next result. A new step or wait therefore
  * belongs to the same request as the operation whose result was delivered last.
  */
-export class RequestsInHand {
+export class PendingRequests {
   /** The requests without a reply in this run. Only a run's first reply is compared with the recorded outcome. */
   readonly unreplied = new Map<Json, Work>();
   /** The pending requests that an earlier run has rejected, and that this run has to reject again. */
   readonly owed = new Set<Json>();
   /** The request that the running branch has received last. */
-  serving: Json | undefined;
+  current: Json | undefined;
 
   /** Records that the running branch receives a request. */
   receive(request: Json): void {
     this.unreplied.set(request, { hasEffect: false, unfinished: new Set() });
-    this.serving = request;
+    this.current = request;
     if (request.outcome_binding && request.outcome === REJECTED) {
       this.owed.add(request);
     }
@@ -46,10 +46,10 @@ export class RequestsInHand {
   }
 
   /** Lets this run accept the running branch's request, although an earlier run has rejected it. */
-  release(): void {
-    if (this.serving && this.owed.has(this.serving)) {
-      this.owed.delete(this.serving);
-      this.serving.outcome_binding = false;
+  waiveRejection(): void {
+    if (this.current && this.owed.has(this.current)) {
+      this.owed.delete(this.current);
+      this.current.outcome_binding = false;
     }
   }
 
@@ -58,7 +58,7 @@ export class RequestsInHand {
    * handler gets the operation's result.
    */
   begin(promise: Durable<unknown>, hasEffect: boolean): () => void {
-    const request = this.serving;
+    const request = this.current;
     const work = request && this.unreplied.get(request);
     if (work) {
       work.hasEffect ||= hasEffect;
@@ -66,7 +66,7 @@ export class RequestsInHand {
     }
     return () => {
       work?.unfinished.delete(promise);
-      this.serving = request;
+      this.current = request;
     };
   }
 
@@ -74,7 +74,7 @@ export class RequestsInHand {
    * Returns a request whose handling a restart would interrupt, if there is one. The sender of such a request waits for
    * an answer, and a branch has started a step or a child task for it and is still in a step or a wait.
    */
-  cutOff(): Json | undefined {
+  findInProgress(): Json | undefined {
     for (const [request, { hasEffect, unfinished }] of this.unreplied) {
       const isAwaited = request.request_id && !request.answered;
       if (isAwaited && hasEffect && [...unfinished].some((promise) => promise.awaited && !promise.block?.closed)) {

@@ -64,7 +64,7 @@ export interface Run {
 }
 
 /** @internal The attempt in which a workflow runs. */
-export interface Owner {
+export interface WorkflowAttempt {
   readonly assignment: Json;
   readonly task: number;
   readonly kind: string;

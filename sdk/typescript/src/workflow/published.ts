@@ -63,7 +63,7 @@ export class Publisher {
     }
     this.#counts.set(name, number);
     const { count = 0, position = 0 } = this.#published.get(name) ?? {};
-    if (number > count || this.flow.session.history.given >= position) {
+    if (number > count || this.flow.session.history.deliveredPosition >= position) {
       if (!this.#shouldSkip(number > count)) {
         await this.#send({ name, publish: number, ...result });
       }
@@ -112,7 +112,7 @@ export class Publisher {
       return;
     }
     if (session.requests.owed.has(signal)) {
-      replay.review();
+      replay.scheduleReview();
     }
     session.requests.remove(signal);
     markers.replayReruns(signal);
@@ -221,7 +221,7 @@ export class Publisher {
    */
   async #admitReply(name: string): Promise<void> {
     const { replay, admission } = this.flow;
-    if (replay.owes) {
+    if (replay.owesRejection) {
       await replay.rejectionsRepeated();
     }
     if (!admission.isOpen) {

@@ -83,7 +83,7 @@ export class Replay {
   #timer: NodeJS.Timeout | undefined;
 
   constructor(readonly session: Session, leftovers: Leftovers) {
-    this.signals = new Signals(session.history, this.poke);
+    this.signals = new Signals(session.history, this.noteActivity);
     this.suspender = new Suspender(session, this, leftovers);
   }
 
@@ -124,13 +124,13 @@ export class Replay {
         [low, high] = this.#readyResults[middle]!.position > position ? [middle + 1, high] : [low, middle];
       }
       this.#readyResults.splice(low, 0, { position, deliver });
-      this.poke();
+      this.noteActivity();
     });
   }
 
   /** Resolves when the task is not suspended, and the handler has received the results of all earlier attempts. */
   caughtUp(): Promise<void> {
-    this.poke();
+    this.noteActivity();
     return new Promise((resolve) => this.#catchUpWaiters.push(resolve));
   }
 
@@ -139,7 +139,7 @@ export class Replay {
    * caller waits here.
    */
   until(condition: Condition): Promise<void> {
-    this.poke();
+    this.noteActivity();
     return new Promise((resolve) => this.#conditions.set(condition, resolve));
   }
 
@@ -147,7 +147,7 @@ export class Replay {
    * Whether the run owes a rejection, so that the calling branch has to await `rejectionsRepeated` before a new
    * operation.
    */
-  get owes(): boolean {
+  get owesRejection(): boolean {
     const { requests, attempt } = this.session;
     return requests.owed.size > 0 && attempt.running !== undefined && !runningStep();
   }
@@ -161,11 +161,11 @@ export class Replay {
    */
   async rejectionsRepeated(): Promise<void> {
     const { attempt } = this.session;
-    while (this.owes) {
+    while (this.owesRejection) {
       if (attempt.stopping) {
         throw new Stopped(attempt.stopping); // the branch that would reject may have ended
       }
-      this.poke();
+      this.noteActivity();
       await new Promise<void>((release) => this.#rejectionWaiters.push(release));
     }
   }
@@ -224,7 +224,7 @@ export class Replay {
       return await work;
     } finally {
       this.#preparing--;
-      this.poke();
+      this.noteActivity();
     }
   }
 
@@ -241,21 +241,21 @@ export class Replay {
     } finally {
       this.#running--;
       this.progress();
-      this.poke();
+      this.noteActivity();
     }
   }
 
   /** Records that the handler's steps or waits have changed, and schedules a review. */
-  readonly poke = (): void => {
+  readonly noteActivity = (): void => {
     this.suspender.noteActivity();
-    this.review();
+    this.scheduleReview();
   };
 
   /**
    * Schedules a review, which runs after all microtasks. A review lets the handler continue if it can, and otherwise
    * may suspend the task.
    */
-  readonly review = (): void => {
+  readonly scheduleReview = (): void => {
     if (!this.#isReviewScheduled && !this.over) {
       this.#isReviewScheduled = true;
       setImmediate(() => {
@@ -263,9 +263,9 @@ export class Replay {
         this.#nextReviewAt = Infinity;
         clearTimeout(this.#timer);
         if (!this.over && this.#advance()) {
-          this.review();
+          this.scheduleReview();
         } else if (this.#nextReviewAt < Infinity && !this.over && !this.suspender.suspended) {
-          this.#timer = setTimeout(this.review, Math.max(1000 * (this.#nextReviewAt - now()), 1));
+          this.#timer = setTimeout(this.scheduleReview, Math.max(1000 * (this.#nextReviewAt - now()), 1));
         }
       });
     }

@@ -21,7 +21,7 @@ interface Finding {
 
 /**
  * @internal Resolves if the handler may restart, and otherwise fails the attempt. `cutOff` is the result of
- * `RequestsInHand.cutOff` at the time when the handler requested the restart.
+ * `PendingRequests.findInProgress` at the time when the handler requested the restart.
  */
 export async function checkRestart(session: Session, replay: Replay, cutOff: Json | undefined): Promise<void> {
   const findings = findDisagreements(session, replay.signals.leftBehind());

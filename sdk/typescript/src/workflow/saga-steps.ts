@@ -1,6 +1,6 @@
 /** This module tracks the running steps of sagas, which a cancellation does not interrupt. */
 
-import type { Owner } from "./protocols.js";
+import type { WorkflowAttempt } from "./protocols.js";
 
 /**
  * @internal Counts the running saga steps of one handler. The attempt defers a cancellation until these steps have
@@ -10,7 +10,7 @@ export class SagaSteps {
   running = 0;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(readonly attempt: Owner) {}
+  constructor(readonly attempt: WorkflowAttempt) {}
 
   /**
    * Admits a step. During a deferred cancellation, it returns a promise that resolves once the handler has been told to

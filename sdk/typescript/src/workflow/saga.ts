@@ -255,7 +255,7 @@ export class Saga implements OpenSaga {
         return;
       }
       if (attempt.assignment.is_child === true && sagas.isOnlyUnfinished(this)) {
-        this.unreportedAt = session.history.given;
+        this.unreportedAt = session.history.deliveredPosition;
       }
     }
     this.#hasSettled = true;
@@ -393,7 +393,9 @@ export class Saga implements OpenSaga {
     if (texts[0] === LOST && texts.length === 1) {
       return new Permanent(`${LOST}, so ${LOST_ADVICE}`);
     }
-    return texts[0] === own && same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
+    return texts[0] === own && same && !fromStep && texts.length === 1 && error instanceof Permanent
+      ? error
+      : new Permanent(texts.join("\n"), { cause: error });
   }
 
   /**
@@ -474,7 +476,7 @@ export class Saga implements OpenSaga {
     const { session, replay } = this.flow;
     const block = this.block;
     block.stopped = true;
-    block.stoppedAt = session.history.given;
+    block.stoppedAt = session.history.deliveredPosition;
     if (replay.suspender.suspended) {
       await replay.until(() => true);
     }

@@ -5,9 +5,9 @@ import { now } from "../core/pause.js";
 import { decodedSize } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
 import { History, keyOf, SAGA_WAIT } from "./history.js";
-import { Consumed, NEARLY_FULL } from "./history-usage.js";
-import { RequestsInHand } from "./pending-requests.js";
-import type { Owner } from "./protocols.js";
+import { HistoryUsage, NEARLY_FULL } from "./history-usage.js";
+import { PendingRequests } from "./pending-requests.js";
+import type { WorkflowAttempt } from "./protocols.js";
 import { type Disagreement, owedDisagreement } from "./replay-errors.js";
 import { Reruns } from "./reruns.js";
 import { SagaSteps } from "./saga-steps.js";
@@ -32,8 +32,8 @@ const levels = new WeakMap<object, number>();
 /** Holds the history of one run of a handler, and makes the run's requests to the worker and the masters. */
 export class Session {
   readonly history = new History();
-  readonly consumed = new Consumed();
-  readonly requests = new RequestsInHand();
+  readonly consumed = new HistoryUsage();
+  readonly requests = new PendingRequests();
   readonly reruns = new Reruns(this.history);
   /** The time at which the history was last updated from an assignment. */
   updated = now();
@@ -54,7 +54,7 @@ export class Session {
   #announcing: Promise<void> | undefined;
   #warnedOfDisagreement = false;
 
-  constructor(readonly attempt: Owner) {
+  constructor(readonly attempt: WorkflowAttempt) {
     this.history.extend(attempt.assignment);
     this.history.loadedBytes += decodedSize(attempt.assignment.payload);
   }

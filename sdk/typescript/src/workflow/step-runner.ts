@@ -23,7 +23,7 @@ import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED, type ResultSource } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
 import { markerName } from "./marker-name.js";
-import type { Owner } from "./protocols.js";
+import type { WorkflowAttempt } from "./protocols.js";
 import type { Replay } from "./replay.js";
 import { RERUN } from "./reruns.js";
 import type { Session } from "./session.js";
@@ -62,7 +62,7 @@ export type Act<Result> = (context: { signal: AbortSignal }) => Result | Promise
 
 /** @internal The members of `Workflow` that a step uses. They are documented in `Workflow`. */
 export interface StepHost {
-  readonly attempt: Owner;
+  readonly attempt: WorkflowAttempt;
   readonly session: Session;
   readonly replay: Replay;
   readonly admission: Admission;
@@ -189,8 +189,8 @@ export class Step {
    */
   #releaseRejection(done: Json): void {
     if (this.#rerunMarker !== undefined && done.content_type !== RERUN) {
-      this.flow.session.requests.release();
-      this.flow.replay.review();
+      this.flow.session.requests.waiveRejection();
+      this.flow.replay.scheduleReview();
     }
   }
 
@@ -201,7 +201,7 @@ export class Step {
   async #awaitRerun(marker: number): Promise<boolean> {
     const { replay } = this.flow;
     await replay.turn(marker);
-    return replay.owes && !this.promise.lost;
+    return replay.owesRejection && !this.promise.lost;
   }
 
   /**
@@ -211,7 +211,8 @@ export class Step {
   #canStartNow(): boolean {
     const { flow, promise } = this;
     const mayCatchUp = flow.cancelling || flow.stale || this.#followsUnreportedSaga();
-    return flow.admission.isOpen && !(flow.replay.behind || flow.replay.owes || promise.lost || promise.block?.closed || mayCatchUp);
+    return flow.admission.isOpen
+      && !(flow.replay.behind || flow.replay.owesRejection || promise.lost || promise.block?.closed || mayCatchUp);
   }
 
   /**
@@ -318,10 +319,10 @@ export class Step {
     const isDue = this.#rerunMarker !== undefined && (await this.#awaitRerun(this.#rerunMarker));
     while (!isDue && !this.#canStartNow()) {
       await this.#waitUntilWanted();
-      if (replay.owes ? this.#rerunMarker !== undefined : this.#isOwedToSaga) {
+      if (replay.owesRejection ? this.#rerunMarker !== undefined : this.#isOwedToSaga) {
         break;
       }
-      if (replay.owes) {
+      if (replay.owesRejection) {
         await replay.rejectionsRepeated();
         continue;
       }
@@ -338,7 +339,7 @@ export class Step {
     if (this.flow.attempt.host.skipsStep) {
       return this.#skip();
     }
-    if (this.#rerunMarker !== undefined && replay.owes) {
+    if (this.#rerunMarker !== undefined && replay.owesRejection) {
       this.#contentType = RERUN;
     }
     const barrier = isDue ? session.reruns.barrier(this.name, this.flow.markers.ofOwed()) : undefined;
@@ -672,7 +673,7 @@ export async function record(flow: StepHost, step: Json, endDeferral?: () => voi
   replay.unconfirmed.add(position);
   try {
     const sealed = step.error ? step : (attempt.sealer?.seal(step) ?? step);
-    const outcome = await attempt.request(history.weigh(sealed));
+    const outcome = await attempt.request(history.countNewStep(sealed));
     if (session.sagaSteps.mayBeCancellation(outcome)) {
       if (runningStep()) {
         return { turn: replay.turn(position) }; // the enclosing step has to run to its end

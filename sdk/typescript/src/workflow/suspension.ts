@@ -34,8 +34,8 @@ interface Blocked {
 interface Scheduler {
   over: boolean;
   readonly signals: Signals;
-  readonly poke: () => void;
-  readonly review: () => void;
+  readonly noteActivity: () => void;
+  readonly scheduleReview: () => void;
   preparing<T>(work: Promise<T>): Promise<T>;
   stalled(seconds: number): boolean;
   reached(time: number): boolean;
@@ -70,15 +70,15 @@ export class Suspender {
 
   /** Starts the waits in `parks`, and resolves when the history has a step for each of them. */
   block(promise: Durable<any>, name: string, parks: Json[]): Promise<void> {
-    promise.changed = this.replay.review; // awaiting a wait again does not count as new activity
-    this.replay.poke();
+    promise.changed = this.replay.scheduleReview; // awaiting a wait again does not count as new activity
+    this.replay.noteActivity();
     return new Promise((ended) => this.#updateWait({ name, promise, parks, ended }));
   }
 
   /** Stops tracking a wait that the handler has cancelled. */
   cancel(promise: Durable<any>): void {
     this.#blocked.delete(promise);
-    this.replay.poke();
+    this.replay.noteActivity();
   }
 
   /** Forgets all waits. */
@@ -232,12 +232,12 @@ export class Suspender {
     } else {
       started.forEach((park) => history.open.delete(keyOf(park)));
       history.cancels.push(...cancels);
-      onAbort(session.attempt.signal, replay.review);
+      onAbort(session.attempt.signal, replay.scheduleReview);
     }
     const unsent = history.starts.size;
     this.#blocked.forEach((blocked) => this.#updateWait(blocked));
     history.count += assignment ? history.starts.size - unsent : 0;
-    replay.poke();
+    replay.noteActivity();
   }
 
   #drop(running: Run, name: string, suspend: Json): void {

@@ -5,7 +5,7 @@
 
 import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from "../core/errors.js";
 import { intentionIn } from "../core/intentions.js";
-import { printed } from "./failure.js";
+import { errorToText } from "./failure.js";
 import type { Frontier } from "./frontier.js";
 import type { Sagas } from "./unfinished-sagas.js";
 import type { Durable } from "./wait.js";
@@ -77,7 +77,7 @@ export function explainUnrecorded({ step, error }: UnrecordedError, next: string
   if ([RetryAfter, Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
     return error; // these errors specify what happens to the task, so they are passed on unchanged
   }
-  const problem = `step "${step}" failed without a retry policy: ${printed(error)}\nA replay would run it again, so the handler cannot continue with ${next}.`;
+  const problem = `step "${step}" failed without a retry policy: ${errorToText(error)}\nA replay would run it again, so the handler cannot continue with ${next}.`;
   const remedy = "Catch the error inside the step and return a value, or give the step a policy such as { maxAttempts: 1 } and catch StepFailed.";
   const type = intention instanceof Permanent ? Permanent : TaskraftError;
   return new type(`${problem} ${remedy}`, { cause: error });

@@ -26,7 +26,7 @@ import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
 import { noteDurableTurn, unobserved } from "./promises.js";
-import type { Owner } from "./protocols.js";
+import type { WorkflowAttempt } from "./protocols.js";
 import { Publisher, VALIDATOR } from "./published.js";
 import { Replay } from "./replay.js";
 import { checkRestart } from "./restarts.js";
@@ -177,7 +177,7 @@ export class Workflow {
    */
   readonly #newCalls = new Set<Durable<unknown>>();
 
-  constructor(readonly attempt: Owner) {
+  constructor(readonly attempt: WorkflowAttempt) {
     this.session = new Session(attempt);
     this.#digests = new InputDigests(this.session, this.#usedKeys);
     this.replay = new Replay(this.session, this.leftovers);
@@ -276,7 +276,7 @@ export class Workflow {
       return never();
     }
     const made = session.history.seen;
-    const { serving } = session.requests;
+    const { current } = session.requests;
     if (!this.admission.isOpen && !replay.signals.isRecorded(name)) {
       let cancelled = false;
       promise.cancel = () => void (cancelled = true);
@@ -290,7 +290,7 @@ export class Workflow {
       const deliver = (...delivered: [Json, Json[]]): void => resolve(delivered);
       replay.signals.add({ name, timeout: seconds, promise, made, takesUndecodable: isRequest, decode: decodeOnce, deliver });
     });
-    session.requests.serving = serving;
+    session.requests.current = current;
     session.history.see(step);
     for (const { request_id = "", error = "", result } of [...skipped, step]) {
       session.consume(name + request_id + error, decodedSize(result));
@@ -510,7 +510,7 @@ export class Workflow {
     checked?.catch(() => undefined); // `checked` is awaited below, and must not be an unhandled rejection until then
     if (fresh[0]?.call) {
       await this.checkType("STEP_CALL", fresh.map((park) => park.name));
-      if (replay.owes) {
+      if (replay.owesRejection) {
         await replay.rejectionsRepeated();
       }
     }
@@ -650,7 +650,7 @@ export class Workflow {
         this.cancellation.reach();
         return never();
       }
-      const cutOff = session.requests.cutOff();
+      const cutOff = session.requests.findInProgress();
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
       this.sagas.closing = true;
       const forgotten = this.checkOpenCalls("restarted") ?? (cutOff ? undefined : this.checkFloatingSteps("restarted"));
