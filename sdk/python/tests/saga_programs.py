@@ -92,6 +92,13 @@ def child_effect(trial: Trial, parent: int, name: str) -> None:
     trial.effect(parent, f"do {name}")
 
 
+@dataclass
+class Completed:
+    """The result of a saga that has succeeded. A saga that awaits it adds compensations for these effects."""
+
+    names: list[str]
+
+
 class Program:
     """One handler. Its sagas have no options, and add each compensation after its step, as the guide does.
 
@@ -147,8 +154,9 @@ class Program:
             trial.effect(taskraft.attempt().task, f"undo {name}", undo_fails)
 
         async def do(saga: taskraft.Saga, i: int) -> None:
-            if between[i] is not None:
-                await between[i]()
+            if between[i] is not None and isinstance(inner := await between[i](), Completed):
+                for name in inner.names:
+                    saga.on_failure(f"undo {name} for {names[0]}", undo, name)
             adds_first = names[i] in self.running_children
             if adds_first:
                 saga.on_failure(f"undo {names[i]}", undo, names[i])
@@ -156,13 +164,15 @@ class Program:
             if not adds_first:
                 saga.on_failure(f"undo {names[i]}", undo, names[i])
 
-        async def run() -> None:
+        async def run() -> Completed | None:
             with contextlib.suppress(taskraft.Permanent):
                 async with taskraft.Saga() as saga:
                     parts = [lambda i=i: do(saga, i) for i in range(len(names))]
                     await (asyncio.gather(*(part() for part in parts)) if is_parallel else _in_turn(parts))
                     if fails:
                         raise taskraft.Permanent("sold out")
+                return Completed(names)
+            return None
 
         return run
 
