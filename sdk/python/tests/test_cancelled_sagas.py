@@ -492,9 +492,13 @@ async def catch_a_failed_saga(book: str, ending: str) -> None:
         await taskraft.restart(book, "done")
     if ending == "cancel":
         await charged(book, "b", approval)
+    if ending == "fail":
+        await sold_out()
 
 
-@pytest.mark.parametrize(("ending", "state"), [("return", "SUCCEEDED"), ("restart", "SUCCEEDED"), ("cancel", "CANCELLED")])
+@pytest.mark.parametrize(
+    ("ending", "state"), [("return", "SUCCEEDED"), ("restart", "SUCCEEDED"), ("cancel", "CANCELLED"), ("fail", "DEAD")]
+)
 def test_a_handler_cannot_hide_a_failed_compensation(real, book, ending, state):
     refusal = Path(f"{book} refuses refund a")
     refusal.touch()
@@ -543,7 +547,7 @@ def test_a_retry_runs_the_failed_compensation_of_an_inner_saga_again(real, book,
     assert "the bank refuses" in task.wait_sync(60).error
     refusal.unlink()
     task.retry_sync()
-    assert real.task(task.id).wait_sync(60).state == "DEAD"
+    assert "the bank refuses" not in real.task(task.id).wait_sync(60).error
     assert effects(book) == ["charge outer", "charge inner", "refund outer", "refund inner"]
 
 

@@ -299,7 +299,7 @@ class Saga:
                     block.forget(name)
             return
         steps.attempt.check()  # if this attempt is stopping, the next attempt decides whether to compensate
-        text = cut(str(final), MAX_ERROR)
+        text = cut(steps.sagas.omit_failed_compensations(str(final)), MAX_ERROR)
         # A replay has only the text of an exception that a step has raised, so the errors are compared by text.
         from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
         with self._compensating(steps):

@@ -283,9 +283,11 @@ class Steps:
         return timeout.explain(going_on)
 
     def _check_failure(self, error: BaseException) -> None:
-        """Replaces a handler's permanent error if that error would hide that a timeout has cancelled a saga's step."""
+        """Replaces a handler's permanent error that would hide a saga's timed-out step or its failed compensation."""
         if is_permanent(error) and (explained := self.explain_timeout(None, "its own error")):
             raise explained from error
+        if self._history is not None and (completed := self.sagas.add_failed_compensations(error)):
+            raise completed from error
 
     def find_next_recorded(self) -> Key | None:
         """Returns the step or wait with which an earlier run continued from the point that this run has reached.

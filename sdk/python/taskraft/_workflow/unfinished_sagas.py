@@ -404,6 +404,18 @@ class UnfinishedSagas:
             return None
         return Permanent("\n".join([*self.failed_compensations.values(), _NOT_UNDONE]))
 
+    def omit_failed_compensations(self, text: str) -> str:
+        """Returns an error's text without the failures of compensations, which may succeed in a later run."""
+        for failure in list(self.failed_compensations.values()):
+            text = text.replace(f"\n{failure}", "")
+        return text
+
+    def add_failed_compensations(self, error: BaseException) -> Permanent | None:
+        """Returns a replacement for a handler's final error if that error lacks a failed compensation, or None."""
+        final = find_final_error(error)
+        missing = [failure for failure in list(self.failed_compensations.values()) if failure not in str(final)]
+        return Permanent("\n".join([str(final), *missing])) if final is not None and missing else None
+
     def find_other_branch(self) -> str | None:
         """Returns the name of a compensation in an open saga that does not enclose the running branch, or None."""
         here = block_of.get()
