@@ -1,4 +1,8 @@
-"""Detects whether a handler still runs code or is hung, and interrupts a hung handler when its blocking call returns."""
+"""Detects hung handlers, and interrupts them.
+
+A handler is hung if it has run no code for a while. The interrupt takes effect only when the handler's blocking call
+returns.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +65,8 @@ class Activity:
                 self._state = None  # the saved frames would keep the handler's variables alive
                 if self._interrupted:
                     _set_pending_exception(self._thread, None)
-        self._task = None  # the task refers to the attempt, and so to this object
+        # Break a reference cycle: the asyncio task refers to the attempt, which refers to this object.
+        self._task = None
 
     def idle_time(self, elapsed: float) -> float:
         """Returns for how many seconds the handler has run no code. elapsed is the time since the previous call."""
@@ -74,7 +79,10 @@ class Activity:
         return self._idle
 
     def traceback(self) -> TracebackType | None:
-        """Returns the current stack of the handler's thread as a traceback, or None for a coroutine that awaits no thread."""
+        """Returns a traceback that shows where the handler's thread currently is.
+
+        Returns None if the handler is a coroutine that awaits no thread.
+        """
         threads = self._threads()
         frame = sys._current_frames().get(threads[0].ident or 0) if threads else None
         found = None
@@ -129,8 +137,8 @@ def _state_of(thread: threading.Thread) -> object:
     if frame is None:  # a greenlet
         return None
     if sys.platform == "linux" and thread.native_id is not None:
-        # The thread's CPU clock counts nanoseconds, so it also shows a loop of short sleeps. Unlike
-        # pthread_getcpuclockid, the kernel's formula for its id is safe for a thread that has exited.
+        # Read the thread's CPU clock, which is precise enough to show even a loop of short sleeps. The clock's id is
+        # computed with the kernel's formula, because pthread_getcpuclockid is unsafe for a thread that has exited.
         with contextlib.suppress(OSError):
             return time.clock_gettime_ns((~thread.native_id << 3) | 6)
     positions = []

@@ -22,8 +22,9 @@ POLL_INTERVAL = 0.05  # seconds
 class AwaitedThreads:
     """The threads that run jobs for one handler. Create this object before cancelling the handler's task.
 
-    Each job completes an asyncio future. A job belongs to the handler in whose context that future's callbacks run. A
-    cancelled future has no callbacks, so this object remembers the futures that it has seen.
+    To find a job's owner, this class looks at the asyncio future that the job completes. The job belongs to the handler
+    if the future's callbacks run in the handler's context. Cancelling a future removes its callbacks, so this object
+    remembers the futures that it has seen.
     """
 
     def __init__(self, task: asyncio.Task[Any], is_own: Callable[[Context], bool]) -> None:

@@ -66,7 +66,8 @@ class Transfers:
 
     def _fetch(self, attempt: Attempt, begin: Callable[[list[Attempt]], None]) -> None:
         wanted = [(holder, "result") for holder in blobs.step_blobs(attempt.assignment)]
-        if not attempt.assignment.get("resumes"):  # a kept handler, which has stayed in memory, already has its payload
+        # A handler that has stayed in memory during its task's suspension already has its payload.
+        if not attempt.assignment.get("resumes"):
             wanted.append((attempt.assignment, "payload"))
 
         def fill(places: list[tuple[Json, str]]) -> None:
@@ -186,7 +187,10 @@ class Transfers:
 
 
 def _values(message: Json) -> list[tuple[Json, str]]:
-    """Returns the dict and the key of each value in a step, a report, or a request that starts waits."""
+    """Lists the places in a message that can hold a large value, each as a dict and a key.
+
+    The message is a step, a report, or a workflow's request to start waits.
+    """
     if "result" in message:
         return [(message, "result")]
     if "restart" in message:

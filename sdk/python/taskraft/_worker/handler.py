@@ -93,7 +93,9 @@ async def _enter(chain: Chain, attempt: Attempt) -> bool:
 
 
 def observe_failure(task: Task[Any, Any], attempt: Attempt, error: BaseException) -> None:
-    """Runs the observer middleware in the worker, for a failure that the attempt's pool process could not observe.
+    """Shows a failure to the observer middleware, such as metrics, when the attempt's pool process could not do so.
+
+    The middleware runs in the worker's own process.
 
     The caller must provide a separate contextvars context.
     """
@@ -106,14 +108,18 @@ def observe_failure(task: Task[Any, Any], attempt: Attempt, error: BaseException
 
 
 def _stop_error(attempt: Attempt) -> Stopped | None:
-    """Returns the Stopped error that prevents a finished handler from completing its task, or None if nothing does."""
+    """Decides whether a handler's result still counts, given that its attempt may have been told to stop.
+
+    Returns None if the result counts. Otherwise returns the Stopped error to report instead.
+    """
     if not attempt._stopping and time.monotonic() >= attempt.deadline:  # the worker checks deadlines only periodically
         attempt.on_stop(lambda: None)  # nothing is left to interrupt
         attempt.stop("timed_out")
     why = attempt._stopping
     if not why:
         return None
-    may_be_compensated = attempt.assignment.get("is_child", False)  # a cancelled saga has to learn of its child's success
+    # A cancelled child task still reports its success, because its parent's saga may have to undo the child's work.
+    may_be_compensated = attempt.assignment.get("is_child", False)
     is_rejected = (why == "cancelled" and not may_be_compensated) or (why == "timed_out" and attempt._feature_level < SUPERVISION)
     return Stopped(why) if is_rejected or attempt._saw_stop or attempt._was_cancelled or attempt._abandoned else None
 

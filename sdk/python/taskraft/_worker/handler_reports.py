@@ -1,4 +1,7 @@
-"""Reports the state of suspended handlers to the masters, and asks which kept handlers are no longer needed."""
+"""Tells the masters about kept handlers, which stay in the worker's memory while their tasks are suspended.
+
+This module also asks which of those tasks have finished, so that the worker can free their handlers.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,8 @@ MAX_ITEMS = 1000  # the maximum length of each list in a request
 class HandlerReporter(SupervisedThread):
     """A thread that sends the queued reports in batches, and retries until a master responds.
 
-    It calls `drop` with the task and the fence of each kept handler whose task has finished.
+    The thread also finds suspended handlers that are still in memory although their tasks have finished. For each such
+    handler, it calls `drop` with the task's ID and the attempt's fence.
     """
 
     def __init__(self, me: Identity, drop: Callable[[int, int], None]) -> None:
@@ -31,7 +35,8 @@ class HandlerReporter(SupervisedThread):
         self._interrupt = Interrupt()
         self._changed = threading.Condition()
         self._reports: list[Json] = []  # the unconfirmed reports, including the batch that is being sent
-        self._kept: list[tuple[int, int]] = []  # the task and the fence of each kept handler to ask about
+        # The suspended handlers in memory whose tasks may have finished, each as a task ID and an attempt's fence.
+        self._kept: list[tuple[int, int]] = []
 
     def report(self, task: int, fence: int, news: dict[str, bool]) -> None:
         """Queues a HandlerReport."""
@@ -40,7 +45,11 @@ class HandlerReporter(SupervisedThread):
             self._changed.notify_all()
 
     def ask_about(self, kept: list[tuple[int, int]]) -> None:
-        """Queues the tasks and fences of kept handlers, unless an earlier list is still waiting."""
+        """Queues a question to the masters: have the tasks of these suspended handlers finished?
+
+        `kept` has a task ID and a fence for each handler. The call is ignored while an earlier question is still
+        queued.
+        """
         with self._changed:
             self._kept = self._kept or kept
             self._changed.notify_all()

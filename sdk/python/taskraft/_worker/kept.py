@@ -1,8 +1,10 @@
 """Manages kept handlers, which stay in memory without occupying a slot while their tasks are suspended.
 
-A kept handler continues where it stopped when its task resumes, which avoids a replay. A second run is a replay with
-higher time limits, which a task gets if a suspension may have interrupted work outside its steps (see
-_workflow/allowance.py).
+A kept handler continues where it stopped when its task resumes, which avoids a replay. Dropping a kept handler unwinds
+it and frees its memory.
+
+A suspension may interrupt work that a handler does outside its steps. The task then gets a second run, which is a
+replay with higher time limits (see _workflow/allowance.py).
 """
 
 from __future__ import annotations
@@ -26,16 +28,23 @@ from .report import Report, released, suspended
 from .slot_holders import SlotHolders
 from .table import Table
 
-MAX_THREADS = 256  # the maximum number of kept `def` handlers, each of which occupies a thread
-SECOND_RUN_BYTES = 8 << 10  # the minimum size charged for a second run, because nothing else limits their number
-CHECK_INTERVAL = 2.0  # seconds between two requests for the kept handlers whose tasks have finished
-# An attempt that spends this many seconds in middleware may be waiting for a permit that a kept handler holds.
+# The most `def` handlers that stay in memory while their tasks are suspended. Each of them occupies a thread.
+MAX_THREADS = 256
+# A second run (a replay with higher time limits) counts as at least this many bytes of `max_kept_bytes`. `max_kept`
+# does not apply to second runs, so only this minimum limits their number.
+SECOND_RUN_BYTES = 8 << 10
+# How often, in seconds, the worker asks the masters whether the tasks of its suspended handlers have finished.
+CHECK_INTERVAL = 2.0
+# Seconds in middleware after which an attempt counts as blocked. The attempt may be waiting for a lock or a semaphore
+# that a suspended handler still holds.
 BLOCKED = 0.1
-PAUSE = 10.0  # seconds for which no handler is kept after an attempt was blocked in middleware
+# After an attempt was blocked in middleware, no suspended handler is kept in memory for this many seconds. Such a
+# handler could hold the middleware's lock again.
+PAUSE = 10.0
 
 
 class KeptLimits(NamedTuple):
-    """The options max_kept and max_kept_bytes."""
+    """The limits on the suspended handlers that stay in memory: the options `max_kept` and `max_kept_bytes`."""
 
     handlers: int
     size: int
@@ -47,11 +56,12 @@ class _KeptHandler:
     fence: int
     size: int
     on_thread: bool
-    output_size: int = 0  # the bytes of `size` that are output written since the suspension
+    # The part of `size`, in bytes, that is buffered output which the handler has written since its suspension.
+    output_size: int = 0
 
 
 class _HandlerSet:
-    """A set of kept handlers by task ID, oldest first, with their total size and number of threads."""
+    """Suspended handlers that stay in memory, by task ID and oldest first, with their total size and number of threads."""
 
     def __init__(self) -> None:
         self.by_task: dict[int, _KeptHandler] = {}
@@ -78,12 +88,15 @@ class _HandlerSet:
 
 
 class Kept:
-    """The kept handlers of one worker in one cluster. This class is thread-safe.
+    """Keeps a worker's handlers in memory while their tasks are suspended, so that the tasks resume without a replay.
+
+    One instance serves one cluster. This class is thread-safe.
 
     A handler holds the same Attempt object for its whole run. A copy of that object reports each suspension. When the
     task resumes, the original object replaces the new attempt in the worker's table.
 
-    Second runs are exempt from normal eviction, and may use half of the bytes and threads.
+    Second runs, which are replays with higher time limits, are evicted only if their output exceeds the memory limit.
+    They may use half of the bytes and half of the threads.
     """
 
     def __init__(self, me: Identity, table: Table, heart: Heart, finish: Callable[[Attempt, Report], None], limits: KeptLimits) -> None:
@@ -97,13 +110,17 @@ class Kept:
         self._changed = threading.Condition()
         self._first_runs = _HandlerSet()
         self._second_runs = _HandlerSet()
-        self._detached: set[Attempt] = set()  # the attempts of handlers that are kept, or dropped and still unwinding
+        # The attempts whose handlers are in memory without a slot. Each handler is either waiting for its task to
+        # resume, or is being unwound.
+        self._detached: set[Attempt] = set()
         self._paused_until = 0.0
         self._next_check = 0.0
         self._closed = False
 
     def has_room(self, attempt: Attempt) -> bool:
-        """Reports whether an attempt's handler can be kept, if necessary by evicting older handlers."""
+        """Reports whether a handler can stay in memory while its task is suspended, if necessary by evicting older
+        handlers.
+        """
         if attempt._stopping or attempt.assignment.get("no_keep") or "broadcast" in attempt.assignment:
             return False
         if self._closed or not self._limits.handlers or time.monotonic() < self._paused_until:
@@ -114,11 +131,14 @@ class Kept:
         return size <= self._limits.size // 2 and self._second_runs.threads + _on_thread(attempt) <= MAX_THREADS // 2
 
     def may_hold_slot(self, attempt: Attempt) -> bool:
-        """Reports whether a second run that cannot be kept may hold its slot."""
+        """Reports whether a handler may wait in its slot instead of being suspended.
+
+        This applies to a second run (a replay with higher time limits) that cannot stay in memory without a slot.
+        """
         return self._slot_holders.admit(attempt)
 
     def keep(self, attempt: Attempt, suspend: dict[str, Any]) -> bool:
-        """Keeps a suspended handler, reports the suspension and frees the slot.
+        """Keeps a suspended handler in memory, reports the suspension to the masters, and frees the handler's slot.
 
         Call this method on the handler's thread. Returns False, and does nothing, if the handler cannot be kept.
         """
@@ -153,7 +173,8 @@ class Kept:
         evicted: list[Attempt] = []
         while True:
             if len(first.by_task) > self._limits.handlers or first.size + second.size > self._limits.size:
-                # second runs exceed the limit only through their output
+                # Evict ordinary handlers first. Second runs (replays with higher time limits) had room when they were
+                # added, so they exceed the limit only if they have written output since.
                 oldest = next(iter((first.by_task or second.by_task).values()))
             elif first.threads + second.threads > MAX_THREADS:
                 oldest = next(handler for handler in first.by_task.values() if handler.on_thread)
@@ -164,7 +185,10 @@ class Kept:
             evicted.append(oldest.attempt)
 
     def resume(self, attempts: list[Attempt]) -> list[Attempt]:
-        """Continues the handlers that new attempts resume, and returns the attempts that need a new run."""
+        """Hands each new attempt to its task's suspended handler, if that handler is still in memory.
+
+        Returns the attempts whose handlers must be started from the beginning.
+        """
         fresh = []
         for new in attempts:
             resumes = int(new.assignment.get("resumes", 0))
@@ -210,7 +234,7 @@ class Kept:
             return handler.attempt
 
     def drop(self, task: int, fence: int, expired: bool) -> None:
-        """Unwinds the kept handler of a task and a fence, and reports the drop to the masters.
+        """Unwinds a suspended handler to free its memory, and tells the masters that the handler is gone.
 
         `expired` means that the handler has used up the time for which it may be kept.
         """
@@ -225,13 +249,17 @@ class Kept:
         attempt.steps.suspension.discard()
 
     def discard(self, task: int, fence: int) -> None:
-        """Unwinds a kept handler without a report. Use this method if the masters no longer expect the handler."""
+        """Unwinds a suspended handler without telling the masters. Use it if the masters no longer expect the handler."""
         attempt = self._remove(task, fence)
         if attempt is not None:
             attempt.steps.suspension.discard()
 
     def expire(self, now: float) -> None:
-        """Drops the handlers whose time has expired, and the handlers that may be blocking an attempt in middleware."""
+        """Unwinds the suspended handlers that have stayed in memory for too long.
+
+        If a running attempt is blocked in middleware, this method also unwinds the handlers that may hold the lock it
+        needs.
+        """
         handlers = self._all()
         blocking = bool(handlers) and any(now - attempt._entering > BLOCKED for attempt in self._table.running())
         if blocking:
@@ -260,7 +288,8 @@ class Kept:
     def ended(self, attempt: Attempt) -> bool:
         """Records that a handler has finished.
 
-        Returns True if the handler was detached from its attempt, in which case there is nothing to report.
+        Returns True if the handler ended while its task was suspended. The caller then has nothing to report, because
+        the attempt has already reported the suspension.
         """
         self._slot_holders.leave(attempt)
         if attempt not in self._detached:  # needs no lock, because only the handler itself adds its attempt
@@ -276,14 +305,16 @@ class Kept:
             return True
 
     def close(self) -> None:
-        """Drops all kept handlers, and stops keeping new handlers."""
+        """Unwinds all suspended handlers that are in memory, and keeps no further handlers."""
         with self._changed:
             self._closed = True
         for handler in self._all():
             self.drop(handler.attempt.task, handler.fence, expired=False)
 
     def wait_unwound(self, timeout: float) -> bool:
-        """Waits up to `timeout` seconds until the dropped handlers have ended, and returns True if they have."""
+        """Waits up to `timeout` seconds until all suspended handlers have finished unwinding. Returns True if they
+        have.
+        """
         with self._changed:
             return self._changed.wait_for(lambda: not self._detached, timeout)
 

@@ -70,8 +70,8 @@ class _Pieces:
 class OutputBuffer:
     """Holds the output that no master has confirmed yet. Any thread may write, and one thread sends.
 
-    `complete` means that no output may be lost. If the buffer of complete output is full, a writer waits until there is
-    space or `stopped()` is true. A full buffer of other output keeps only the last 64 KiB of the excess. `wake` is
+    `complete` decides what happens when the buffer is full. If it is true, no output may be lost, so a writer waits
+    until there is space or `stopped()` is true. Otherwise the excess is dropped, except for its last 64 KiB. `wake` is
     called when a whole chunk is ready to be sent.
     """
 
@@ -85,7 +85,8 @@ class OutputBuffer:
         self._changed = threading.Condition()
         self._queue = _Pieces()
         self._tail = _Pieces()  # the last bytes of the output that did not fit into the queue
-        self._recent = _Pieces()  # the last bytes that were sent, which only the leader may have
+        # The last bytes that were sent. Only the leader may have them, so they are sent again if the leader changes.
+        self._recent = _Pieces()
         self._term = 0  # the Raft term of the leader that received the recent bytes
         self._size = 0
         self._limit = MAX_STORED
@@ -103,12 +104,15 @@ class OutputBuffer:
 
     @property
     def urgent(self) -> bool:
-        """Whether a handler or a report may be waiting for the next request."""
+        """Whether the output should be sent without delay, because it has ended or a whole chunk is ready."""
         return not self.done and (self._closed or self._queue.size >= CHUNK)
 
     @property
     def full(self) -> bool:
-        """Whether the handler should pause its writes. Complete output can still buffer one more window."""
+        """Whether the handler should pause its writes, because output that must not be lost has filled the buffer.
+
+        Writes do not block yet at this point. They block when the buffer holds twice its normal limit.
+        """
         return self.complete and self._queue.size >= self._window and not self._stopped()
 
     def write(self, data: bytes, stderr: bool) -> None:

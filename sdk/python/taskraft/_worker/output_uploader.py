@@ -23,15 +23,18 @@ log = logging.getLogger("taskraft")
 
 REQUEST = 512 << 10  # Bytes of output in one request. With one more chunk, and in base64, a request stays below 1 MiB.
 ALL_WINDOWS = 64 << 20  # the buffer limit in bytes for all slots together
-PATIENCE = 10.0  # seconds for which a report waits for output that need not be complete
+# The most seconds for which an attempt's report waits for the upload of its output, if that output may be lost.
+PATIENCE = 10.0
 PAUSE = 0.25  # seconds to wait after a failed request
 
 Batch = list[tuple[Attempt, OutputBuffer, list[Piece]]]
 
 
 class Uploader(SupervisedThread):
-    """A thread that uploads output. An instance handles either complete output, which waits until the masters have
-    written it to disk, or all other output.
+    """A thread that uploads the output of attempts to the masters.
+
+    An instance handles one of two kinds of output. Complete output must not be lost, so its upload waits until the
+    masters have written it to disk. Other output is sent without that guarantee.
 
     An attempt keeps its slot until its output is sent, so the number of slots bounds the memory.
     """

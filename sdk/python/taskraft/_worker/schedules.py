@@ -22,7 +22,8 @@ from ..records import ScheduleRecord
 
 log = logging.getLogger("taskraft")
 
-REDECLARE = 30.0  # seconds between tries while the masters keep another definition
+# Seconds before a schedule is sent again, if the masters have kept a different definition of that schedule.
+REDECLARE = 30.0
 _PAUSE = 5.0  # seconds between tries while no master responds
 START_TIME = 3.0  # seconds for which a worker's start waits for a master
 ANY_APP = "*"  # the application name of a worker that has not set one
@@ -94,8 +95,9 @@ def storable_app(app: str, level: int) -> str:
 
 
 class Declarer:
-    """Sends one worker's schedules to the masters at the worker's start, and retries in the background until the
-    masters have all of them.
+    """Sends one worker's schedules to the masters when the worker starts.
+
+    A background thread retries until the masters have all of the schedules.
     """
 
     def __init__(self, client: Client, app: str, kinds: Collection[str], queues: Collection[str]) -> None:
@@ -103,8 +105,9 @@ class Declarer:
         self._client = client
         self._app = app or ANY_APP
         self._queues = queues
-        # A worker with an application name also announces the schedules of tasks that the application's other workers
-        # handle. Otherwise those schedules would become dormant while the other workers are scaled to zero.
+        # A schedule stops firing if no worker announces it. A worker with an application name therefore announces all
+        # of the application's schedules, even for tasks that it does not handle. Those schedules then keep firing while
+        # their own workers are scaled to zero.
         known = [_encoded(schedule) for schedule in declared.values() if app or schedule.kind in kinds]
         self.announced = [{"name": one.name, "queue": one.queue, "kind": one.kind, "revision": one.revision} for one in known]
         self._declarations = [one for one in known if one.kind in kinds]
@@ -182,13 +185,14 @@ class Declarer:
             return isinstance(e, Refused) and e.status == 403  # do not retry, which would fill the audit log
 
     def _fails_start(self, declaration: Declaration, error: Refused, level: int) -> bool:
-        """Reports whether a rejection means that the schedule would never run."""
+        """Reports whether a rejection must fail the worker's start, because the schedule would otherwise never run."""
         if declaration.name in self._accepted or level == 0:
             return False
         if error.status == 400:
             return bool(error.reason)  # a response without a reason comes from a proxy
-        # Masters at level 7 do not report whether the schedule has already been applied. No master reports that to a
-        # worker that does not serve the schedule's queue.
+        # These two rejections are harmless if the schedule has already been applied, so they fail the start only if the
+        # masters can rule that out. They can do so only above feature level 7, and only for a worker that serves the
+        # schedule's queue.
         return error.reason in ("NO_RIGHT", "SCHEDULE_EXISTS") and level >= DECLARATIONS and declaration.queue in self._queues
 
     def _declare(self, declaration: Declaration, level: int) -> bool:

@@ -1,11 +1,15 @@
 """Defines the memory that a worker shares with its standby process, which reads it while the worker is blocked.
 
-The standby tells the masters which attempts have started, by their fences, and the masters requeue the other attempts.
-Both sides must therefore follow an order. The standby increments the epoch before it reads the fences. The worker adds
-a fence before it reads the epoch.
+The standby is a helper process that sends heartbeats while a handler holds the worker's GIL. It also tells the masters
+which attempts have started, so that the masters can requeue all other attempts. The worker must never start an attempt
+that was requeued in this way.
 
-As a result, either the masters learn of an attempt, or the worker sees that the epoch has changed since it requested
-tasks and does not start the attempt.
+The shared memory has the fences (identifying numbers) of the started attempts, and a counter called the epoch. The
+standby first increments the epoch, and then reads the fences. The worker first adds an attempt's fence, and then reads
+the epoch.
+
+This order leaves two cases. Either the standby sees the fence, and the masters leave the attempt alone. Or the worker
+sees a changed epoch, and does not start the attempt.
 """
 
 from __future__ import annotations
@@ -76,7 +80,8 @@ class SharedState:
 
     def fences(self) -> set[int]:
         """Returns the fences of all attempts that have begun, and of some that have finished."""
-        return self._read_fences() | self._read_fences()  # set_fences can tear only one of two reads
+        # Read twice, because a concurrent set_fences can corrupt one read, but not both.
+        return self._read_fences() | self._read_fences()
 
     def _read_fences(self) -> set[int]:
         (count,) = _NUMBER.unpack_from(self._memory, _COUNT_AT)

@@ -1,6 +1,7 @@
-"""Limits the slots that are occupied by second runs that cannot be kept (see kept.py).
+"""Keeps waiting workflows from occupying all of a worker's slots.
 
-Such a run holds its slot while it waits, and is called a holder.
+A waiting handler normally frees its slot. The exception is a second run, which is a replay with higher time limits (see
+kept.py). If a second run cannot stay in memory without a slot, it waits in its slot, and is called a holder.
 """
 
 from __future__ import annotations
@@ -13,15 +14,17 @@ from collections.abc import Callable
 from .._workflow import allowance
 from .attempt import Attempt
 
-# Seconds without a wait after which a holder counts as an ordinary task, for example during a long step.
+# A handler stops counting as a slot holder if it has not waited for this many seconds. It is then doing ordinary work,
+# such as a long step.
 ABSENCE = 60.0
 
 
 class SlotHolders:
-    """Limits holders to half of the worker's slots. Further second runs are postponed, and are woken one at a time.
+    """Lets at most half of a worker's slots be occupied by holders, which are handlers that wait in their slots.
 
-    A run is postponed only because of holders that are waiting. Each such holder reaches its time limit or
-    continues before the postponed run's timer expires.
+    A handler over the limit is postponed: its task is suspended with a timer, and is woken early when there is room.
+    Tasks are woken one at a time. The timer is long enough for every current holder to continue or to reach its time
+    limit.
     """
 
     def __init__(self, slots: int, wake: Callable[[int, int], None]) -> None:
@@ -30,11 +33,12 @@ class SlotHolders:
         self._lock = threading.Lock()
         self._holders: dict[Attempt, float] = {}  # the monotonic time at which each holder was last admitted
         self._rejected: set[Attempt] = set()  # the attempts that were rejected and are still unwinding
-        # The postponed runs, oldest first. Each entry has the expiry time of the masters' timer, the task and the fence.
+        # The tasks that were postponed because too many handlers wait in their slots, oldest first. Each entry has the
+        # time at which the masters wake the task anyway, the task's ID and the attempt's fence.
         self._postponed: deque[tuple[float, int, int]] = deque()
 
     def admit(self, attempt: Attempt) -> bool:
-        """Reports whether a second run may hold its slot. A waiting run calls this method again every few seconds."""
+        """Reports whether a handler may wait in its slot. A waiting handler calls this method again every few seconds."""
         with self._lock:
             if attempt in self._holders or len(self._holders) < self._most:
                 self._holders[attempt] = time.monotonic()

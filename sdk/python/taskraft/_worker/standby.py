@@ -31,12 +31,15 @@ from .identity import Identity
 log = logging.getLogger("taskraft")
 
 _MAIN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "standby_main.py")
-_SLACK_SECONDS = 1.0  # seconds added to a deadline, so that not every attempt needs a message
+# Seconds added to the deadline that the standby process is told, so that not every new attempt needs a message.
+_SLACK_SECONDS = 1.0
 _RESTART_INTERVAL = 10.0  # seconds between two starts of the process
 
 
 def _end_of_grace(attempt: Attempt) -> float:
-    """Returns the attempt's deadline, plus the stop grace if its queue sets one."""
+    """Returns the attempt's deadline plus its queue's stop grace, if any, which is the extra time for a handler to
+    stop.
+    """
     grace = attempt.assignment.get("stop_grace")
     return attempt.deadline + (seconds(grace) if grace else 0.0)
 
@@ -52,16 +55,20 @@ class Standby:
         self._begun = begun
         self._shared: shared_state.SharedState | None = None
         self._descriptor = -1  # the file descriptor of the shared memory
-        self._compact_at = 0  # the number of fences at which the fences of finished attempts are removed
+        # The shared memory lists started attempts. When the list reaches this length, finished attempts are removed.
+        self._compact_at = 0
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
         self._next_start = 0.0
-        self._until = 0.0  # the time until which the standby has been told that handlers may run
+        # The monotonic time until which handlers may run, as last sent to the standby process.
+        self._until = 0.0
         self._beat = time.monotonic()  # the time of the worker's last heartbeat
         self._contact = 0.0
 
     def cover(self, attempts: list[Attempt]) -> None:
-        """Makes the standby keep the session alive until the stop grace of these attempts expires.
+        """Makes the standby process keep the worker's session alive in case one of these attempts holds the GIL.
+
+        The protection lasts until the attempts' deadlines, plus the time that their queues allow for stopping.
 
         Call this method before the attempts start.
         """
@@ -82,7 +89,8 @@ class Standby:
     def epoch(self) -> int:
         """A counter that changes when the standby reports that the worker is blocked.
 
-        Read it before requesting tasks.
+        Read the counter before requesting tasks. If it changes before an attempt starts, the masters may have requeued
+        that attempt.
         """
         return 0 if self._shared is None else self._shared.epoch
 

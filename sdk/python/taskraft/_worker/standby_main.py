@@ -1,7 +1,7 @@
 """Implements the standby process (see standby.py), which imports the SDK only when it has to send a heartbeat.
 
-The worker writes JSON lines that update this process's state, at least one line with each of the worker's own
-heartbeats. This process writes back the monotonic time of each of its heartbeats that a master has accepted.
+The worker sends its state to this process as JSON lines, at least once for each of its own heartbeats. Whenever a
+master accepts a heartbeat from this process, this process sends the heartbeat's monotonic time back.
 """
 
 from __future__ import annotations
@@ -70,7 +70,8 @@ def _create_heartbeat(state: dict[str, Any]) -> Callable[[], bool]:
     shared = SharedState(state["shared"])
 
     def beat() -> bool:
-        # adopt it only once, because the standby's own responses are newer while the worker is blocked
+        # Use each member list from the worker only once. While the worker is blocked, this process gets newer lists
+        # from the masters.
         if "roster" in state:
             masters.pool.adopt(Roster(*state.pop("roster")))
         path, body = f"/v1/workers/{quote(state['id'], safe='')}:heartbeat", {"boot_id": state["boot"]}

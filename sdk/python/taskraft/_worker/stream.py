@@ -25,12 +25,13 @@ from .table import Table
 from .workflow_requests import Requests
 
 PATH = "/v1/workers:work"
-STUCK = 1.0  # seconds after which the masters learn that a stopped handler still has its slot
+# If a handler still runs this many seconds after it was told to stop, the worker reports its slot as stuck.
+STUCK = 1.0
 ATTACH_TIME = 5.0  # seconds for which a stopping worker waits for the response to its attach message
 MAX_REPORT = 64 << 10  # bytes; the masters may reject a larger report, which would close the stream
 
-# The rejections after which the stream reconnects. After an attach, they are caused by a single report, or by a
-# receiver that a handler has delayed.
+# The rejections after which the stream reconnects instead of failing. On an established stream they are temporary: the
+# cause is either one bad report, or a handler that has delayed the receiving thread.
 _RECONNECT = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST", "SLOW_CONSUMER"}
 
 
@@ -45,8 +46,8 @@ def message_of(reports: list[tuple[Attempt, Report]]) -> dict[str, Any]:
 class Session:
     """The stream of one worker in one cluster. One thread receives, and any thread may send.
 
-    If the connection is lost, its unconfirmed reports are sent again as separate requests. Failover needs nothing more,
-    and the separate requests also isolate a report that the masters reject.
+    If the connection is lost, each report that the masters have not confirmed is sent again in an HTTP request. No
+    report is therefore lost in a failover, and a report that the masters reject can be isolated from the others.
     """
 
     def __init__(self, me: Identity, table: Table, requests: Requests) -> None:
@@ -61,7 +62,9 @@ class Session:
         self._attach_ended.set()
         self._doubtful: set[int] = set()  # fences whose reports were on a lost connection
         self._resume = 0.0  # the monotonic time at which the current pause ends
-        self._slots: tuple[list[int], int] = ([], 0)  # the stuck fences and withheld slots that were last sent
+        # The unusable slots that were last reported to the masters: the fences of the attempts whose handlers do not
+        # stop, and the number of slots that are paused.
+        self._slots: tuple[list[int], int] = ([], 0)
 
     @property
     def attached(self) -> bool:
@@ -124,25 +127,29 @@ class Session:
                 raise Interrupted
             self._attach_ended.clear()
         await self._stream.send({"attach": attach})
-        await self._stream.send({})  # promises to acknowledge assignments
+        # An empty message tells the leader that this worker will acknowledge its assignments.
+        await self._stream.send({})
 
     async def _open(self) -> None:
         """Opens the WebSocket.
 
-        After a rejection, sends a heartbeat and tries again, because a proxy without a backend responds just like a
-        proxy that does not support WebSockets.
+        A proxy rejects the upgrade in the same way whether it lacks WebSocket support or its masters are down. To tell
+        the two apart, this method sends a heartbeat after a rejection, and then tries once more.
         """
         with contextlib.suppress(NoStream):
             return await self._stream.open_socket(PATH)
         self._me.masters.pool.no_stream_until.pop(PATH, None)
-        with contextlib.suppress(Refused):  # a poll gets the same error, if it matters
+        # Ignore a rejected heartbeat. If the cause persists, the worker's next poll for tasks raises the same error.
+        with contextlib.suppress(Refused):
             self._me.ask("heartbeat", {"held": self._table.held()}, interrupt=self.interrupt)
         await self._stream.open_socket(PATH)
 
     def follow_level(self) -> None:
-        """Reattaches if the cluster now has a higher feature level than the last attach used. This method never blocks.
+        """Reconnects the stream if the cluster's feature level has risen, so that the worker can use the new features.
 
-        It also reattaches if the cluster has turned out to be too old, so that the receiver raises that error.
+        This method never blocks.
+
+        It also reconnects if the cluster has turned out to be too old, so that the receiving thread raises TooOld.
         """
         if self._attached and (self._me.usable_level(self._requests.allows_now) > self._me.level or self._requests.too_old):
             self.reattach()
@@ -163,7 +170,8 @@ class Session:
     def close(self) -> None:
         """Interrupts the receiver, after waiting for the response to any pending attach.
 
-        A goodbye request that overtook the attach would leave the session open.
+        The wait keeps the attach, which opens the worker's session, from arriving after the request that closes the
+        session. The session would otherwise stay open.
         """
         with self._lock:
             self._closed = True

@@ -39,7 +39,8 @@ class Leftovers:
         self._is_holding = True
 
     def hold(self, attempt: Attempt, report: Report) -> bool:
-        """Holds back a report that would let another attempt start while a subprocess still runs.
+        """Delays an attempt's report during a shutdown, so that the task's retry cannot overlap with a leftover
+        subprocess.
 
         Returns False if the report is not held, in which case the caller must send it.
         """

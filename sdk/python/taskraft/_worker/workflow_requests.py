@@ -36,7 +36,8 @@ class Requests:
         self.level = FLOOR  # the cluster's last known feature level, which never decreases
         self.too_old: TooOld | None = None  # set once a read of the level has shown that the worker must stop
         self._recheck = 0.0
-        self._refused_until = 0.0  # the end of the pause after a rejection of _refresh_level
+        # After a failed read of the feature level, the monotonic time before which the level is not read again.
+        self._refused_until = 0.0
         self._refreshing = threading.Lock()  # held while _refresh_level runs in the background
         self._wakes: set[Future[str]] = set()  # unanswered requests to resume a handler
         self._me, self._interrupt = me, interrupt
@@ -55,7 +56,10 @@ class Requests:
         return self.level >= level
 
     def allows_now(self, level: int) -> bool:
-        """Like `allows`, but never blocks. A stale level is refreshed in the background, for later calls."""
+        """Reports whether the cluster is known to have a feature level, without blocking.
+
+        A stale cached level is refreshed in the background, for later calls.
+        """
         if self._should_refresh(level) and self._refreshing.acquire(blocking=False):
             with contextlib.suppress(RuntimeError):  # the machine has no more threads, and the job stays queued
                 _threads.run(self._refresh_in_background)
@@ -74,7 +78,9 @@ class Requests:
         self._refreshing.release()
 
     def _refresh_level(self) -> None:
-        """Reads the level once. It does not retry, because a report must not depend on the answer."""
+        """Reads the cluster's feature level from the masters. It does not retry, so that no report is delayed by the
+        read.
+        """
         try:
             self._read_level()
         except NoMaster:
@@ -90,8 +96,9 @@ class Requests:
         self._recheck = time.monotonic() + RECHECK
 
     def send(self, request: dict[str, Any]) -> Future[str]:
-        """Sends a request in the background, and returns a future for the response as JSON. The response for an error
-        has the fields "refused" and "permanent".
+        """Sends a request in the background, and returns a future for the response as JSON.
+
+        The response for an error has the fields "refused" and "permanent".
         """
         answer: Future[str] = Future()
         answer.set_running_or_notify_cancel()
@@ -103,7 +110,10 @@ class Requests:
         return answer
 
     def settle(self, timeout: float) -> None:
-        """Waits for the pending requests that wake tasks, because no handler waits for those requests."""
+        """Waits up to `timeout` seconds for the pending requests that resume suspended tasks.
+
+        The worker calls this method before it closes its session, because no handler waits for these requests.
+        """
         wait(self._wakes.copy(), timeout)
 
     def _answer(self, request: dict[str, Any]) -> dict[str, Any]:

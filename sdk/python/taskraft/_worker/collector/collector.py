@@ -38,13 +38,16 @@ class Collector[T, R]:
     loop, and a `def` function runs on a thread. The function runs outside any attempt.
 
     If the function raises, every item of the call fails. If the call has several items, that failure is never
-    permanent. A task on its last retry receives such an exception only from a call with no other items, and is snoozed
+    permanent, because any one item may have caused it. A task on its last retry is protected from other tasks' bad
+    items: the function's exception fails that task only if its item was alone in the call. Such a task is also snoozed
     before it would time out in a shared call.
 
-    A task is snoozed if its item has waited for half of the time until the task's timeout. A task that is stopped
-    during its call waits for the function to return. After a timeout, the task's retry also waits, for up to an hour or
-    the queue's stop grace, and an item that succeeds during that time still completes its task. When all tasks of a
-    call are stopped, an `async def` function is cancelled, and the call no longer counts towards `calls`.
+    A task is snoozed if its item is still waiting for a call when half of the task's remaining time has passed.
+
+    A task that is stopped during its call waits for the function to return. If the task has timed out, its retry waits
+    too, for up to the queue's stop grace or an hour. An item that succeeds during that wait still completes its task.
+    When all tasks of a call are stopped, an `async def` function is cancelled, and the call no longer counts towards
+    `calls`.
 
     Args:
         function: The function that processes a list of items.
@@ -185,8 +188,9 @@ class Collector[T, R]:
         return result
 
     def _admit(self, attempt: Attempt | None) -> Link | None:
-        """Returns the link to the worker whose event loop collects the attempt's items, or None if there is no such
-        worker.
+        """Returns the link to the worker that batches this attempt's items on its event loop.
+
+        Returns None if no worker does so.
 
         Raises Stopped if the attempt has been stopped.
         """
@@ -259,7 +263,7 @@ def _result_of(item: Item) -> Any:
     if item.withdrawn and item.attempt is not None and not item.is_late_success:
         item.attempt.check()
     if isinstance(item.outcome, Exception):
-        # If the exception cannot be copied, resetting its traceback at least removes the frames of other tasks that
-        # have raised it.
+        # Reset the traceback, in case the exception could not be copied and is shared. The traceback would otherwise
+        # include the frames of other tasks that have raised the exception.
         raise own_error(item.outcome).with_traceback(item.traceback)
     return item.outcome

@@ -23,9 +23,10 @@ _threads = Threads("taskraft-collector", 4096)
 
 
 class SharedCallFailed(TaskraftError, RuntimeError):
-    """Wraps a Permanent that a call with several items has raised.
+    """Keeps one bad item from permanently failing all tasks of a collector's call.
 
-    Because this class is a TaskraftError, the wrapped Permanent is ignored and the items' tasks can be retried.
+    This error wraps a Permanent that a call with several items has raised. The worker ignores the cause of a
+    TaskraftError, so the items' tasks can be retried.
     """
 
 

@@ -45,8 +45,11 @@ class Item:
         self.wake = wake  # called once, on the queue's event loop, when the item is done
         now = time.monotonic()
         time_left = math.inf if attempt is None else attempt.deadline - now
-        self.snooze_at = now + 0.5 * time_left  # when the item stops waiting for its call to start
-        self.give_up_at = now + 0.9 * time_left  # when a last retry stops waiting for a shared call
+        # The monotonic time at which the item's task is snoozed, if the item's call has still not started.
+        self.snooze_at = now + 0.5 * time_left
+        # For a task on its last retry: the monotonic time at which the task is snoozed if its call with other items is
+        # still running. The snooze prevents a timeout, which would make the task DEAD.
+        self.give_up_at = now + 0.9 * time_left
         self.call: _Call | None = None
         self.withdrawn = False
         self.late_timer: asyncio.TimerHandle | None = None  # set if the item's task has timed out during the call
@@ -62,9 +65,9 @@ class Item:
     def outlast_timeout(self, attempt: Attempt) -> None:
         """Prevents the item's timed-out handler from counting as hung while it waits for the call.
 
-        The call may hold the locks of all its items, so retries of their tasks would time out on any worker. The wait
-        is limited to the stop grace. After that, the masters retry the task anyway, and waiting would only occupy a
-        slot.
+        The handler waits because the running call may hold locks for its items. A retry of the task would block on
+        those locks and time out again. The wait ends with the stop grace, which is how long the masters wait for a
+        stopped handler before they retry its task.
         """
         grace = seconds(attempt.assignment.get("stop_grace", "")) or LONGEST_STOP
         self.late_timer = asyncio.get_running_loop().call_later(grace, self.settle, TimeoutError(), context=contextvars.Context())
@@ -87,7 +90,7 @@ class Item:
 
 @dataclass
 class _Lane:
-    """A class of items that may share a call, such as regular items or last retries."""
+    """A category of items that may share a call. Items whose tasks are on their last retry have a lane of their own."""
 
     size: int  # the maximum number of items in a call of this lane
     filling: _Call | None = None  # the pending call that takes new items
@@ -126,7 +129,7 @@ class Queue:
 
     @property
     def last_retry_size(self) -> int:
-        """The maximum number of items in the next call of the lane for last retries."""
+        """The maximum number of items in the next call for tasks that are on their last retry."""
         return self._last_retries.size
 
     def add(self, item: Item) -> None:
@@ -152,7 +155,11 @@ class Queue:
             self._start_due_calls()
 
     def withdraw(self, item: Item) -> None:
-        """Drops the item of a stopped handler if its call has not started, and cancels a call that no handler wants."""
+        """Withdraws the item of a handler that was stopped.
+
+        If the item's call has not started, the item is removed. A started call is cancelled once all of its items are
+        withdrawn.
+        """
         call = item.call
         if call is None or item.withdrawn:
             return
@@ -227,7 +234,10 @@ class Queue:
             contextvars.Context().run(self._start, call)  # without the context of the handler that has filled the call
 
     def _take_call(self, pending: _Call) -> _Call:
-        """Returns a call with as many of a pending call's items as its lane now allows. The other items stay pending."""
+        """Returns the call to start for a pending call, which is split if it exceeds its lane's current size limit.
+
+        The excess items stay pending.
+        """
         size = pending.lane.size
         if len(pending.items) <= size:
             self._remove_pending(pending)
@@ -250,7 +260,8 @@ class Queue:
                 call.timer = self._loop.call_later(delay, self._give_up, call)
 
     def _give_up(self, call: _Call) -> None:
-        """Snoozes the last retries in a shared call, without waiting for the function, which may hang.
+        """Abandons a slow call whose tasks are all on their last retry, and snoozes those tasks so that they do not
+        become DEAD.
 
         The snooze must happen before the tasks time out. The masters count a timeout as a failure, whatever the handler
         reports afterwards.
@@ -276,9 +287,10 @@ class Queue:
         self._report_if_idle()
 
     def _finish_last_retries(self, outcomes: list[Any]) -> list[Any]:
-        """Adapts the size of the lane for last retries to the outcomes of a call, and returns the final outcomes.
+        """Handles the outcomes of a call whose tasks are on their last retry, and returns the outcomes to deliver.
 
-        If the call had several items and all have failed, their tasks are snoozed instead of failed.
+        If any item has succeeded, the next such call may have twice as many items. Otherwise it has one item. If a call
+        with several items has failed entirely, its tasks are snoozed, because a single bad item may be the cause.
         """
         lane = self._last_retries
         if not all(isinstance(outcome, Exception) for outcome in outcomes):

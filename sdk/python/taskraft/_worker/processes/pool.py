@@ -161,7 +161,9 @@ class Processes:
     def _add_process(self) -> _Process:
         process = _Process(Setup(self._modules))
         with self._changed:
-            if not self._all:  # register again, to run before multiprocessing's exit handler, which would wait
+            # Exit handlers run in reverse order, so registering again puts _kill_all before multiprocessing's exit
+            # handler. That handler would wait for the processes.
+            if not self._all:
                 atexit.unregister(self._kill_all)
                 atexit.register(self._kill_all)
             self._all.add(process)
@@ -191,8 +193,8 @@ class Processes:
 def _await_start(process: _Process, attempt: Attempt) -> bool:
     """Waits until a process is prepared.
 
-    Returns False if the attempt must be released instead, because the wait has used too much of the timeout that the
-    masters enforce, or the attempt was stopped.
+    Returns False if the task should go back to its queue instead. That happens if the attempt was stopped, or if the
+    wait has used up too much of the attempt's timeout.
     """
     if process.prepared.is_set():
         return True
@@ -208,8 +210,8 @@ def _await_start(process: _Process, attempt: Attempt) -> bool:
 class _Process:
     """The worker's handle for one pool process.
 
-    Only one thread uses the handle at a time. Until `prepared` is set, that thread is the thread that watches the
-    preparation.
+    Only one thread uses the handle at a time. Until `prepared` is set, the handle belongs to the thread that watches
+    the process import its modules.
     """
 
     def __init__(self, setup: Setup) -> None:
@@ -284,7 +286,7 @@ class _Process:
             self.prepared.set()
 
     def _await_preparation(self, timeout: float) -> str:
-        """Returns why the preparation has failed, or ""."""
+        """Waits for the process's imports and hooks. Returns the reason for their failure, or "" if they succeed."""
         try:
             while time.monotonic() < self._prepare_until:
                 message = self._receive()
@@ -320,7 +322,9 @@ class _Process:
                     _, fields, self.memory, interrupted = message
                     ended = self.usable = True
                     if self._tree.terminated and not interrupted:
-                        break  # the handler may have mistaken a terminated subprocess's output for complete
+                        # Discard the result. A subprocess was terminated, and the handler may have taken its partial
+                        # output for complete.
+                        break
                     report = Report(*fields)
                 else:
                     self._relay(attempt, *message)
@@ -339,7 +343,8 @@ class _Process:
             when = "" if begun else " before the handler began"
             error = ProcessDied(f"the handler's process ended with code {self._process.exitcode}{when}")
             report = failed(attempt, str(error), **step_fields(attempt._oldest_step()))
-        if not ended:  # otherwise the observers in the process have seen the end
+        # If the handler has ended normally, the observer middleware in the pool process has already seen the outcome.
+        if not ended:
             contextvars.Context().run(observe_failure, task, attempt, error)
         if "error" in report.body:
             log_failure(attempt, report, error)
@@ -388,7 +393,9 @@ class _Process:
             self._outbox.put(("answer", data[0], "yes"))  # the step will be rejected when it is recorded
 
     def _answer(self, attempt: Attempt, number: int, advances: bool, answer: Future[str]) -> None:
-        attempt._advanced |= advances and answer.result() == "STEP_RECORDED"  # for the observers, if the process dies
+        # Remember that the workflow has made progress. If the process dies, the observer middleware runs in the worker
+        # and needs this fact.
+        attempt._advanced |= advances and answer.result() == "STEP_RECORDED"
         self._outbox.put(("answer", number, answer.result()))
 
     def end(self, kill_at: float) -> None:

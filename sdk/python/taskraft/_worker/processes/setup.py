@@ -22,7 +22,8 @@ log = logging.getLogger("taskraft")
 class _Copy:
     """A reference to one of the worker's hooks or middleware objects.
 
-    A pool process obtains the object by importing its module, if that installs the object, or else by unpickling it.
+    A pool process first imports the object's module, which may install the object. If the import does not, the process
+    unpickles a copy.
     """
 
     module: str
@@ -39,9 +40,10 @@ class _Copy:
             return cls(*_qualified_name(original), None)
 
     def among(self, installed: list[Any]) -> Any:
-        """Removes the object with the same name from `installed`, and returns it.
+        """Returns this process's version of the worker's hook or middleware object.
 
-        If there is no such object, returns an unpickled copy, or None if the original could not be pickled.
+        An object with the same name in `installed` is preferred, and is removed from that list. Otherwise the result is
+        an unpickled copy. Returns None if the original could not be pickled.
         """
         for i, one in enumerate(installed):
             if _qualified_name(one) == (self.module, self.name):
