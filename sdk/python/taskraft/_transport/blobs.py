@@ -21,7 +21,8 @@ Json = dict[str, Any]
 
 # Seconds to wait for the response to an upload, while network buffers drain and a quorum stores the blob.
 _RESPONSE_TIMEOUT = 60.0
-# A larger blob is uploaded in parts, because a proxy may reject a much larger request.
+# The largest blob, in bytes, that is uploaded in one request. Larger blobs are sent in parts, because proxies often
+# limit the size of a request.
 _MAX_SINGLE_REQUEST_BYTES = 768 << 10
 _MAX_UPLOAD_TRIES = 4  # how often an upload in parts is started before it fails
 
@@ -135,11 +136,11 @@ async def fill_task(masters: Masters, record: Json) -> Json:
 
 
 def step_blobs(holder: Json) -> list[Json]:
-    """Returns the holders whose blobs contain the step results of a task or an assignment.
+    """Lists the blobs to download in order to get the step results of a task or an assignment.
 
-    The list has each step with a blob of its own, and one new holder for each bundle. A bundle is a blob that contains
-    the small results of several steps. The results of child tasks are left out. After the download, the caller passes
-    each holder to `unbundle`.
+    Each entry is a JSON object with a blob reference. It is either a step with a blob of its own, or a bundle, which is
+    one blob with the small results of several steps. The results of child tasks are left out. After the download, the
+    caller must pass each entry to `unbundle`.
     """
     unbundled: list[Json] = []
     bundles: dict[str, Json] = {}
@@ -152,7 +153,10 @@ def step_blobs(holder: Json) -> list[Json]:
 
 
 def unbundle(holder: Json) -> None:
-    """Splits a downloaded bundle, and sets the result of each step in the bundle. Does nothing for other holders."""
+    """Distributes a downloaded bundle, which is one blob with the results of several steps, to those steps.
+
+    Does nothing if `holder` is not a bundle.
+    """
     if "bundled" not in holder or "result" not in holder:
         return
     data = base64.b64decode(holder.pop("result"))

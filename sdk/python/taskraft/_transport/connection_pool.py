@@ -51,7 +51,7 @@ class Pool:
         self._idle: list[Connection] = []
         self._numbers = Numbers()
         self._in_outage = False
-        # The monotonic time at which the client sent the latest request that a master has answered.
+        # The monotonic time at which the latest answered request was sent.
         self.last_answered_send_time = -math.inf
         self._index_by_address = {str(address): i for i, address in enumerate(addresses)}
         # The idle WebSockets by request path, each with the index of its master.
@@ -65,7 +65,10 @@ class Pool:
         return self.last_answered_send_time > -math.inf or bool(self.roster.cluster)
 
     def answered(self, at: int, answer: Answer) -> None:
-        """Records a response, and directs later calls to the leader that it names, or else to the responding master."""
+        """Records a master's response, and chooses the master for later calls.
+
+        Later calls go to the leader that the response names, if possible, and otherwise to the responding master.
+        """
         self._in_outage = False
         leader = answer.headers.get("Taskraft-Leader", "")
         self.liveness.note_leader(at, leader)
@@ -128,7 +131,10 @@ class Pool:
         self.close_idle()
 
     def numbers(self) -> Numbers:
-        """Returns the current client id with its call numbers, and first replaces the id if it has expired."""
+        """Returns the client id and the call numbers, by which the masters recognize a repeated call.
+
+        An expired client id is replaced first.
+        """
         if (numbers := self._numbers).expired():
             self.retire(numbers)
         return self._numbers

@@ -21,7 +21,8 @@ log = logging.getLogger("taskraft")
 MAX_BACKOFF_SECONDS = 1.0  # the longest backoff between two rounds, each of which tries every master
 WARN_AFTER = 3.0  # Seconds without a master before a warning is logged. An election takes less time.
 BLOCKED_AFTER = 3.0  # seconds for which a proxy or another server must reject a request before the call fails
-# In seconds. A call with a shorter patience logs no warning, because it soon raises NoMaster, which a worker logs.
+# A call warns of an outage only if it retries for at least this many seconds. A call that gives up sooner raises
+# NoMaster, and a worker logs that error instead.
 _MIN_PATIENCE_TO_WARN = 10.0
 
 _REASONS_WITHOUT_EFFECT = {"NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"}
@@ -54,8 +55,8 @@ class Search:
         # The error of the latest response, if its reason was TOKEN_EXPIRED and the token can be renewed.
         self.expired: Refused | None = None
         self.patience = patience
-        # When the patience runs out. The patience counts from the first failure, because a master may hold a call for
-        # long.
+        # The monotonic time at which the call stops retrying. The retry period starts at the first failure, not with
+        # the call, because a master may hold a call for a long time, as in a long poll.
         self._patience_deadline = math.inf
         self._first_failure = math.inf
         self._errors: dict[int, Exception] = {}  # the latest error of each address, by its index
@@ -177,9 +178,10 @@ class Search:
             liveness.preferred = self.at
 
     def _rejection_error(self) -> Refused | None:
-        """Returns the error for a JWT that is still expired or for a blocked request.
+        """Returns a more specific error than an outage, if the call has failed because it was rejected.
 
-        Returns None if neither applies. An expired JWT is not reported if the call may have taken effect.
+        There are two such cases: the JWT is still expired, or a server that is not a master rejects the request at
+        every address. Otherwise the result is None. An expired JWT is not reported if the call may have taken effect.
         """
         return (None if self.maybe else self.expired) or self._blocked_error()
 

@@ -41,8 +41,11 @@ REMEMBER = 30.0  # seconds for which a master stays marked as unresponsive, unre
 FIRST_PROBE_TIMEOUT = 2.0  # seconds to wait for the response to the first probe of a learned member
 FIRST_PROBE_RETRY_DELAY = 0.5  # seconds before a learned member that has not answered is probed again
 CHECK_INTERVAL = 0.05  # seconds between two checks for a new leader or a new route
-SUSPECT_TIME = 5.0  # seconds after a change of route during which the proxy may still use its unresponsive master
-# Each character is one route. With three or five masters, nginx and HAProxy hash these routes to different masters.
+# After the client has steered a proxy away from an unresponsive master, the proxy may still send calls to that master
+# for this many seconds.
+SUSPECT_TIME = 5.0
+# The values of the Taskraft-Route header, one character each. A proxy hashes the header to choose a master. With three
+# or five masters, nginx and HAProxy send each of these values to a different master.
 ROUTES = "07h"
 
 # A function that probes a master. Its arguments are the master's index, a timeout in seconds, a callback that runs
@@ -81,7 +84,9 @@ class _Master:
         return self.configured or (self.member and self.reachable is True)
 
     def routes(self) -> str:
-        """Returns all routes, starting with the current route."""
+        """Returns all values of the Taskraft-Route header, by which a proxy chooses a master. The current value is
+        first.
+        """
         first = ROUTES.index(self.route)
         return ROUTES[first:] + ROUTES[:first]
 
@@ -133,8 +138,9 @@ class Liveness:
     def prefer(self, at: int, leader: int) -> None:
         """Chooses the master for later calls, after the master `at` has responded and named `leader`.
 
-        Calls go to the leader if it is reachable, because forwarding doubles the masters' work. But the client does not
-        switch to a learned address from an address outside the member list, such as a proxy's address.
+        Calls go to the leader if it is reachable, because forwarding doubles the masters' work. The exception is a
+        client that talks to a proxy, or to any other address outside the member list. That client switches only if the
+        leader's address is in its settings.
         """
         answering, master = self._masters[at], self._masters[leader]
         in_reach = max(master.avoid_until, master.unreachable_until) <= time.monotonic()
@@ -166,7 +172,10 @@ class Liveness:
         self._masters[at].reachable = None
 
     def explore(self) -> None:
-        """Starts background probes of the learned members that are not usable yet."""
+        """Checks in the background whether the masters that were learned from the member list are reachable.
+
+        Masters that are already usable are skipped.
+        """
         for at, master in enumerate(self._masters):
             with self._lock:
                 if master.is_usable() or not master.member or master.exploring or time.monotonic() < master.explore_after:
@@ -175,7 +184,7 @@ class Liveness:
             _run_in_background(self._explore, at)
 
     def explored(self) -> bool:
-        """Reports whether every learned member has been probed."""
+        """Reports whether each master that was learned from the member list has been checked for reachability."""
         return all(m.configured or not m.member or m.reachable is not None for m in self._masters)
 
     def _explore(self, at: int) -> None:
@@ -261,7 +270,11 @@ class Liveness:
         return free
 
     def _check(self, at: int, count: int = 1) -> None:
-        """Probes an address with up to `count` routes, and stops at the first unhealthy route."""
+        """Checks the health of the masters behind an address, and stops at the first unhealthy master.
+
+        The address may be a proxy, so up to `count` routes are probed. A route is a header value by which a proxy
+        chooses a master.
+        """
         master = self._masters[at]
         try:
             for route in master.routes()[:count]:
@@ -313,7 +326,11 @@ class Liveness:
         return bool(has_leader) and not left
 
     def _plan_switch_to_new_leader(self, at: int) -> Callable[[], None] | None:
-        """Returns a function that switches to the next master, if that master names a different leader than `at` did."""
+        """Checks whether the cluster has elected a new leader while the master `at` is silent, by asking the next
+        master.
+
+        If so, returns a function that moves the waiting calls to that next master. Otherwise returns None.
+        """
         old_leader = self._masters[at].leader
         self.explore()
         if not old_leader:
@@ -348,7 +365,11 @@ class Liveness:
         return None
 
     def _reroute(self, at: int, route: str) -> None:
-        """Switches a proxy's address to `route`, and aborts the calls that wait there so that they are retried."""
+        """Makes the proxy at an address choose another master, by sending `route` in the Taskraft-Route header from now
+        on.
+
+        The calls that wait at the address are aborted, so that they are retried.
+        """
         master = self._masters[at]
         master.route, master.rerouted = route, time.monotonic()
         with self._lock:
@@ -357,7 +378,8 @@ class Liveness:
                     connection.abort()
 
     def _find_other_master(self, at: int, need_leader: bool) -> int | None:
-        """Returns the index of another master that responds, or None.
+        """Looks for a responsive master other than `at`, and returns its index. Returns None if there is no such
+        master.
 
         A master that knows a leader is preferred, and with `need_leader` it is required.
         """
@@ -383,7 +405,8 @@ class Liveness:
         self.preferred = other
         with self._lock:
             for connection in master.waiting:
-                # Spare active transfers, which can themselves delay probes by saturating the link.
+                # Do not abort a call that is still transferring data. Its transfer may have delayed the probe by
+                # saturating the link.
                 if time.monotonic() - connection.moved > QUIET_WAITING:
                     connection.abort()
 

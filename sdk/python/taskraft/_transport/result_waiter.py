@@ -23,8 +23,10 @@ from .result_stream import End, Watch
 from .streams import NoStream
 
 ENDED = ("SUCCEEDED", "DEAD", "CANCELLED")
-SHORT_WAIT = 1.0  # seconds for which a master holds a poll while other polls may be waiting for a slot
-# The most concurrent long polls without the stream. The first polls of new waits have as many slots again.
+# The length in seconds of a short poll. A poll is short if other polls may be waiting for their turn.
+SHORT_WAIT = 1.0
+# The limit on concurrent polls for task results, which are used if the WebSocket is unavailable. The limit applies
+# separately to each task's first poll and to repeated polls, so that slow tasks do not delay new waits.
 MAX_POLLS = 64
 # Time allowed for a response after the caller's timeout, so that timeout=0 still checks the task once.
 RESPONSE_GRACE_SECONDS = 0.5
@@ -64,7 +66,8 @@ class _SharedWaiter:
         self._waiting: dict[int, set[asyncio.Future[dict[str, Any]]]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._flushing = False
-        # The polls by task id, or None while the stream is used.
+        # The asyncio tasks that poll for results, by task id. The value is None while results arrive over the
+        # WebSocket.
         self._polls: dict[int, asyncio.Task[None]] | None = None
         self._first_poll_slots, self._later_poll_slots = asyncio.Semaphore(MAX_POLLS), asyncio.Semaphore(MAX_POLLS)
         self._reader: asyncio.Task[None] | None = None
@@ -163,7 +166,11 @@ class _SharedWaiter:
             self._polls[id] = self._spawn(self._poll(id, self._polls))
 
     async def _poll(self, id: int, polls: dict[int, asyncio.Task[None]]) -> None:
-        """Polls one task until it finishes. First polls have separate slots, so that slow tasks do not delay new waits."""
+        """Polls one task until it finishes.
+
+        The first poll has a separate concurrency limit, so that the repeated polls of slow tasks do not delay a new
+        wait.
+        """
         slots = self._first_poll_slots
         end: End
         try:

@@ -48,7 +48,7 @@ def check_inline(message: dict[str, Any], what: str) -> dict[str, Any]:
 
 
 async def blob_status(masters: Masters, patience: float | None = None) -> dict[str, Any]:
-    """Returns the cluster's BlobStatus, which is cached.
+    """Returns the cluster's status for large values (the API's BlobStatus). The result is cached.
 
     It is empty if the responding master is still replaying its log.
     """

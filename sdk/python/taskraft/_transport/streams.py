@@ -21,12 +21,14 @@ from .wire import Answer, Connection, Interrupt
 # proxy, only the stream itself can show that its master is unresponsive, because other requests may reach other
 # masters.
 QUIET = 2.0
-# The read timeout in seconds if pings cannot be used: for a line-delimited response, and for a master that does not
-# read while it works.
+# The read timeout in seconds for a stream that cannot be pinged. A line-delimited HTTP response has no pings, and a
+# master cannot answer a ping if it does not read while it works.
 QUIET_WITHOUT_PINGS = 10.0
 HANDSHAKE_TIMEOUT = 4.0  # In seconds. The timeout is short because a proxy may have chosen an unresponsive master.
 RETRY_UPGRADE = 60.0  # seconds of polling after a failed WebSocket upgrade, before the next upgrade is tried
-_HEALTHY_AFTER_SECONDS = 1.0  # a connection that lasts this long resets the stream's patience and backoff
+# A connection that lasts this many seconds counts as healthy. Its loss starts a new retry period, with the shortest
+# backoff.
+_HEALTHY_AFTER_SECONDS = 1.0
 
 
 class NoStream(Exception):

@@ -14,7 +14,8 @@ from ..errors import CallTimeout, NoMaster, Refused
 from .wire import Interrupt
 
 STATUS_PATH = "/v1/cluster/status"
-SHARE_TIMEOUT = 1.0  # seconds for which a call waits for the check of another call
+# Seconds for which a call waits for another call's version check, before it sends a request of its own.
+SHARE_TIMEOUT = 1.0
 _MAX_POLL_INTERVAL = 0.05  # seconds
 
 
