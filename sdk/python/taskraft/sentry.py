@@ -96,7 +96,7 @@ def _add_task_to_event(event: Any, hint: Any) -> Any:
 
 
 def _report_errors(record: logging.LogRecord) -> bool:
-    """A log filter that reports errors which no handler has raised, such as a pool process that cannot start.
+    """A log filter that sends the worker's own errors to Sentry, such as a pool process that cannot start.
 
     A logging handler cannot do this, because it would count as the application's own logging configuration. An
     exception that the middleware has reported is not duplicated, because Sentry drops the second event for an

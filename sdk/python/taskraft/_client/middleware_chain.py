@@ -14,8 +14,9 @@ from .._tasks.submitted import Submitted
 
 Layer = Callable[[Any], Any]  # a bound method of a middleware
 
-# The methods that the installed middleware overrides. The key is the name of the synchronous method, and whether the
-# methods in the entry may await. An observer's methods are stored under "observe" instead of "handle".
+# The methods that the installed middleware overrides, in groups. A group's key has two parts: the name of the
+# synchronous method, and whether the group's methods may await. The `handle` methods of observer middleware are stored
+# under the name "observe".
 layers: dict[tuple[str, bool], tuple[Layer, ...]] = {
     (name, awaits): () for name in ("submit", "handle", "observe") for awaits in (False, True)
 }

@@ -84,9 +84,9 @@ def submit_row(call: Call[Any], insert: Callable[[str], object]) -> None:
 
 
 class _InOutbox(Submitted[Any]):
-    """The placeholder that middleware receives for a task that exists only as an outbox row.
+    """Stands in for the submitted task when middleware wraps a submit to the outbox.
 
-    The placeholder's ID is 0.
+    The task is only a database row at that point, so its ID is 0.
     """
 
     def __init__(self) -> None:

@@ -54,7 +54,7 @@ def unwrap(value: Any) -> Any:
 
 
 def simplify(value: Any) -> Any:
-    """Converts a value like `unwrap`, and also converts an enum member to its value and a str subclass to a plain str."""
+    """Converts a lazy string, a NumPy scalar, an enum member or a str subclass to its plain built-in value."""
     if type(value) in _JSON_SCALARS:
         return value
     if isinstance(value, enum.Enum):
@@ -64,7 +64,7 @@ def simplify(value: Any) -> Any:
 
 
 def to_scalar(value: Any) -> Any:
-    """Converts a value like `simplify`, and also converts a date or a textual type, such as a UUID, to text."""
+    """Converts a value to a plain built-in value with `simplify`. A date or a type such as UUID becomes text."""
     value = simplify(value)
     if isinstance(value, _TEXTUAL):
         return str(value)
@@ -90,8 +90,8 @@ def to_text(value: Any, name: str) -> str:
 def to_step_name(value: Any, name: str = "name") -> str:
     """Converts the name of a step, a signal or a published value to text.
 
-    A string enum is returned unchanged. Step keys and fan-out names contain the enum's format(), and running workflows
-    have already recorded those keys and names.
+    A string enum is returned unchanged, for compatibility with running workflows. Their histories have step keys and
+    names that were built with the enum's format(), which can differ from its value.
     """
     return value if issubclass(type(value), str) else to_text(value, name)  # isinstance is also true for a proxy
 

@@ -21,7 +21,8 @@ RetryDelay = Duration | Time | None  # text may also be the HTTP date of a Retry
 # The delay in seconds that replaces a negative delay, so that a provider whose clock is behind is not flooded with
 # requests.
 _OVERDUE_DELAY = 1.0
-_LONGEST_DELAY = 364 * 86400  # a number within this many seconds of the current Unix time is a time, not a delay
+# Tells a Unix time from a delay: a number that is within this many seconds of the current Unix time is read as a time.
+_LONGEST_DELAY = 364 * 86400
 
 # The length in seconds of each unit that the masters accept, by its lower-case spelling.
 _UNITS = {
@@ -94,7 +95,9 @@ def parse(text: str) -> float | None:
 
 
 def retry_delay(value: RetryDelay) -> float | None:
-    """Returns the seconds until a retry or the end of a snooze, or None for a header that is missing or unreadable.
+    """Converts a delay, a time or a Retry-After header to the seconds until a retry or the end of a snooze.
+
+    Returns None if the header is missing or unreadable.
 
     Raises TypeError for a value that is neither a delay nor a header.
     """

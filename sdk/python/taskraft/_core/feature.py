@@ -3,11 +3,17 @@
 from typing import Final
 
 FLOOR: Final = 7  # the lowest level that this SDK works with
-SUPERVISION: Final = 8  # workers report hung handlers and blocked processes, and a late success counts
-DECLARATIONS: Final = 8  # a declared schedule has an owner without an application, and belongs to its queue
+# From this level, workers report hung handlers and blocked processes. A handler that succeeds after its timeout can
+# also still complete its task.
+SUPERVISION: Final = 8
+# From this level, a schedule that is declared in code belongs to its queue, and has an owner even if the worker sets no
+# application name.
+DECLARATIONS: Final = 8
 COMPENSATIONS: Final = 8  # a task that is cancelled inside a saga runs again to compensate
 CHOSEN_STEPS: Final = 8  # a retry with a new payload specifies which recorded steps to keep
-SUCCESSORS: Final = 8  # a handler's submit of its own unique key creates its successor
+# From this level, a handler can submit a task with its own unique key. The new task, called the successor, follows the
+# handler's task.
+SUCCESSORS: Final = 8
 
 
 def lacks(feature: str, level: int) -> str:

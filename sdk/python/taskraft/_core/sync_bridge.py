@@ -47,7 +47,10 @@ def finish[R](coroutine: Coroutine[Any, Any, R]) -> R:
 
 
 def blocking[**P, R](method: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, R]:
-    """Returns the blocking twin of an `async def` method. The twin respects overrides in subclasses."""
+    """Returns the blocking form of an `async def` method, such as `submit_sync` for `submit`.
+
+    The blocking form calls a subclass's override of the method, if there is one.
+    """
     name = method.__name__
 
     def twin(*args: P.args, **kwargs: P.kwargs) -> R:
@@ -58,7 +61,7 @@ def blocking[**P, R](method: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P,
 
 
 def blocking_iterator[**P, R](method: Callable[P, AsyncIterator[R]]) -> Callable[P, Iterator[R]]:
-    """Returns the blocking twin of a method that is an asynchronous generator."""
+    """Returns the blocking form of a method that is an asynchronous generator."""
     name = method.__name__
 
     def twin(*args: P.args, **kwargs: P.kwargs) -> Iterator[R]:

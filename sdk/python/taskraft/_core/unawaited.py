@@ -1,7 +1,8 @@
-"""Sends a submit that the caller never awaits, by calling the submit's blocking twin.
+"""Makes sure that a task is submitted even if the caller forgets to await the submit.
 
-Python would silently drop such a coroutine. The coroutine must still stay lazy while the caller holds it, because the
-caller may pass it to asyncio.run, gather, wait_for or create_task.
+Python would silently drop such a coroutine, so this module calls the blocking form of the method instead, such as
+`submit_sync`. Nothing is sent while the caller still holds the coroutine, because the caller may pass it to
+asyncio.run, gather, wait_for or create_task.
 """
 
 from __future__ import annotations

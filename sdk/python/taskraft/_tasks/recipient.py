@@ -31,8 +31,9 @@ from .key_scope import ANY_SCOPE, KeyScope
 
 Json = dict[str, Any]
 
-# The seconds that the AskTask request waits for an answer. The wait is short, so that the numbered (deduplicated) call
-# finishes quickly and a later timeout can name the task.
+# The seconds for which the request that delivers an `ask` waits for the answer. Polls do the rest of the waiting. The
+# wait is short for two reasons: the masters track the request for deduplication until it ends, and its response names
+# the task, which a later timeout error needs.
 _FIRST_WAIT_SECONDS = 1.0
 _GRACE_SECONDS = 1.0  # extra seconds after a wait's deadline in which the masters' response may still arrive
 
@@ -61,7 +62,7 @@ class Recipient:
         return time.monotonic() < end
 
     async def get_value(self, name: str, end: float | None, after: int = 0, request_id: str = "") -> Json:
-        """Calls GetValue once, and lets the master wait for a value unless `end` is None.
+        """Requests a published value or an answer once. The master waits for the value unless `end` is None.
 
         Later calls address the task that this call has found, by its ID.
         """
@@ -152,7 +153,7 @@ class Recipient:
             data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
         elif content_type == SEALED:
             advice = "pass the task's definition, which has its keys, as of="
-            # with a new request ID, the request would take effect a second time
+            # Advise the caller to reuse the request ID. With a new ID, the request would take effect a second time.
             if request_id := step.get("request_id"):
                 advice += f", and repeat it with request_id={request_id!r}"
             raise ValueError(f"{self._describe(step)} is encrypted: {advice}")
@@ -200,8 +201,8 @@ def _limit_to_deadline(end: float | None) -> contextlib.AbstractContextManager[N
 
 
 def _patience(end: float | None) -> float | None:
-    """Returns how long to search for a master: indefinitely if the caller has a deadline, or None for the default.
+    """Returns for how many seconds a request retries while no master responds. None selects the client's default.
 
-    A caller with a deadline thus survives any outage that ends before the deadline.
+    If the caller has a deadline, the result is infinite, so that only the deadline ends the retries.
     """
     return None if end is None or end == math.inf else math.inf

@@ -29,7 +29,11 @@ def schedule_spec(
     end: Time | None,
     run_at_create: bool,
 ) -> dict[str, Any]:
-    """Returns a ScheduleSpec. It omits unused options, so that a new option changes no schedule's revision."""
+    """Returns a schedule's definition in the API's JSON (a ScheduleSpec).
+
+    Unused options are omitted. Otherwise an SDK version that adds an option would change the digest of every schedule,
+    and each schedule would appear modified.
+    """
     expression = to_cron(cron)
     spec = {
         "cron": expression,

@@ -45,8 +45,8 @@ __all__ = [
 
 CONTENT_TYPE = "application/json"
 
-# Replaces the reason why a value of an encrypted task cannot be converted. Such a reason may quote
-# the value, and errors, output and logs are not encrypted.
+# The text that replaces the details of a conversion error for an encrypted task. The details may quote the value, which
+# would leak it, because errors, output and logs are not encrypted.
 WITHHELD = "the value does not fit its type (the details are withheld, because it is encrypted)"
 
 Reader = Callable[[Any], Any]  # converts decoded JSON to the annotated type, or raises ValueError
@@ -76,8 +76,8 @@ def encode_parameter(value: Any, name: str = "value") -> bytes:
 def encode_step_result(value: Any, annotation: Any, secrets: bool) -> bytes:
     """Encodes a step's result as JSON, or raises EncodeError.
 
-    The step has already done its work, so encoding is lenient, as for a task's result. Values that no annotation names,
-    such as a Decimal in a dict, are converted instead of rejected.
+    Encoding is lenient, because the step has already done its work. For example, a Decimal in a dict is converted
+    instead of rejected, even if no annotation names its type.
     """
     try:
         return encode(value) if annotation is Any else encode(value, annotation, secrets)

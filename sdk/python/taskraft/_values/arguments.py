@@ -120,7 +120,7 @@ class Signature(Shape):
             raise
 
     def _encode_loosely(self, value: Any, secrets: bool, error: EncodeError) -> bytes:
-        """Encodes a result that contains values that no annotation names, such as a Decimal in a dict.
+        """Encodes a result that its annotation has rejected, by converting values such as a Decimal in a dict.
 
         Encoding is lenient because the handler has done its work, which the retry of a DEAD task would repeat. `error`
         is the reason why the annotation has rejected the result.

@@ -14,7 +14,10 @@ _HOLDS = ("", "key", "queue")  # the narrowest first
 
 
 def intention_in(error: BaseException | None) -> Intention | None:
-    """Returns the error if it is an intention, or else the strongest intention among its group members and causes.
+    """Finds the exception in `error` that tells the worker what to do with the task, such as Snooze or Permanent.
+
+    If `error` is such an exception, it is returned. Otherwise its group members and causes are searched, and the
+    strongest match wins. Returns None if there is no match.
 
     The search covers any depth. An implicit __context__ is ignored, because the handler has dealt with that exception.
     The cause of a TaskraftError is ignored too, such as another task's exception behind a TaskDead.
@@ -43,7 +46,10 @@ def members(error: BaseException) -> tuple[BaseException, ...]:
 
 
 def _strength(intention: Intention) -> tuple[int, int, float]:
-    """Orders intentions by their class, then by the width of their hold, and then by their delay."""
+    """Returns the sort key that decides which of several exceptions, such as Snooze and Permanent, the worker obeys.
+
+    The class counts first. Next is how much the exception pauses (nothing, a key or the queue), and last is the delay.
+    """
     rank = max(i for i, kind in enumerate(_BY_STRENGTH) if isinstance(intention, kind))
     hold = _HOLDS.index(intention._hold) if isinstance(intention, Snooze) else 0
     delay = intention.seconds if isinstance(intention, (Snooze, RetryAfter)) else None

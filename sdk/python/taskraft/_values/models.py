@@ -29,9 +29,9 @@ _BY_NAME: dict[str, Any] = (
     else {}
 )
 
-# The options of dump_python to try, until the JSON is read back as an equal value. Workers of
-# earlier SDK versions read only aliases. Callers in other languages expect the result that
-# model_dump returns by default.
+# The sets of options for pydantic's dump_python. They are tried in order until the JSON reads back as an equal value.
+# Aliases are needed for workers of earlier SDK versions, which read nothing else. For a result, callers in other
+# languages expect the default output of model_dump.
 _BY_ALIAS = {"by_alias": True, "round_trip": True}
 _BY_FIELD = {"by_alias": False, "round_trip": True}
 _FOR_ARGUMENTS: tuple[dict[str, Any], ...] = (_BY_ALIAS, _BY_FIELD)
@@ -70,7 +70,7 @@ class Model(Shape):
         raise errors[0] if self.holds(value) else self.wrong_type(value)
 
     def _dump_fewer_defaults(self, value: Any, how: WriteOptions, options: dict[str, Any]) -> Any:
-        """Dumps a value, and omits only those unset defaults that cannot be read back, such as secrets."""
+        """Dumps a value with its default fields, except for defaults that cannot be read back, such as secrets."""
         omitted: dict[_Field, bool] = {}
         exclude = _unset_fields(value, lambda field: omitted.setdefault(field, True))
         data = self._dump(value, how, {**options, "exclude": exclude})
@@ -116,8 +116,9 @@ class Model(Shape):
 
 
 def _generic_class(cls: type) -> type:
-    """Returns a generic model's class without its type arguments, such as Page for Page[int]. Instances of the two
-    classes compare equal.
+    """Returns a generic model's class without its type arguments, such as Page for Page[int].
+
+    Instances of the two classes compare equal.
     """
     return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
 
@@ -179,7 +180,10 @@ def _reveal(data: Any, dumped: Any) -> Any:
 
 
 def _reject_masks(data: Any, dumped: Any, place: str = "") -> None:
-    """Raises ValueError for the first secret of a Python dump that is masked in the JSON data."""
+    """Raises ValueError if pydantic has replaced a secret by asterisks in `data`, because the receiver would lose it.
+
+    `data` is a value's JSON form, and `dumped` is the same value's Python dump, which still has the secrets.
+    """
     if hasattr(dumped, "get_secret_value") and data != _reveal(data, dumped):
         raise ValueError(place + _SECRET_MESSAGE) from None
     for (key, part), (_, other) in zip(_parts(data), _parts(dumped), strict=False):

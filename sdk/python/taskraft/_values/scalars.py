@@ -15,8 +15,8 @@ from . import codecs
 from .plain import for_any_receiver, received
 from .shape import Shape, WriteOptions, unexpected
 
-# A value of these types may be passed where the annotation names its JSON form, such as a UUID for
-# a str. The annotation then decides what arrives.
+# The types that are accepted in place of their JSON form. For example, a caller may pass a UUID for a parameter that is
+# annotated as str. The receiver then gets a str.
 _CONVERTIBLE = (str, int, float, enum.Enum, uuid.UUID, datetime.date)
 _EXACT_NUMBERS = (decimal.Decimal, fractions.Fraction)
 

@@ -36,11 +36,13 @@ class Shape:
         return data
 
     def holds(self, value: Any) -> bool:
-        """Reports whether a value has this shape's type. A union writes a value with a member that holds it."""
+        """Reports whether a value has this shape's type. A union uses this method to choose the member that writes a
+        value.
+        """
         return True
 
     def fits(self, data: Any) -> bool:
-        """Reports whether `write` could have produced `data`. A union first tries to read with the members that fit."""
+        """Reports whether `write` could have produced `data`. When a union reads data, it tries such members first."""
         return True
 
     def encode(self, value: Any, how: WriteOptions) -> bytes:

@@ -53,9 +53,10 @@ def headline(error: BaseException) -> str:
 
 
 def find_final_error(error: BaseException) -> BaseException | None:
-    """Returns the final error in `error`, which is an error that a workflow cannot fix by retrying, or None.
+    """Finds an error that a workflow cannot fix by retrying: a Permanent, a TaskFailed or a WaitTimeout.
 
-    The final error is `error` itself, a member of an exception group, or a Permanent among the causes.
+    The search covers `error` itself and the members of exception groups. Among the causes, only a Permanent counts.
+    Returns None if there is no such error.
     """
     if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
         return error
@@ -63,7 +64,10 @@ def find_final_error(error: BaseException) -> BaseException | None:
 
 
 def find_permanent(error: BaseException) -> Permanent | None:
-    """Returns the Permanent in an error if that is the error's strongest intention, and None otherwise."""
+    """Returns the Permanent that rules out a retry after `error`. Returns None if there is no such exception.
+
+    The Permanent may be `error` itself, a member of an exception group, or a cause.
+    """
     intention = intention_in(error)
     return intention if isinstance(intention, Permanent) else None
 

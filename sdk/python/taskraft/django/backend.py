@@ -167,7 +167,8 @@ class TaskraftBackend(BaseTaskBackend):
         id = unique_hex(16) if submits_later else ""
         result = results.new(task, id, args, kwargs, timezone.now())
         if self.mode == "on_commit" and handlers.options_of(task).get("on_existing") == "replace":
-            # A later submit would replace the task and its id label, so the result gets the task's real id instead.
+            # Use the task's real id instead of a random id. A random id is stored in a label, which would be lost when
+            # a later submit replaces the task.
             id = ""
         return handlers.call_of(task, result.args, result.kwargs, result.enqueued_at, id), result
 
@@ -186,7 +187,7 @@ class TaskraftBackend(BaseTaskBackend):
                 results.update(result, id=str(submitted.id))
             if submitted.existing and self.mode == "on_commit":
                 with contextlib.suppress(TaskraftError, TaskResultDoesNotExist):
-                    # Return the same id as the existing task's first result.
+                    # The task already existed, so return the id that its first enqueue has returned.
                     results.update(result, id=self.get_result(result.id).id)
         task_enqueued.send(type(self), task_result=result)
 

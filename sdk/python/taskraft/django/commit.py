@@ -1,8 +1,8 @@
 """Delays submits until the database transactions of their thread have committed.
 
-A submit must not wait for an atomic block that belongs to surrounding code. The blocks of a TestCase never commit, and
-the blocks around a workflow step or an inline handler belong to the caller. Inside such a block, a submit waits for the
-release of the outermost savepoint that was created within the block, instead of a commit.
+Some atomic blocks are ignored, because they belong to surrounding code. These are the blocks of a TestCase, which never
+commit, and the blocks around a workflow step or an inline handler. For example, if a test calls a view that opens its
+own atomic block, the view's submits are sent when that inner block exits and releases its savepoint.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ log = logging.getLogger("taskraft")
 
 R = TypeVar("R")
 
-# For each connection in a transaction: the number of its atomic blocks that were entered before the current step or
-# inline handler.
+# For each connection, the number of atomic blocks that were already open when the current step or inline handler
+# started. Submits do not wait for those blocks.
 _outer_depths: contextvars.ContextVar[dict[Any, int] | None] = contextvars.ContextVar("taskraft_outer_depths", default=None)
 
 

@@ -39,7 +39,8 @@ from .._worker.handler import read_arguments
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
 from . import results
 
-# The label that stores a result's random id. A result gets such an id if it is returned before its task is submitted.
+# The task label that stores a TaskResult's random id. If `enqueue` returns before the task is submitted, the task has
+# no id yet, so the result gets a random id instead.
 ID_LABEL = "django_id"
 
 declared: dict[str, DjangoTask] = {}  # the registered Django tasks, by kind

@@ -176,7 +176,9 @@ def _class_paths(cls: type[BaseException]) -> list[str]:
 
 
 def stop_error(why: str) -> TaskError | None:
-    """Returns the error that the task's record will show for a stopped attempt, or None if it will show no such error.
+    """Returns the TaskError for an attempt that was cancelled or timed out, as the task's record will show it.
+
+    Returns None if the attempt was stopped for another reason.
 
     `why` is the value of `Attempt.stopping`.
     """

@@ -41,8 +41,8 @@ __all__ = ["Durability", "write_tokens"]
 
 _DEFAULT_POLICY = StepPolicy()
 
-# True if a response is streamed only to the event_stream_handler inside its step. The task's handler then sees no
-# events, so a retry of the request needs no replay.
+# True if the task's handler cannot see the events of a streamed response, because they go only to the
+# event_stream_handler inside the step. A failed request can then be retried without replaying the handler.
 _has_no_reader = contextvars.ContextVar("taskraft_no_reader", default=False)
 
 
@@ -116,8 +116,8 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
         self._tool_policy = tool_policy
         self._handles_events = event_stream_handler is not None
-        # Every step needs a policy, because agents catch errors, and only a step with a policy records its error for a
-        # replay.
+        # Give every step a retry policy, because only a step with a policy records its error. Agents catch errors, so a
+        # replay must see the same errors again.
         self._policies = durable_exec.RoleBasedOperationConfig(
             model=model_policy, tool=tool_policy, event=tool_policy, capability=tool_policy
         )

@@ -21,7 +21,10 @@ _MODEL_ERROR = re.compile(r"(?:ModelAPIError: )?(\w+) from model (.*?)(?: with s
 
 
 def classify(error: Exception, policy: StepPolicy) -> Exception:
-    """Returns the error that the step should raise: Permanent to stop, RetryAfter to set the delay, or another to retry."""
+    """Decides whether a failed step of an agent is retried, and returns the error that the step should raise.
+
+    A Permanent ends the retries, and a RetryAfter sets the delay. Any other error causes a normal retry.
+    """
     final = durable_exec.is_non_retryable(error)
     if not isinstance(error, exceptions.ModelAPIError):
         return Permanent(f"{type(error).__name__}: {error}") if final else error
@@ -38,7 +41,9 @@ def classify(error: Exception, policy: StepPolicy) -> Exception:
 
 
 def rebuild(failure: StepFailed, notes: Json) -> Exception | None:
-    """Rebuilds the original error of a failed step from its notes. Returns None if that is impossible.
+    """Rebuilds the original error of a failed step from `notes`, the metadata that the step has recorded.
+
+    Returns None if the error cannot be rebuilt.
 
     The rebuilt error also inherits from StepFailed, or from Permanent for a model's error, because another attempt of
     the task would only replay the same failure.

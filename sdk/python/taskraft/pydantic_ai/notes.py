@@ -28,25 +28,25 @@ _NOTES_KEY = "__taskraft__"  # The extra field of a result that holds the notes.
 
 
 def attach(result: Any, notes: Json) -> Any:
-    """Returns a step's result with the notes added as an extra field."""
+    """Returns a step's result with the SDK's metadata (the notes) added as an extra field."""
     return {**result, _NOTES_KEY: notes} if notes else result
 
 
 def detach(result: Any) -> Json:
-    """Removes and returns the notes of a result."""
+    """Removes the SDK's metadata (the notes) from a step's result, and returns that metadata."""
     notes: Json = result.pop(_NOTES_KEY, {}) if isinstance(result, dict) else {}
     return notes
 
 
 def of_step(steps: Steps, step: Json) -> Json:
-    """Returns the notes of a recorded step or failed try."""
+    """Returns the metadata (the notes) that the SDK has stored with a recorded step or a failed try."""
     if step["kind"] == FAILURE:
         return unpack(steps, details_of(step))
     return detach(values.decode(*open_result(steps, step)))
 
 
 def pack(steps: Steps, notes: Json) -> str:
-    """Encodes notes as the details text of a failed try.
+    """Encodes a failed try's metadata (the notes) as the text for the try's details in the history.
 
     The texts and lists in the notes "error" and "partial" are truncated until the text fits. If it never fits, both
     notes are dropped.

@@ -79,7 +79,8 @@ class Operation:
     def __init__(
         self, name: str, body: Body, policy: StepPolicy, *, metered: RunUsage | None = None, relay: Relay | None = None
     ) -> None:
-        self.notes: Json = {}  # the notes that every try records
+        # The metadata that every try of the step records in the history.
+        self.notes: Json = {}
         self.relay = relay
         self._name = name
         self._body = body
@@ -89,7 +90,8 @@ class Operation:
         self._executed = False
         self._spent = RunUsage()  # the usage of the latest try
         self._error: Exception | None = None  # the exception of the latest try
-        self._failed_tries: list[Json] = []  # the notes of each failed try
+        # The metadata that each failed try has recorded, such as its error.
+        self._failed_tries: list[Json] = []
         while failure := self._steps.history.find((FAILURE, name, len(self._failed_tries))):
             self._failed_tries.append(notes.of_step(self._steps, failure))
 
@@ -99,7 +101,7 @@ class Operation:
         return self._steps.history.has((RUN, self._name, 0))
 
     def recorded_notes(self) -> Json | None:
-        """Returns the notes of the latest recorded try, or None if there is no such try."""
+        """Returns the metadata that the step's latest try has recorded. Returns None if the history has no try."""
         if step := self._steps.history.find((RUN, self._name, 0)):
             return notes.of_step(self._steps, step)
         return self._failed_tries[-1] if self._failed_tries else None
@@ -126,10 +128,11 @@ class Operation:
         return result
 
     async def skip_failed_streams(self, opened_at: int | None) -> None:
-        """Makes the replay skip the steps that the handler ran while it read the streams of failed tries.
+        """Keeps a replay from waiting for recorded steps that the handler will not reach again.
 
-        The handler cannot reach those steps before it gets a stream, so the replay must not wait for them. `opened_at`
-        is the note of that name from the successful try, if there is such a note.
+        A handler can run steps while it reads a streamed response. If that try then fails, a replay does not stream it
+        again, so those steps are skipped. `opened_at` is the length of the history when the successful try started to
+        stream, if known.
         """
         start = next((failed["opened_at"] for failed in self._failed_tries if "opened_at" in failed), None)
         if start is None:
@@ -145,9 +148,11 @@ class Operation:
             history.skip_to(end if opened_at is None else min(opened_at, end))
 
     async def reopen(self, relay: Relay, opened_at: int) -> Any:
-        """Returns a recorded response at the history position where its stream opened, before the step's own position.
+        """Returns a recorded response early in a replay, at the point where the response originally started to stream.
 
-        The reader may have run steps while the response streamed, and those steps precede this step in the history.
+        For example, a handler may run a step "save" while it reads the stream. The history then has "save" before the
+        model request, which is recorded only when the stream ends. The handler needs the response to reach "save", so
+        the replay cannot wait for the request's own position.
         """
         history, key = self._steps.history, (RUN, self._name, 0)
         position = history.positions[key]
@@ -187,10 +192,10 @@ class Operation:
         return noted
 
     def _record_failure(self) -> str:
-        """Records the notes of the try that has just failed, and returns them packed for the history."""
+        """Remembers the metadata of the try that has just failed, and returns that metadata encoded for the history."""
         if self._opened_at is not None:
-            # The reader has already seen events of this try, so the handler must be replayed after the backoff instead
-            # of being kept.
+            # The handler has already read events of this failed try. It must therefore be replayed from the start after
+            # the backoff, instead of continuing in memory.
             self._steps.keepable = False
         failed = self._notes_of_try()
         if self._error is not None:

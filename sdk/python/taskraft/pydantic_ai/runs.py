@@ -27,7 +27,8 @@ from ..errors import Permanent
 from . import notes
 from .digests import Digests
 
-# Seconds for which a recorded run stays reserved, in case a concurrent run that matches it better starts.
+# In a replay, an agent run without an exact match in the history waits this many seconds before it takes a similar
+# recorded run. A concurrent run that matches exactly may start in the meantime.
 CLAIM_TIME = 2.0
 
 _FIRST_REQUEST_PATTERN = re.compile(r"__model\.request\S* (.+) 1$")
@@ -35,7 +36,10 @@ _REMEDY = "give each run a run_id that names its item"
 
 
 class RecordedRun(NamedTuple):
-    """The content of the note "run", by which a replay recognizes an agent run. The last two fields are its Digests."""
+    """The data that the history stores about an agent run, so that a replay can recognize the run.
+
+    `exact` is a digest of the run's input, and `timeless` is a digest of that input without its timestamps.
+    """
 
     label: str
     branch: str  # the label of the first agent run in the same asyncio task
@@ -51,7 +55,8 @@ class Run:
     numbered: bool = False  # whether the run has a generated id, because the application has passed no run_id
     concurrent: bool = False  # whether an asyncio task other than the handler's main task has started the run
     branch: list[str] = field(default_factory=list)  # the labels of all agent runs in the same asyncio task
-    record: RecordedRun | None = None  # None until the run has claimed its final label.
+    # The data that identifies this run in the history. It is None until `Runs.claim` has chosen the run's final label.
+    record: RecordedRun | None = None
     requests: int = 0
     # Whether the run's latest response was recorded without notes, by an earlier SDK version.
     from_earlier_sdk: bool = False
@@ -71,13 +76,15 @@ class Runs:
         self._branches: weakref.WeakKeyDictionary[Any, list[str]] = weakref.WeakKeyDictionary()
         self._claimed: set[str] = set()
         self._unclaimed: dict[str, RecordedRun] = {}
-        # An index of the unclaimed runs by agent, kind of digest, and digest.
+        # The recorded runs that this replay has not matched yet, indexed by agent, kind of digest, and digest.
         self._by_digest: defaultdict[tuple[str, str, int], dict[str, RecordedRun]] = defaultdict(dict)
-        # By the label of a recorded run: its branch, and the history position of its first request.
+        # Where each recorded run started, by the run's label. The entry has the label of the first run in the same
+        # asyncio task, and the history position of the run's first request.
         self._recorded_starts: dict[str, tuple[str, int]] = {}
         self._without_notes: set[str] = set()  # the escaped labels of the runs that earlier SDK versions have recorded
         self._claim_wait_start: float | None = None
-        # There is one check for the exact digests, and one for the timeless digests.
+        # These checks detect runs that have swapped their recorded responses. The first check compares complete inputs,
+        # and the second ignores timestamps.
         self._checks = InputCheck(), InputCheck()
         self._furthest: Counter[str] = Counter()  # For each agent, the highest number in a claimed label.
         self._warned: set[str] = set()
@@ -100,7 +107,7 @@ class Runs:
                 matching[recorded.label] = recorded
 
     def _matching_runs(self, label: str, digests: Digests | RecordedRun) -> tuple[dict[str, RecordedRun], dict[str, RecordedRun]]:
-        """Returns two groups of an agent's unclaimed runs.
+        """Finds an agent's recorded runs that have this input, among the runs that the replay has not matched yet.
 
         The first group has exactly this input, and the second group has this input except for timestamps.
         """
@@ -121,7 +128,11 @@ class Runs:
         return self._runs.setdefault(run_id, Run(run_id.removeprefix(self._prefix)))
 
     async def claim(self, run: Run, digests: Digests) -> None:
-        """Gives a numbered run its final label, which is the label of the matching recorded run if there is a match."""
+        """Matches an agent run to the recorded run with the same input, so that a replay gets the right responses.
+
+        The run takes over the recorded run's label, such as "reader-2". Without a match, the run gets an unused label.
+        This applies only to runs for which the application has passed no run_id.
+        """
         while run.record is None:
             label, delay = self._choose_label(run, digests)
             if delay and run.concurrent:
@@ -141,9 +152,11 @@ class Runs:
             run.record = RecordedRun(label, run.branch[0], *digests)
 
     def _skip_overtaken_runs(self, run: Run, label: str) -> None:
-        """Stops the replay from waiting for earlier recorded runs when a sequential run claims a later label.
+        """Keeps a replay from deadlocking when sequential agent runs start in a different order than the history has.
 
-        The earlier runs cannot start before this run finishes, so waiting for them would block the replay.
+        For example, the replay's first run may match the recorded run "reader-3". The replay would normally wait for
+        the steps of "reader-1" and "reader-2". Those runs cannot start until the current run finishes, so the replay
+        skips ahead.
         """
         branch, position = self._recorded_starts[label]
         displaced_branch, displaced_position = self._recorded_starts.get(run.label, ("", 0))
@@ -153,7 +166,11 @@ class Runs:
                 steps.history.skip_to(position)
 
     def _choose_label(self, run: Run, digests: Digests) -> tuple[str, float]:
-        """Returns the best label for a run, and the seconds for which another run may still have a better claim."""
+        """Chooses the recorded run that best matches a run's input, or else an unused label.
+
+        Returns the label and a delay in seconds. The delay is positive if the match is inexact, so that a concurrent
+        run with a better match can take the label first.
+        """
         own = run.label
         same, similar = self._matching_runs(own, digests)
         if own in same or (_escape(own) in self._without_notes and own not in self._claimed):
@@ -175,7 +192,8 @@ class Runs:
     async def check(self, run: Run, digests: Digests, recorded: Digests | None) -> None:
         """Warns if a request differs from its recorded request.
 
-        Fails the task permanently if the responses that were recorded for one run's input have gone to another run.
+        Fails the task permanently if the replay has mixed up two agent runs, so that one run has received the other
+        run's responses.
         """
         if recorded is not None and recorded.exact != digests.exact:
             self._warn(run, only_times=recorded.timeless == digests.timeless)
@@ -189,7 +207,8 @@ class Runs:
     def _warn(self, run: Run, only_times: bool) -> None:
         """Warns of a changed request.
 
-        Each of the two warnings appears once, so a changed timestamp cannot hide a changed item.
+        There is one warning for changed timestamps, and one for any other change. Each is logged once, so the first
+        cannot suppress the more serious second.
         """
         if only_times:
             advice = f"only dates or times differ, so read the clock in a step, or {_REMEDY}"

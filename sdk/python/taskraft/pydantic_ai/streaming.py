@@ -28,8 +28,8 @@ class Relay:
     def __init__(self) -> None:
         self.events: asyncio.Queue[Any] = asyncio.Queue()  # the queue gets None after the last event
         self.opened_at: int | None = None  # the length of the history when the first event arrived
-        # In a replay, the reader awaits this function at the end of the stream, to reach the step's position in the
-        # history.
+        # In a replay, the handler awaits this function when it reaches the end of the stream. The function replays the
+        # request's step, which was originally recorded at that point.
         self.before_end: Callable[[], Awaitable[Any]] | None = None
 
     def tee(self, handler: EventStreamHandler[Any] | None) -> EventStreamHandler[Any]:
@@ -58,7 +58,7 @@ current_relay: contextvars.ContextVar[Relay | None] = contextvars.ContextVar("ta
 
 
 class LiveModel(WrapperModel):
-    """A model wrapper that opens a stream at its first event.
+    """A model wrapper that lets the handler read a streamed response as soon as its first event arrives.
 
     The library's durable model, which this class wraps, opens a stream only after its step is recorded.
     """
@@ -98,8 +98,9 @@ class LiveModel(WrapperModel):
 def _cancel_with_reader(reader: Any, step: asyncio.Task[StreamedResponse]) -> None:
     """Cancels a step if its reader's asyncio task is cancelled, and checks again periodically until the step finishes.
 
-    A CancelledError alone is no proof. The library also cancels a stream whose reader has merely stopped early, and
-    does not pass a later cancellation on.
+    The reader is the handler's code that iterates over the stream. This function polls because a CancelledError does
+    not prove that the reader was cancelled. Pydantic AI also cancels a stream whose reader has merely stopped early,
+    and does not pass a later cancellation on.
     """
     if reader.cancelling():
         step.cancel()
