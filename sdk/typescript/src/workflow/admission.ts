@@ -42,7 +42,7 @@ export class Admission {
     return this.sagas.closing || this.session.history.cancelledAt !== undefined;
   }
 
-  /** Whether the task was cancelled during a saga, so that a compensating run will follow this attempt. */
+  /** Whether the task was cancelled during a saga. Another attempt will then follow, only to undo the saga's work. */
   get #isCancelledInSaga(): boolean {
     const { attempt, history } = this.session;
     return attempt.stopReason === "cancelled" && (history.inSaga === true || history.hasSagaWait);
@@ -91,9 +91,9 @@ export class Admission {
   }
 
   /**
-   * Reports whether the calling branch has to skip publishing a value or sending a reply, because the branch's work is
-   * going to be undone. The branch still continues to its next step or wait. On the way it may add a compensation, or
-   * reach a step that a lost attempt has interrupted.
+   * Reports whether the calling code has to skip publishing a value or sending a reply, because its work is going to be
+   * undone. The code still continues to its next step or wait. On the way it may add a compensation, or reach a step
+   * that an earlier attempt left unfinished.
    *
    * `isNew` is true if no earlier run has got past this call.
    */
@@ -110,8 +110,8 @@ export class Admission {
   }
 
   /**
-   * Reports whether the rules apply to the calling code. They do not apply in middleware or inside a step. They are not
-   * needed in a closed saga block, which starts nothing.
+   * Reports whether the calling code has to pass the checks of `admit`. Middleware and code inside a step are exempt.
+   * So is a saga that has to compensate, because such a saga starts no new operations anyway.
    */
   #appliesTo(block: Block | undefined): boolean {
     return !runningStep() && this.session.attempt.running !== undefined && !block?.closed;
@@ -125,8 +125,10 @@ export class Admission {
   }
 
   /**
-   * Makes the sagas that have lost a race compensate, and waits for them. If the caller is a branch of such a saga, it
-   * only waits for a change, because the race may have ended with an error after which the task is retried.
+   * Undoes the sagas that have lost a race, and waits until they have finished.
+   *
+   * A caller inside such a saga does not start the undoing, and only waits for the sagas' state to change. The race may
+   * have ended with a retryable error, and the task is then retried instead.
    */
   async #awaitAbandonedSagas(next: string, block: Block | undefined): Promise<void> {
     const { replay, sagas } = this;
@@ -165,8 +167,8 @@ export class Admission {
   }
 
   /**
-   * Reports whether a blocked attempt has waited long enough for its running steps and recorded results. A step that
-   * has lost a race to a timer may hang, so the wait for such a step is limited.
+   * Reports whether an attempt that has to fail may do so now. The attempt first waits for its running steps and
+   * recorded results. That wait is limited if a step has lost a race to a timer, because such a step may hang.
    */
   #mayFailNow(hasGap: boolean, quiet: boolean): boolean {
     if (quiet) {

@@ -16,11 +16,11 @@ const isFloating = (trace: Trace): boolean => !trace.settled && !trace.subscribe
 
 /** @internal Tracks the async functions whose first action is a step or a wait, for one run of a handler. */
 export class Branches {
-  /** For each unfinished operation, the async functions that have started with that operation. */
+  /** Maps each unfinished step or wait to the async functions that have called it as their first action. */
   readonly #entered = new Map<Durable<unknown>, Trace[]>();
   /**
-   * The operations in `#entered` that cannot have lost a hand-written race. Since each of them started, the handler has
-   * awaited steps and waits only directly, without a combinator or `then`.
+   * The operations in `#entered` that cannot have lost a hand-written race. Such a race needs `then` or a combinator
+   * like `Promise.race`. The set is therefore cleared whenever an operation that was used in that way finishes.
    */
   readonly #neverRaced = new Set<Durable<unknown>>();
   /**
@@ -29,8 +29,8 @@ export class Branches {
    */
   readonly #newWork = new Map<Durable<unknown>, string>();
   /**
-   * Whether a floating branch has received a result. That branch may then have woken the handler, or started other
-   * branches.
+   * Whether a floating branch (an async function that nothing awaits) has received a result. The branch may then have
+   * woken the handler or started other branches, so no branch counts as forgotten.
    */
   #hasAdvanced = false;
 
@@ -83,7 +83,10 @@ export class Branches {
     this.#newWork.delete(promise);
   }
 
-  /** Whether a floating branch is still waiting, and cannot have lost a hand-written race. */
+  /**
+   * Whether the handler seems to have forgotten an `await`. That is the case if an async function that nothing awaits
+   * is still in a step or a wait, and cannot be the loser of a hand-written race.
+   */
   get isAnyForgotten(): boolean {
     return !this.#hasAdvanced && [...this.#neverRaced].some((promise) => this.#isInFloatingBranch(promise));
   }
@@ -94,8 +97,8 @@ export class Branches {
   }
 
   /**
-   * Returns descriptions of the steps and sagas that floating branches have started since the handler last waited for
-   * anything.
+   * Describes the steps and sagas that the handler has probably forgotten to await. They have just been started, in
+   * async functions that nothing awaits.
    */
   forgottenWork(): string[] {
     const isForgotten = (promise: Durable<unknown>): boolean => this.#isInFloatingBranch(promise) && promise.awaited && !promise.lost;

@@ -28,7 +28,7 @@ export class Cancellation {
   #hasReachedEnd = false;
   #hasReturned = false;
   #handlerFailure: { error: unknown } | undefined;
-  /** The saga steps that run again because an earlier attempt may have been cut off while running them. */
+  /** The saga steps that run again, because an earlier attempt may have been lost or stopped while running them. */
   readonly #repeats = new Set<Durable<unknown>>();
   /** The steps in `#repeats` that are waiting for their next try. */
   readonly #backingOff = new Set<Durable<unknown>>();
@@ -52,7 +52,8 @@ export class Cancellation {
   }
 
   /**
-   * Registers a step as a repeat if it may have been cut off. The caller calls this for every step that is not nested.
+   * Adds a step to `#repeats` if an earlier attempt may have been interrupted while running the step. Call this method
+   * for every step that is not inside another step.
    */
   noteStep(step: Durable<unknown>): void {
     const { attempt, history } = this.session;
@@ -62,14 +63,14 @@ export class Cancellation {
     }
   }
 
-  /** Reports whether an operation is a step that runs again because it may have been cut off. */
+  /** Reports whether an operation is a step that runs again because an earlier attempt may have left it unfinished. */
   isRepeat(operation: Durable<unknown> | undefined): boolean {
     return operation !== undefined && this.#repeats.has(operation);
   }
 
   /**
-   * Takes note of a step error that is not recorded in the history. The retryable error of a repeat later fails the
-   * attempt.
+   * Handles a step error that is not recorded in the history. If the step is in `#repeats` and the error is retryable,
+   * the attempt later fails with the error, so that the next attempt runs the step again.
    */
   noteUnrecordedError(step: Durable<unknown>, error: unknown): void {
     if (this.isRepeat(step) && !permanentIn(error)) {
@@ -78,7 +79,8 @@ export class Cancellation {
   }
 
   /**
-   * Waits for a step's backoff. No saga compensates during the backoff of a repeat, so the task is suspended meanwhile.
+   * Waits for the delay before a step's next try. If the step is in `#repeats`, the sagas postpone their compensations,
+   * and the task is suspended during the delay.
    */
   async awaitBackoff(step: Durable<unknown>, backoff: Promise<unknown>): Promise<void> {
     if (this.isRepeat(step)) {
@@ -164,8 +166,8 @@ export class Cancellation {
   }
 
   /**
-   * Throws if this task is a child task whose last saga had completed before the cancellation, and other work has
-   * finished since. The saga must then not be undone.
+   * Throws if a cancellation has come too late to undo a child task's last saga. It is too late if the saga had
+   * completed, and another step or child task had then finished as well.
    */
   #checkUnreportedSaga(): void {
     const { steps, cancelledAt } = this.session.history;

@@ -83,7 +83,10 @@ export class Combined {
     return { value, writable: true, configurable: true };
   }
 
-  /** Whether the promise no longer needs its members, because it has settled or only finished races depend on it. */
+  /**
+   * Whether the promise no longer waits for its members. Either the promise has settled, or it is used only in races
+   * that are already over.
+   */
   get over(): boolean {
     return this.trace.settled
       || (!this.#awaited && !this.#constructorWasRead && this.#followers.length > 0 && !this.#followers.findLast((next) => !next.over));

@@ -26,17 +26,18 @@ export class InputDigests {
   /** Maps a call's name in the history to the handler's name for the call. Only exchanged names have an entry. */
   readonly #handlerNames = new Map<string, string>();
   /**
-   * The names of the recorded calls, grouped by `siblingKey` and sorted in descending order. The map is filled when an
-   * input first differs from the recorded input.
+   * The names of the recorded calls, for finding the call that has a given input. They are grouped by `siblingKey`, and
+   * sorted in descending order. The map is filled when an input first differs from the recorded input.
    */
   readonly #siblings = new Map<string, string[]>();
   /**
-   * The recorded calls whose input has changed in this run. The key is the recorded digest and the name without its
-   * numbers. `contents` is a digest of the new input that ignores order.
+   * The recorded calls that have another input in this run. `check` uses them to detect an input that has moved to a
+   * new call. The key combines the recorded digest with the call's name, without its numbers. `contents` is a digest of
+   * the new input that ignores order.
    */
   readonly #displaced = new Map<string, { name: string; contents: number }>();
 
-  /** `claimed` has the history keys (see `keyOf`) of the steps and calls whose names the handler has used. */
+  /** `claimed` tells which names the handler has already used for steps and calls. Its entries come from `keyOf`. */
   constructor(
     readonly session: Session,
     readonly claimed: ReadonlySet<string>,
@@ -47,7 +48,10 @@ export class InputDigests {
     return this.#recordedNames.get(name) ?? name;
   }
 
-  /** Pairs each input of a fan-out that has moved with its recorded call. The other inputs get the remaining names. */
+  /**
+   * Matches the inputs of a fan-out with the recorded calls, in case a replay passes the inputs in another order. A
+   * recorded input gets the name of its recorded call. The other inputs get the remaining names.
+   */
   matchFanOut(group: string, digests: readonly string[]): void {
     const moved: number[] = [];
     const unmatched = new Map<string, string[]>(); // recorded names by digest
@@ -77,8 +81,9 @@ export class InputDigests {
   }
 
   /**
-   * Pairs a single call whose input has moved with its recorded call. The candidates are the calls that were started
-   * together with this call, and whose names differ from `name` only in their numbers.
+   * Finds the recorded call with the same input, in case a replay numbers its calls in another order. For example, the
+   * call "send 2" may now have the input of the recorded call "send 5". The two calls must have been started together,
+   * and their names may differ only in their numbers.
    *
    * Calls that were started at another time are ignored. In a sequential loop, a timestamp in one input can have
    * advanced to the timestamp that is recorded for a later call.
@@ -103,9 +108,9 @@ export class InputDigests {
   }
 
   /**
-   * Checks a call's input against the history. If a recorded call now has another input, such as a new timestamp, the
-   * task's output gets a warning. If a new call has the recorded input of such a changed call, the task fails, because
-   * a numbered loop would start one item twice and skip another.
+   * Checks a call's input against the history. A changed input, such as a new timestamp, only causes a warning in the
+   * task's output. The task fails if the old input then turns up in a new call. In that case the items of a numbered
+   * loop have shifted, so one item would start twice and another would be skipped.
    */
   check(name: string, digest: string, call: Call<unknown>): void {
     if (this.#find(name)) {
@@ -128,8 +133,8 @@ export class InputDigests {
   }
 
   /**
-   * Assigns the unclaimed name `recorded` to the handler's call `name`. The call that had `recorded` gets the vacated
-   * name.
+   * Makes the handler's call `name` use the history entry named `recorded`, which the handler has not used yet. The two
+   * calls swap their names in the history.
    */
   #exchangeNames(name: string, recorded: string): void {
     const owner = this.#handlerNames.get(recorded) ?? recorded;

@@ -11,8 +11,8 @@ import type { Session } from "./session.js";
 import type { Signals } from "./signals.js";
 
 /**
- * @internal A snapshot of the recorded steps, waits and replies that the run had not yet reached when the snapshot was
- * taken.
+ * @internal A snapshot of the part of the history that still lies ahead of the handler: the steps, waits and replies
+ * that this run has not reached yet.
  */
 export class Frontier {
   readonly #session: Session;
@@ -35,9 +35,9 @@ export class Frontier {
   }
 
   /**
-   * Whether the handler has reached an entry of the snapshot since the snapshot was taken. If so, an earlier run has
-   * continued past the point of the snapshot. An entry that the handler never reaches does not show that, because
-   * changed code may no longer have the step.
+   * Whether an earlier run is known to have continued past the point where the snapshot was taken. The proof is that
+   * the handler has since reached one of the snapshot's entries. An unreached entry proves nothing, because changed
+   * code may no longer have that step.
    */
   get isCrossed(): boolean {
     const { requests, compensations } = this.#session;

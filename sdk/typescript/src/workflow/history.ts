@@ -19,7 +19,10 @@ export const FINAL = Buffer.from('{"final":true}').toString("base64");
  * The content type that marks a nested step. A replay skips a nested step, because it skips the outer step's function.
  */
 export const NESTED = "application/json; nested=1";
-/** The note in the name of a rerun marker, which lists the steps that had failed before a rejection. See reruns.ts. */
+/**
+ * The text that identifies a rerun marker by its name. A rerun marker is a history entry from an earlier SDK release.
+ * It lists the steps that had failed before the handler rejected a request. See reruns.ts.
+ */
 export const AFTER_ERRORS = "rejected after errors";
 const NOTES = `started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|${AFTER_ERRORS}`;
 /** Matches the name of a marker, which is a step that the SDK adds by itself. See markers.ts. */
@@ -58,17 +61,18 @@ export function keyOf(step: Json): string {
 }
 
 /**
- * Reports whether an assignment follows a manual retry, and has a finished wait. Such a history may have gaps. A manual
- * retry drops steps, but keeps the signals that followed those steps and the sleeps that followed a failure. Even
- * unchanged code reaches the kept entries late, or never.
+ * Reports whether a manual retry may have left history entries that even unchanged code reaches late, or never. A
+ * manual retry drops steps, but keeps the signals after those steps and the sleeps after a failure. The result is
+ * therefore true if the task was retried manually and has a finished wait.
  */
 export function mayHaveRetryGaps({ retried, steps = [] }: Json): boolean {
   return Boolean(retried) && steps.some(({ since }: Json) => since !== undefined);
 }
 
 /**
- * Returns, for each signal name, how many signals the handler is known to have received. If a signal arrived before its
- * wait, only an answer or a later wait shows that the handler has received it.
+ * Returns, for each signal name, how many signals the handler is known to have received. A signal that arrived before
+ * the handler waited for it may still be unread. Such a signal counts only if it was answered, or if the handler has
+ * waited for a later signal with that name.
  */
 export function countReceived(steps: Json[], waits: Json[]): Map<string, number> {
   const counts = new Map<string, number>();
@@ -128,15 +132,15 @@ export class History {
    * The position of the last result that the handler has received, apart from compensations and nested steps. It is
    * Infinity for a step that the handler has recorded itself.
    *
-   * Unlike `deliveredPosition`, this position can decrease. A replay calls a compensation again that has failed
-   * permanently, and then continues with results that are older than the result of that compensation.
+   * Unlike `deliveredPosition`, this position can decrease. For example, a replay runs a permanently failed
+   * compensation again, and afterwards continues with older results.
    */
   latest = -1;
   /** The point that the handler has reached in its run. */
   seen: Moment = { time: "" };
   /**
-   * The number of failures that the handler has received. A failure does not count if a later step in the history has
-   * succeeded at its first try.
+   * The number of failures that the handler has received. `Markers.start` uses it to keep a manual retry from dropping
+   * those failures. A failure does not count if a later step in the history has succeeded at its first try.
    */
   failures = 0;
   /** Whether a saga may have begun to compensate in an earlier attempt. */
@@ -151,7 +155,10 @@ export class History {
    * compensate.
    */
   cancelledAt: number | undefined;
-  /** The positions of the rerun markers, which list the steps that had failed before a rejection. See reruns.ts. */
+  /**
+   * The positions of the rerun markers. Earlier SDK releases added such an entry to the history to list the steps that
+   * had failed before the handler rejected a request. See reruns.ts.
+   */
   readonly rerunMarkers: number[] = [];
   /** The position of the last step that succeeded at its first try. */
   #lastFirstTrySuccess = -1;
@@ -237,8 +244,10 @@ export class History {
   }
 
   /**
-   * Whether the handler has reached a point of its run that is later than the task's cancellation. A late compensation
-   * does not show that if older results follow, because the handler had continued after that compensation's failure.
+   * Whether the replay has passed the point in the history where the task was cancelled.
+   *
+   * A compensation that was recorded after that point counts only if the handler has requested all results from before
+   * the cancellation. Otherwise the compensation had first failed at an earlier point, and the handler had continued.
    */
   get isPastCancellation(): boolean {
     const { cancelledAt = Infinity } = this;
@@ -270,8 +279,8 @@ export class History {
   }
 
   /**
-   * Returns the time that a replay would compute for a moment. A step that this attempt has recorded has no time yet,
-   * and counts as later than all known times.
+   * Returns the timestamp of a point in the handler's run, as a replay would compute it. A step that this attempt has
+   * recorded has no timestamp yet, and counts as later than all known times.
    */
   timeOf({ time, own }: Moment): string {
     const ownTime = own ? sortable(this.steps[this.positions.get(own) ?? -1]?.time ?? "9999") : "";
@@ -289,8 +298,8 @@ export class History {
   }
 
   /**
-   * Whether `SAGA_WAIT` is still open although all sagas have finished. The value is false while the replay has not
-   * reached all entries, because the replay may still find an open saga.
+   * Whether the masters still assume that a saga is open, although all sagas have finished. The value is false until
+   * the replay has reached all history entries, because the replay may still find an open saga.
    */
   get hasSpareSagaWait(): boolean {
     return this.inSaga === false && this.hasSagaWait && this.unreached().length === 0;

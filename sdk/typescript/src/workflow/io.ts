@@ -4,6 +4,8 @@
  * Ordinary suspensions do not use the guess. It only shortens the bounded delays in which the SDK waits for a handler
  * that may still request a step or a wait. Such a delay comes before a saga compensates, before inline mode skips time,
  * before a replay passes a gap, and while a waiting handler holds its slot.
+ *
+ * A gap is a recorded result that the handler has not requested yet.
  */
 
 import * as v8 from "node:v8";
@@ -45,7 +47,10 @@ interface Subscription {
 
 const watched = new WeakMap<object, WatchedPromise>();
 let current: IoWatch | undefined;
-/** The promise of the running microtask, until that promise settles or subscribes to another promise. */
+/**
+ * The promise of the running microtask, while it is unknown what that promise waits for next. The variable is cleared
+ * when the promise settles or subscribes to another promise.
+ */
 let unexplainedPromise: object | undefined;
 
 const useIoHooks = sharedHooks(() => {

@@ -9,8 +9,9 @@ import { Stopped } from "../core/errors.js";
 import { expectLateRejection } from "./rejections.js";
 import type { Durable } from "./wait.js";
 
-// A run rejects steps with at most MAX_NAMES different names, and at most MAX_REPEATS steps that reuse a name. Further
-// steps never settle, which stops a loop that catches every error.
+// Limits on how many steps are rejected when a run ends, so that a loop that catches every error comes to a stop.
+// MAX_NAMES limits the different step names, and MAX_REPEATS limits the steps that reuse a name. Further steps never
+// settle.
 const MAX_NAMES = 20_000;
 const MAX_REPEATS = 100;
 

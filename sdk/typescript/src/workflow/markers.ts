@@ -14,8 +14,8 @@ import { record, type StepHost } from "./step-runner.js";
 const RUNS_AGAIN_NOTE = "runs again";
 
 /**
- * Returns the name of a marker for a request. All SDKs must build the same name, so long names are shortened with
- * CRC-32.
+ * Returns the name of the marker (a step that the SDK adds to the history) for a decision about a request. All SDKs
+ * must build the same name, so long names are shortened with CRC-32.
  */
 function requestMarker({ name, request_id, index = 0 }: Json, note: string): string {
   return markerName(`${name} ${request_id || index}`, note, crc32);
@@ -29,17 +29,21 @@ function crc32(text: string): string {
   return zlib.crc32(text).toString(16).padStart(8, "0");
 }
 
-/** @internal The markers of one run of a handler. */
+/**
+ * @internal Records and finds the markers for one run of a handler. A marker is a step that the SDK itself adds to the
+ * history.
+ */
 export class Markers {
   readonly #used = new Set<string>();
-  /** The value of `History.failures` when the last marker was recorded. */
+  /** How many of the handler's failures are already followed by a marker step in the history. See `start`. */
   #failuresMarked = 0;
   #marking: Promise<void> | undefined;
 
   constructor(readonly flow: StepHost) {}
 
   /**
-   * Returns a marker name that the task has not used yet, and reserves it. A number is added to the note if necessary.
+   * Returns an unused name for a marker (a step that the SDK adds to the history), and reserves the name. A number is
+   * added to the note if necessary.
    */
   fresh(kind: string, step: string, note: string): string {
     let name = markerName(step, note);
@@ -51,8 +55,10 @@ export class Markers {
   }
 
   /**
-   * Records a marker before a step that starts after a failure. Without the marker, a manual retry would drop the
-   * failure, because no entry follows it. That would be wrong if the step has had its effect but was never recorded.
+   * Records that a step is about to start, if the handler has just continued after a failure.
+   *
+   * A manual retry drops a failure that is the last entry of the history. That would be wrong if the next step has had
+   * its effect, but was never recorded. The extra entry keeps the failure from being last.
    */
   async start(name: string): Promise<void> {
     const { session } = this.flow;
@@ -67,15 +73,16 @@ export class Markers {
   }
 
   /**
-   * Returns the position of the marker that an earlier SDK release has recorded when the handler continued after this
-   * step's error. Returns undefined if there is no such marker. See `Replay.detours`.
+   * Returns the position in the history at which this step has failed, or undefined if that is unknown. Only earlier
+   * SDK releases recorded this position, when the handler continued after the step's error. See `Replay.detours`.
    */
   failedAt(step: string): number | undefined {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, RUNS_AGAIN_NOTE) }));
   }
 
   /**
-   * Returns whether the validator of an earlier run has accepted a request, or undefined if no marker has a verdict.
+   * Returns true if an earlier run's `validate` has accepted a request, and false if it has rejected the request.
+   * Returns undefined if the history has no separate entry for the verdict.
    */
   replayVerdict(request: Json): boolean | undefined {
     for (const accepted of [true, false]) {
@@ -96,14 +103,18 @@ export class Markers {
   }
 
   /**
-   * Returns the name that an earlier SDK release would give to the first rerun marker of each owed rejection. See
-   * reruns.ts.
+   * Returns a name for each request that this replay still has to reject. An earlier SDK release used that name for the
+   * history entry that lists the steps that failed before the rejection. See reruns.ts.
    */
   ofOwed(): string[] {
     return [...this.flow.session.requests.owed].map((request) => requestMarker(request, AFTER_ERRORS));
   }
 
-  /** Counts a request's rerun marker towards the history usage, if an earlier SDK release has recorded that marker. */
+  /**
+   * Keeps `shouldRestart` consistent for histories from earlier SDK releases. Those releases could add an entry that
+   * lists the steps that failed before a request was rejected. If this request has such an entry, the entry is counted
+   * towards the size at which the handler should restart.
+   */
   replayReruns(request: Json): void {
     const { rerunMarkers, positions } = this.flow.session.history;
     const name = rerunMarkers.length > 0 && requestMarker(request, AFTER_ERRORS);
@@ -118,7 +129,10 @@ export class Markers {
     }
   }
 
-  /** Records a marker. The failures that the handler has received so far then need no further marker from `start`. */
+  /**
+   * Adds a marker, which is a step of the SDK itself, to the history. `start` then needs no further marker for the
+   * failures that the handler has received so far.
+   */
   async record(marker: Json): Promise<void> {
     const { failures } = this.flow.session.history;
     await record(this.flow, marker);

@@ -2,7 +2,7 @@
  * This module tracks pending requests: the requests that a run of a handler has received, and has not replied to yet.
  *
  * If an earlier run has rejected a request, a replay usually has to reject it too. Such a rejection is called binding.
- * It is owed from the moment the replay receives the request until the replay repeats the rejection.
+ * The replay owes the rejection from the moment it receives the request, until it has rejected the request again.
  */
 
 import type { Json } from "../core/values.js";
@@ -71,8 +71,9 @@ export class PendingRequests {
   }
 
   /**
-   * Returns a request whose handling a restart would interrupt, if there is one. The sender of such a request waits for
-   * an answer, and a branch has started a step or a child task for it and is still in a step or a wait.
+   * Returns a request that the handler is still working on, so that a restart would interrupt the work. Returns
+   * undefined if there is none. A request qualifies if all of these hold: its sender waits for an answer, the handler
+   * has started a step or a child task for it, and one of its steps or waits is unfinished.
    */
   findInProgress(): Json | undefined {
     for (const [request, { hasEffect, unfinished }] of this.unreplied) {

@@ -24,16 +24,19 @@ export interface SuspendRequest {
 /** The worker's response to a `SuspendRequest`. One of `assignment`, `dropped` and `hold` is set. */
 export interface SuspendAnswer {
   /**
-   * The assignment of the next attempt. It is set if the worker has kept the handler, which now continues in that
-   * attempt.
+   * The assignment of the next attempt. It is set if the handler has stayed in memory during the wait, and now
+   * continues in that attempt.
    */
   assignment?: Json;
   /**
-   * Is set if the handler is dropped, and has to end. Unless the worker had kept the handler first, the attempt's
-   * report must include these fields in `suspend`.
+   * Is set if the worker abandons the handler, which then has to end and is replayed later. The attempt's report must
+   * include these fields in `suspend`, unless the worker had first kept the handler in memory.
    */
   dropped?: Json;
-  /** Whether middleware has ended this second run early. The middleware would end another second run just as early. */
+  /**
+   * Whether middleware has cut short a second run, which is a replay that gives the handler's I/O more time. Trying
+   * again is pointless, because the middleware would end the next run just as early.
+   */
   outOfTime?: boolean;
   /**
    * Is set if the attempt keeps its slot to wait for the handler's I/O. The value is the I/O's expected duration in
@@ -42,7 +45,10 @@ export interface SuspendAnswer {
   hold?: number;
 }
 
-/** Tells the worker that a dropped handler has requested a step or a wait, or has returned. */
+/**
+ * Tells the worker that a handler was still working when the worker abandoned it at a wait. The handler has since
+ * requested a step or a wait, or has returned.
+ */
 export interface LateRequest {
   task: number;
   fence: string;

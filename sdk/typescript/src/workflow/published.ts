@@ -119,8 +119,9 @@ export class Publisher {
   }
 
   /**
-   * Returns the verdict of an earlier run, or undefined if there is none. If no marker has a verdict, the request's
-   * outcome counts as the verdict. This covers requests that were handled before the code called `validate`.
+   * Returns whether an earlier run has accepted a request, or undefined if no run has decided yet. Without a recorded
+   * verdict, the request's answer or rejection counts as the verdict. This covers requests that were handled before the
+   * code called `validate`.
    */
   #replayVerdict(signal: Json): boolean | undefined {
     const verdicts: Record<string, boolean> = { [ANSWERED]: true, [REJECTED]: false };
@@ -128,8 +129,8 @@ export class Publisher {
   }
 
   /**
-   * Calls `check`, and records its verdict. In a saga that is going to be undone, the verdict is not recorded, just as
-   * a reply is not.
+   * Calls `check`, and returns true if it accepts the request. The verdict is recorded, unless the caller is inside a
+   * saga whose work is going to be undone.
    */
   async #runValidator(signal: Json, check: () => unknown): Promise<boolean> {
     if (runningBlock() !== undefined && this.#shouldSkip(true)) {
@@ -140,8 +141,9 @@ export class Publisher {
   }
 
   /**
-   * Calls `check`, and records the verdict. A rejection is recorded as the reply if the sender waits for a reply. Any
-   * other verdict needs a marker, because the answer to an accepted request may follow days later.
+   * Calls `check`, and records the verdict. If the request is rejected and its sender waits for a reply, the reply
+   * itself is the record. Any other verdict gets its own history entry, because the answer to an accepted request may
+   * follow days later.
    */
   async #decide(signal: Json, check: () => unknown): Promise<boolean> {
     const reason = (await insideStep(VALIDATOR, check)) ?? undefined;
@@ -163,8 +165,8 @@ export class Publisher {
   }
 
   /**
-   * Whether the handler is ending, or the calling branch's saga has failed. The first run has sent no reply in that
-   * state either.
+   * Whether the calling code is being interrupted, because the handler is ending or the enclosing saga has failed. A
+   * reply in this state is not held against the history, because the first run did not send that reply either.
    */
   get #isInterrupted(): boolean {
     const { attempt } = this.flow.session;
@@ -216,8 +218,8 @@ export class Publisher {
   }
 
   /**
-   * Resolves when the handler may give a new reply or verdict. Owed rejections come first, because a new reply must not
-   * depend on a request that an earlier run has rejected.
+   * Resolves when the handler may give a new reply or verdict. A replay first has to repeat the rejections of earlier
+   * runs, because a new reply must not depend on a request that was rejected.
    */
   async #admitReply(name: string): Promise<void> {
     const { replay, admission } = this.flow;
@@ -249,8 +251,8 @@ export class Publisher {
 
   async #recordReply(signal: Json, outcome: Json): Promise<void> {
     const { admission } = this.flow;
-    // A reply is binding only if a replay can repeat it. A replay skips a reply inside a step. It also cannot repeat
-    // the cleanup that a cancelled task does after an unrecorded error.
+    // A binding reply is a reply that every replay has to repeat. Two kinds of reply cannot be binding. A replay skips
+    // a reply inside a step. It also cannot repeat the cleanup that a cancelled task does after an unrecorded error.
     const binding = !runningStep() && admission.unrecorded.blocking() === undefined;
     await this.#record({ name: signal.name, answers: signal.request_id, ...outcome, ...(binding && { binding }) });
   }

@@ -40,7 +40,10 @@ export function restartDisagreement(request: Json): Disagreement {
   return describe(request, "was answered, but this replay restarts before it", RESTORE);
 }
 
-/** Returns the error for a run that cannot reach a recorded rejection without starting a new operation. */
+/**
+ * Returns the error for a replay that tries to start a new step or wait, although it should first reject a request that
+ * an earlier run has rejected.
+ */
 export function owedDisagreement(request: Json, succeeded: string[]): Disagreement {
   return describe(request, "was rejected, but this replay continues with it", remedyForRejection(succeeded));
 }
@@ -50,7 +53,10 @@ export function signalDisagreement(signal: Json, isCertain: boolean): Disagreeme
   return describe(signal, `${isCertain ? "was" : "may have been"} handled, but this replay restarts before it`, RESTORE, "signal");
 }
 
-/** Returns the error for a cancelled task whose replay needs a new operation before it has found all compensations. */
+/**
+ * Returns the error for a cancelled task that cannot be fully undone. Its replay asks for an operation that is not in
+ * the history, and so cannot reach the remaining compensations.
+ */
 export function unreachedDisagreement(step: string): Disagreement {
   const problem = `the task was cancelled, but this replay does not get to "${step}", and may lack compensations`;
   return new Disagreement(`${problem}: ${RESTORE} and retry it, or undo its work by hand`);

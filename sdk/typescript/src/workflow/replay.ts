@@ -43,23 +43,24 @@ export class Replay {
   /** The positions of the steps that have been sent to the masters, and are not confirmed yet. */
   readonly unconfirmed = new Set<number>();
   /**
-   * For each step that has failed without a record in an earlier run, the range of positions between that failure and
-   * the step's result. Gaps in these ranges are passed immediately. The handler may reach those positions only after
-   * the step, as behind a concurrency limiter, or not at all.
+   * The ranges of the history in which the replay does not wait for the handler to request each result, by step name. A
+   * range starts where the step failed without a record in an earlier run, and ends at the step's later result. The
+   * handler may request the results in between only after the step, as behind a concurrency limiter, or not at all.
    */
   readonly detours = new Map<string, { from: number; to: number }>();
   /**
-   * Maps the name of each running rerun (see reruns.ts) to a position. Results after that position are held back until
-   * the rerun has finished.
+   * Holds back results while a step runs again to reproduce an earlier error (see reruns.ts). The map has a position
+   * for the name of each such step. Results after that position are delivered only when the step has finished.
    */
   readonly barriers = new Map<string, number>();
   /**
-   * Whether a replay test has skipped a rerun (see reruns.ts). A rejection may depend on the error of the skipped step.
+   * Whether a replay test has skipped a step that a real replay would run again to reproduce its error (see reruns.ts).
+   * Without that error, the handler may not repeat the rejection of a request.
    */
   hasSkippedRerun = false;
   /**
-   * Is called when a compensating run is about to be suspended, so that compensation can start instead. Returns false
-   * if the task may be suspended after all.
+   * Is called before the suspension of a cancelled task that runs only to undo its sagas, so that the compensations can
+   * start instead. Returns false if the task may be suspended after all.
    */
   reachCancellation = (): boolean => false;
   readonly signals: Signals;
@@ -68,9 +69,9 @@ export class Replay {
   readonly #readyResults: Result[] = [];
   readonly #catchUpWaiters: (() => void)[] = [];
   readonly #conditions = new Map<Condition, () => void>();
-  /** The resolvers of the branches that wait until the handler has repeated its owed rejections. */
+  /** Resumes the branches that wait in `rejectionsRepeated`. Each entry resolves the promise of one branch. */
   readonly #rejectionWaiters: (() => void)[] = [];
-  /** The position before which the history is known to have no gap. */
+  /** The handler is known to have requested every result before this position. */
   #gapFreeUpTo = 0;
   #codeChanged = false;
   #hasFailedToFlush = false;
@@ -144,8 +145,8 @@ export class Replay {
   }
 
   /**
-   * Whether the run owes a rejection, so that the calling branch has to await `rejectionsRepeated` before a new
-   * operation.
+   * Whether the handler still has to reject a request that an earlier run has rejected. If so, the caller has to await
+   * `rejectionsRepeated` before it starts a new operation.
    */
   get owesRejection(): boolean {
     const { requests, attempt } = this.session;
@@ -153,11 +154,11 @@ export class Replay {
   }
 
   /**
-   * Resolves when the handler has repeated the recorded rejections of all requests that it has received.
+   * Resolves when the handler has again rejected each received request that an earlier run has rejected.
    *
-   * A branch must await this before any new operation that has an effect. Unchanged code reaches a rejection without
-   * new operations, apart from reruns (see reruns.ts). The attempt therefore fails if no other branch can reach the
-   * rejection.
+   * A branch must await this before any new operation that has an effect. Unchanged code needs no new operation to
+   * reach a rejection, with the one exception that reruns.ts describes. The attempt therefore fails if no other branch
+   * can reach the rejection.
    */
   async rejectionsRepeated(): Promise<void> {
     const { attempt } = this.session;
@@ -171,14 +172,14 @@ export class Replay {
   }
 
   /**
-   * Reports whether the handler has made no progress for `seconds`. If not, a review is scheduled for the time when
-   * that becomes true. It is meant for the conditions of `until`.
+   * Reports whether the handler has made no progress for `seconds`. The method is meant for the conditions of `until`.
+   * After a false result, those conditions are checked again when the time is up.
    */
   stalled(seconds: number): boolean {
     return this.reached(this.#lastProgressAt + seconds);
   }
 
-  /** Reports whether the clock has reached `time`. If not, a review is scheduled for that time. */
+  /** Reports whether the clock has reached `time`. If not, `scheduleReview` is called at that time. */
   reached(time: number): boolean {
     if (now() >= time) {
       return true;
@@ -193,8 +194,8 @@ export class Replay {
   }
 
   /**
-   * Reports whether the replay should pass its gaps, instead of waiting for the handler to request the missing results.
-   * The method is meant for the conditions of `until`.
+   * Reports whether the replay should skip the recorded results that the handler has not requested, instead of waiting
+   * for those requests. The method is meant for the conditions of `until`.
    */
   passesGaps(): boolean {
     for (const { from, to } of this.detours.values()) {
@@ -325,9 +326,11 @@ export class Replay {
   }
 
   /**
-   * Returns true if an owed rejection prevents a suspension. The caller has found that the history has no more results
-   * for the handler, so only work outside steps can still lead to the rejection. If there is no such work, or it takes
-   * too long, the attempt fails.
+   * Returns true if the task must not be suspended, because the handler still has to repeat an earlier run's rejection
+   * of a request.
+   *
+   * Call this method only when the history has no more results for the handler. Only work outside steps can then lead
+   * to the rejection. If there is no such work, or it takes too long, the attempt fails.
    */
   #awaitsRejection(matches: Match[]): boolean {
     const { session } = this;
@@ -345,14 +348,14 @@ export class Replay {
     return true;
   }
 
-  /** Reports whether the result at a position has to wait for a rerun in `barriers`. */
+  /** Reports whether the result at `position` is held back until one of the steps in `barriers` has finished. */
   #isBehindBarrier(position: number): boolean {
     return this.barriers.size > 0 && position > Math.min(...this.barriers.values());
   }
 
   /**
-   * Resolves a condition of `until`, releases the callers of `caughtUp`, or delivers `next`. Returns false if none of
-   * these is possible.
+   * Lets one part of the handler continue: a caller of `until` whose condition holds, the callers of `caughtUp`, or the
+   * branch that waits for the result `next`. Returns false if none of them can continue.
    */
   #resumeNext(next: Result | undefined, matches: Match[]): boolean {
     const { length } = this.session.history.steps;

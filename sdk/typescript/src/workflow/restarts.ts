@@ -51,8 +51,9 @@ function findDisagreements(session: Session, left: Json[]): Finding[] {
 }
 
 /**
- * Looks for a signal that the restart would deliver again, although an earlier run seems to have handled it. The
- * evidence is a later step or child task that this run has not reached. `left` has the unreceived signals.
+ * Looks for a signal that a restart would cause to be handled twice. `left` has the signals that this run has not
+ * received, which the restart delivers again. A signal is suspect if the history has a step or a child task after it
+ * that this run has not reached. An earlier run has then probably handled the signal.
  */
 function findHandledSignal({ history }: Session, left: Json[]): Finding[] {
   const end = lastUnreachedWork(history);
@@ -65,7 +66,7 @@ function findHandledSignal({ history }: Session, left: Json[]): Finding[] {
   if (certain) {
     return [{ error: signalDisagreement(certain, true), isBinding: true }];
   }
-  // If this run has reached later work, new code may merely have removed a step, so the finding is not binding.
+  // If this run has reached later work, new code may merely have removed a step, so the finding is only a warning.
   const lastReached = history.steps.findLastIndex((step) => !isSignal(step) && history.asked.has(keyOf(step)));
   return [{ error: signalDisagreement(suspects[0], false), isBinding: end > lastReached }];
 }

@@ -17,20 +17,25 @@ export class Block {
   readonly undos = new Map<string, () => unknown>();
   /** Whether the saga has to compensate, so that the block starts no more steps or waits. */
   stopped = false;
-  /** The error text in the saga's marker, if an earlier attempt has begun to compensate. */
+  /**
+   * The error for which an earlier attempt has begun to undo the saga, as text. It is undefined if no attempt has
+   * begun.
+   */
   recorded: string | undefined;
-  /** The position of the saga's marker, if an earlier attempt has begun to compensate. */
+  /** The position in the history at which an earlier attempt has begun to undo the saga, if any attempt has. */
   recordedAt: number | undefined;
   /**
-   * Whether the block was still running when the task was cancelled. A later result, or an unsent value or reply, shows
-   * that.
+   * Whether the saga's function was still running when the task was cancelled. The replay sets this flag when the
+   * function gets a result from after the cancellation, or reaches a value or a reply that was never sent.
    */
   outlastsCancellation = false;
   /** The highest position whose result the handler had received when the block was stopped. */
   stoppedAt = Infinity;
   /** Whether the saga has finished waiting for the block's running steps. */
   isCompensating = false;
-  /** Is called when the replay finds the saga's marker, and has set `recorded`. */
+  /**
+   * Is called when the replay finds that an earlier attempt has begun to undo the saga. `recorded` is already set then.
+   */
   resume = (): void => undefined;
 
   constructor(outer: Block | undefined) {
@@ -42,12 +47,18 @@ export class Block {
     return this.outwards.some((block) => block.stopped);
   }
 
-  /** Whether the block is closed, but no run has begun to compensate yet. The result of a step then still counts. */
+  /**
+   * Whether the saga starts no new steps, but still accepts the results of its running steps. This state lasts from the
+   * saga's stop until some run begins to compensate.
+   */
   get awaitsSteps(): boolean {
     return this.closed && this.outwards.every((block) => block.recorded === undefined && !block.isCompensating);
   }
 
-  /** The note in the name of the saga's marker. For an inner saga, the note includes the nesting depth. */
+  /**
+   * The text in parentheses in the name of the history entry that starts the saga's compensation. For an inner saga,
+   * the text includes the nesting depth.
+   */
   get note(): string {
     return this.outwards.length === 1 ? "compensating" : `compensating ${this.outwards.length}`;
   }

@@ -13,8 +13,9 @@ export class SagaSteps {
   constructor(readonly attempt: WorkflowAttempt) {}
 
   /**
-   * Admits a step. During a deferred cancellation, it returns a promise that resolves once the handler has been told to
-   * stop. Otherwise it returns undefined. If `inSaga` is true, the caller must call `end` later.
+   * Asks whether a step may start, and returns undefined if it may start now. While a cancellation waits for running
+   * saga steps, the result is a promise, which resolves once the handler has been told to stop. If `inSaga` is true,
+   * the caller must call `end` later.
    */
   admit(inSaga: boolean): Promise<void> | undefined {
     const held = this.attempt.admitStep(inSaga);
@@ -35,8 +36,8 @@ export class SagaSteps {
   }
 
   /**
-   * Reports whether the masters may have rejected a request because of a cancellation that waits for the running saga
-   * steps.
+   * Reports whether a cancellation may be the reason why the masters have rejected a request. The handler may not know
+   * of a cancellation yet, because it is told only when its running saga steps have finished.
    */
   mayBeCancellation(outcome: string): boolean {
     return outcome === "STEP_VOID" && this.running > 0 && !this.attempt.stopReason;

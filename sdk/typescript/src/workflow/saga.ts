@@ -60,21 +60,26 @@ export class Saga implements OpenSaga {
   /** Whether the saga's outcome is decided for the handler. The saga may still have to compensate afterwards. */
   #hasSettled = false;
   /**
-   * Whether the saga's function has returned in a compensating run, and the handler has requested no operation since.
+   * Whether the saga has completed, but may still be undone because it may be the last work of a cancelled task. The
+   * handler's next step or wait shows that the saga was not the last work.
    */
   #isProvisional = false;
   /**
-   * The position at which the saga has completed, if it is provisional and the last saga of a child task. The masters
-   * have not been told of that completion.
+   * The position at which the last saga of a cancelled child task has completed, if the saga may still be undone. The
+   * masters have not been told of that completion.
    */
   unreportedAt: number | undefined;
-  /** The history entries that the run had not reached when the saga lost its race. */
+  /**
+   * The history entries that still lay ahead when the saga lost its race. If the handler reaches one of them, an
+   * earlier run has continued without undoing the saga.
+   */
   #frontier: Frontier | undefined;
   /**
-   * The name for the saga's marker if the saga has no compensations. It is derived from the saga's first step or wait.
+   * The name under which the saga's failure is recorded if the saga has no compensations. It is derived from the saga's
+   * first step or wait.
    */
   #name: string | undefined;
-  /** The position of the marker that is named after `#name`, if the history has that marker. */
+  /** The position at which an earlier attempt has recorded the saga's failure under `#name`, if it has. */
   #markerPosition: number | undefined;
 
   constructor(
@@ -180,7 +185,8 @@ export class Saga implements OpenSaga {
         return never(); // an outer saga has already undone some of this saga's work
       }
       if (this.#isTakenOver) {
-        // Without a marker, a replay would assume that this saga had completed before the outer saga began to compensate.
+        // This saga needs its own history entry. Otherwise a replay would assume that it had completed before the outer
+        // saga began to compensate.
         const [first] = block.undos.keys();
         await replay.running(() => this.#recordMarker(first!, CANCELLED));
         return never();
@@ -288,22 +294,25 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Whether an outer saga has begun to compensate by the current point of the history. The flag `stopped` is not
-   * enough, because a replay stops the outer block earlier.
+   * Whether an outer saga has begun to compensate, and so runs this saga's compensations too. A replay sets the outer
+   * block's `stopped` ahead of time, so the position in the history is checked as well.
    */
   get #isTakenOver(): boolean {
     const { latest } = this.flow.session.history;
     return this.block.outwards.slice(1).some(({ stopped, recordedAt = -1 }) => stopped && latest >= recordedAt);
   }
 
-  /** Returns the position of a block's marker with the given name, or undefined if the history has no such marker. */
+  /**
+   * Returns the position of the history entry, named after `name`, that records the start of a block's compensation.
+   * Returns undefined if the history has no such entry.
+   */
   #findMarker(block: Block, name: string): number | undefined {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(name, block.note) }));
   }
 
   /**
-   * Stops a block because an earlier attempt has recorded the block's marker at `position`. Does nothing without a
-   * position.
+   * Stops a block in a replay, because an earlier attempt began to undo the block at `position` in the history. Does
+   * nothing without a position.
    */
   #followMarker(block: Block, position: number | undefined): void {
     if (position !== undefined) {
@@ -349,7 +358,7 @@ export class Saga implements OpenSaga {
       await flow.applyCancels("saga");
     }
     if (block.undos.size === 0 && this.#interruption !== undefined && this.#name !== undefined && !flow.sagas.closing) {
-      // There is nothing to undo, but a replay needs the marker to end the block at the same point.
+      // There is nothing to undo, but the failure is recorded so that a replay ends the block at the same point.
       await flow.replay.running(() => this.#recordMarker(this.#name!, this.#interruption!));
     }
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
@@ -372,8 +381,8 @@ export class Saga implements OpenSaga {
         failed.push(name);
         block.undos.delete(name);
       }
-      // A compensation that is recorded before the marker was run by an inner saga while this block continued. The
-      // replay may therefore still add more compensations.
+      // This compensation may be recorded before this saga's failure. In that case an inner saga ran it while this saga
+      // continued, so the replay may still add more compensations.
       if (flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name }))! < (block.recordedAt ?? -1)) {
         await this.#awaitCompensationsAdded(true);
         pending = [...block.undos];
@@ -399,8 +408,9 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Removes outdated lines from a saga's error. A marker's text may report a failed compensation of an inner saga, and
-   * that compensation may have succeeded since. `failed` lists the compensations that this saga reports by itself.
+   * Removes outdated lines from a saga's error. The recorded error may say that a compensation of an inner saga has
+   * failed, although that compensation has succeeded since. `failed` lists the compensations that this saga reports by
+   * itself.
    */
   #withoutOutdatedFailures(text: string, failed: string[]): string {
     const { session, sagas } = this.flow;
@@ -438,9 +448,11 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Whether the history has results before an outer saga's marker that the handler has not requested yet. The outer
-   * saga may have continued after this saga's error, since the permanent failure of a compensation is not recorded. The
-   * replay has to reach those results, because the outer saga needs their compensations.
+   * Whether an outer saga did more work after this saga's error, and the replay has not reached that work yet.
+   *
+   * For example, a compensation of this saga fails permanently, which is not recorded. The outer saga catches the
+   * error, runs another step, and later fails too. The replay has to reach that step, because the outer saga needs the
+   * step's compensation.
    */
   get #hasOuterSagaContinued(): boolean {
     const end = Math.max(...this.block.outwards.slice(1).map(({ recordedAt = 0 }) => recordedAt));
@@ -491,7 +503,8 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Records the unrecorded permanent errors of steps, and then the saga's marker if there is anything to compensate.
+   * Records why the saga has failed, so that a replay fails in the same way. The permanent step errors that have no
+   * record yet come first. If there is anything to undo, an entry for the start of the compensation follows.
    */
   async #recordFailure(text: string): Promise<void> {
     const { session, replay, permanent } = this.flow;
@@ -511,8 +524,8 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Records the marker that shows that the saga is compensating, and why. Does nothing if an earlier attempt has
-   * recorded it.
+   * Adds a step to the history that shows that the saga is compensating, and why. Does nothing if an earlier attempt
+   * has recorded that step.
    */
   async #recordMarker(name: string, text: string): Promise<void> {
     const { session, markers } = this.flow;

@@ -37,7 +37,10 @@ export class Session {
   readonly reruns = new Reruns(this.history);
   /** The time at which the history was last updated from an assignment. */
   updated = now();
-  /** Whether the worker has kept the handler during a suspension, and the handler has continued in a later attempt. */
+  /**
+   * Whether the handler has stayed in memory during a suspension, and has continued in a later attempt without a
+   * replay.
+   */
   hasResumed = false;
   /**
    * The number of sagas that are compensating. While this number is above 0, `reserve` does not check the history's
@@ -59,7 +62,7 @@ export class Session {
     this.history.loadedBytes += decodedSize(attempt.assignment.payload);
   }
 
-  /** Continues the run of a kept handler with the assignment of the next attempt. */
+  /** Moves a handler that has stayed in memory during a suspension on to the task's next attempt. */
   resume(assignment: Json): void {
     const { sealer } = this.attempt;
     const { steps = [], waits } = assignment;
@@ -77,15 +80,18 @@ export class Session {
     this.attempt.running?.fail(error);
   }
 
-  /** Returns the error for the oldest recorded rejection that this run has not repeated. */
+  /**
+   * Returns the error for a replay that fails to reject a request that an earlier run has rejected. The error names the
+   * oldest such request.
+   */
   owedError(): Disagreement {
     const [oldest] = this.requests.owed;
     return owedDisagreement(oldest!, this.reruns.succeeded);
   }
 
   /**
-   * Handles a contradiction between the replay and the history. If the history is binding, the attempt fails and the
-   * promise never settles. Otherwise the run gets one warning, because an older history may contradict itself.
+   * Handles a contradiction between the replay and the history. If `isBinding` is true, the attempt fails and the
+   * promise never settles. Otherwise the run only gets one warning, because an older history may contradict itself.
    */
   async disagree(error: Disagreement, isBinding: boolean): Promise<void> {
     if (isBinding) {
@@ -99,8 +105,8 @@ export class Session {
   }
 
   /**
-   * Counts an entry that the handler receives towards the history usage. Callers must leave out entries inside a step,
-   * because a replay does not reach them.
+   * Counts a history entry that the handler receives, for the totals on which `shouldRestart` decides. Callers must
+   * leave out entries inside a step, because a replay does not reach them.
    */
   consume(text: string, payloadBytes = 0, resultBytes = 0): void {
     this.consumed.add(text, payloadBytes, resultBytes);

@@ -60,8 +60,8 @@ export class Signals {
   readonly #received = new Map<string, { first: number; later: Set<number> }>();
   readonly #undecodable = new Set<Json>();
   /**
-   * The signal names for which `mayFinish` has returned true. The task may succeed only while no signal with any of
-   * these names is pending.
+   * The signal names for which `mayFinish` has returned true. If another signal with one of these names arrives, the
+   * masters do not let the task succeed.
    */
   readonly #nonePending = new Set<string>();
   /** For each signal name, how many indexes the waits have examined. The report of a replay uses these counts. */
@@ -169,24 +169,27 @@ export class Signals {
   }
 
   /**
-   * Reports whether the timer in a history entry was started by an earlier wait for the signal, which the handler has
-   * abandoned.
+   * Reports whether a recorded timer was left behind by an earlier wait for the same signal, such as a wait that has
+   * lost a race.
    */
   #isInheritedTimer({ name, made }: Pick<SignalWait, "name" | "made">, { since }: Json): boolean {
     return this.#abandoned.has(name) && sortable(since) < this.history.timeOf(made);
   }
 
   /**
-   * Reports whether an open timer belongs to an abandoned wait, so that the matched wait needs a new timer. The start
-   * time alone does not show this, because the race's winner may have arrived before the timer started. The durations
-   * are therefore compared too.
+   * Reports whether a wait needs a new timer, because the open timer was left behind by a wait that has lost a race.
+   * The start time alone does not show this, because the race's winner may have arrived before the timer started. The
+   * durations are therefore compared too.
    */
   #replacesTimer({ wait, park }: Match, timer: Json): boolean {
     const length = timer.until ? (Date.parse(timer.until) - Date.parse(timer.since)) / 1000 : 0;
     return this.#isInheritedTimer(wait, timer) || Math.abs(length - seconds(park!.patience)) > 0.002;
   }
 
-  /** Reports whether a recorded signal has ended a wait that this run of the handler has not started yet. */
+  /**
+   * Reports whether the handler should still ask for a recorded signal. That is the case if an earlier run waited for
+   * the signal, and this run has not started that wait yet.
+   */
   expects({ name, index = 0, since }: Json, matches: readonly Match[]): boolean {
     const settled = this.#isReceived(name, index) || index <= (this.#abandoned.get(name) ?? -1);
     return since !== undefined && name !== SAGA_WAIT.name && !settled && !matches.some(({ wait }) => wait.name === name);
@@ -239,8 +242,8 @@ export class Signals {
   }
 
   /**
-   * Reports whether no signal with this name is pending. After a true result, the masters let the task succeed only if
-   * still no such signal is pending.
+   * Returns true if no signal with this name is pending. If such a signal arrives after a true result, the masters do
+   * not let the task succeed while the signal is pending.
    */
   mayFinish(name: string): boolean {
     const { left } = this.#findFirstUnread(name);
@@ -258,7 +261,8 @@ export class Signals {
    */
   summary({ submit_time, round }: Json): { signals: Json[]; dropped: string[] } {
     const names = [...new Set([...this.history.sent.keys(), ...this.#nonePending])];
-    // A task that has received no signal passes on only those that came after its submit.
+    // Unreceived signals of signal-with-start go to a successor task. If the task has received no signal at all, the
+    // signals that came with its submit are left out, so that every chain of successors ends.
     const passesOnAfter = this.#received.size > 0 || round ? "" : sortable(submit_time);
     return {
       signals: names.map((name) => ({ name, count: this.#findFirstUnread(name).count, none_pending: this.#nonePending.has(name) })),

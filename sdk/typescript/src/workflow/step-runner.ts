@@ -99,12 +99,16 @@ export class Step {
   /** Whether the step belongs to a saga, and an earlier attempt may have been running it. */
   #mayHaveRun = false;
   /**
-   * Whether the step's next try has to start although its saga has failed, so that its branch can add a compensation.
+   * Whether the step has to run although its saga has failed. The code after the step can then add the step's
+   * compensation.
    */
   #isOwedToSaga = false;
   /** The step's failed tries that were followed by another try. */
   readonly #retried: Json[] = [];
-  /** The position of the rerun marker that lists this step, if there is one. See reruns.ts. */
+  /**
+   * The position of the history entry that lists this step as failed before a rejection, if there is one. See
+   * reruns.ts.
+   */
   #rerunMarker: number | undefined;
   /**
    * Whether this call has no recorded outcome so far. An error that the call throws is then missing from the history.
@@ -183,9 +187,12 @@ export class Step {
   }
 
   /**
-   * Waives an owed rejection if an earlier run has called the failed step again after the rejection, and the step has
-   * succeeded. This happens in a loop that uses one step name for all requests, such as requests to pay. No replay can
-   * get the error again, and the result is not an effect of the rejected request.
+   * Lets a replay accept a request that an earlier run has rejected, if the step error behind the rejection cannot
+   * occur again.
+   *
+   * For example, a loop uses the step name "pay" for every request. The step fails for the first request, which is
+   * rejected, and succeeds for the second. A replay then finds only the success, which is not an effect of the rejected
+   * request.
    */
   #releaseRejection(done: Json): void {
     if (this.#rerunMarker !== undefined && done.content_type !== RERUN) {
@@ -195,8 +202,8 @@ export class Step {
   }
 
   /**
-   * Waits until the replay reaches the step's rerun marker. Returns true if the step has to run now, because an owed
-   * rejection may need its error.
+   * Waits until the replay reaches the point where this step failed in an earlier run. Returns true if the step has to
+   * run now, because the handler may need the step's error to reject a request again.
    */
   async #awaitRerun(marker: number): Promise<boolean> {
     const { replay } = this.flow;
@@ -216,11 +223,11 @@ export class Step {
   }
 
   /**
-   * Reports whether this is a child task whose last saga has closed, and the masters have not been told yet. On a
-   * cancellation, they would interrupt the step for a compensating run that has nothing to undo.
+   * Reports whether the masters have to be told, before this step starts, that a child task's last saga has finished.
+   * Otherwise a cancellation would interrupt the step in order to undo a saga, although there is nothing to undo.
    *
-   * The task is suspended for this reason at most once for each step, because another branch may open a new saga before
-   * every suspension.
+   * Telling the masters takes a suspension. That happens at most once for each step, because another branch may open a
+   * new saga before every suspension.
    */
   #followsUnreportedSaga(): boolean {
     const { attempt, session } = this.flow;
@@ -272,8 +279,9 @@ export class Step {
   }
 
   /**
-   * Reports whether the step's saga has failed in the replay, and may have been waiting for this step when an earlier
-   * attempt was cut off. The step then runs again, so that its branch can add a compensation.
+   * Reports whether the step has to run although its saga has failed. An earlier attempt may have been interrupted in
+   * the middle of the step, so the step may have had its effect. Running it again lets the code after the step add a
+   * compensation.
    */
   #isAwaitedBySaga(): boolean {
     const { session, replay } = this.flow;
@@ -295,7 +303,10 @@ export class Step {
     return this.#mayHaveRun && promise.hasCallback && !promise.beaten && this.flow.sagas.isInOpen(promise.block);
   }
 
-  /** Returns the reason why the task has to be suspended briefly before a try, or undefined if the try can start. */
+  /**
+   * Returns the reason why the task needs a brief suspension before the step's next try. Returns undefined if the try
+   * can start now.
+   */
   #reasonToCatchUp(): string | undefined {
     const { flow } = this;
     const { replay } = flow;
@@ -470,8 +481,8 @@ export class Step {
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
       error = e;
-      // A saga cannot undo a repeated step without its result. The last try of a repeat therefore fails only the
-      // attempt, so that the next attempt runs the step again.
+      // This step runs again only so that its saga can undo it, and the saga needs the step's result for that. A failed
+      // last try therefore fails only the attempt, and the next attempt runs the step again.
       const isRetriedWithTask = !policy || (last && !(intention instanceof Permanent) && flow.cancellation.isRepeat(this.promise));
       if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);
@@ -505,11 +516,11 @@ export class Step {
   }
 
   /**
-   * Resolves when the other branches have replayed all they can, so that any remaining history entries must follow this
-   * step.
+   * Resolves when the handler's other branches have replayed as far as they can. Any history entry that is still
+   * unreached then comes after this step.
    *
-   * I/O may delay another branch on its way to an open wait or a reply. A `Frontier` that is created too early would
-   * take that branch's entry as evidence that an earlier run has continued after this step.
+   * The caller must wait for this before it creates a `Frontier`. I/O may delay another branch on its way to a recorded
+   * wait or reply, and that entry would look as if an earlier run had continued after this step.
    */
   async #otherBranchesCaughtUp(): Promise<void> {
     const { session, replay, attempt } = this.flow;
@@ -520,8 +531,8 @@ export class Step {
   }
 
   /**
-   * Whether a marker of an earlier SDK release shows that the history already depends on this step's error. Recording
-   * the error now would put it after the entries that depend on it.
+   * Whether the handler has already acted on this step's error, in a run under an earlier SDK release. The error must
+   * not be recorded now, because it would come after the entries that depend on it.
    */
   get #replaysOldError(): boolean {
     return this.#wasContinued || this.#contentType === RERUN;
@@ -547,8 +558,8 @@ export class Step {
       flow.permanent.set(name, failure);
     }
     if (frontier && promise.block && flow.attempt.stopReason) {
-      // The attempt has to fail even if the error never reaches the handler. A suspension would tell the masters that
-      // no step was cut off.
+      // The attempt has to fail even if the error never reaches the handler. A suspension would wrongly tell the
+      // masters that no step was interrupted.
       flow.sagas.failure ??= { error: new Stopped(flow.attempt.stopReason) };
     }
     if (frontier && !this.#wasContinued) {
@@ -618,8 +629,8 @@ export class Step {
   }
 
   /**
-   * Counts the finished step and its failed tries towards the history usage. The tries are counted only now, because a
-   * replay does not deliver them separately.
+   * Counts the finished step and its failed tries towards the history size at which the handler should restart. The
+   * tries are counted only now, because a replay does not deliver them separately.
    */
   #countUsage(error: string, resultBytes: number): void {
     const { session } = this.flow;

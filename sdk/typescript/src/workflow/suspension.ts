@@ -45,7 +45,10 @@ interface Scheduler {
 export class Suspender {
   /** Whether the task is suspended, so that the handler has no valid attempt. */
   suspended = false;
-  /** Whether the next suspension has to drop the handler, so that the task is replayed. */
+  /**
+   * Whether the next suspension has to discard the handler instead of keeping it in memory, so that the task is
+   * replayed.
+   */
   mustReplay = false;
   readonly #blocked = new Map<Durable<any>, Blocked>();
   #waitingSince = 0;
@@ -56,7 +59,7 @@ export class Suspender {
   #hasNewActivity = false;
   #dropped = false;
   #mayRunAgain = true;
-  /** Whether the run has had all the time that a second run can get. */
+  /** Whether the handler's I/O has had the longest time that any run can get, so that another replay would not help. */
   #outOfTime = false;
   readonly #stepsAtStart: number;
 
@@ -127,8 +130,8 @@ export class Suspender {
   }
 
   /**
-   * Asks the worker to wake the task if the kept handler needs an attempt, for example because it has started a new
-   * wait.
+   * Asks the worker to wake the suspended task if the handler, which is still in memory, needs an attempt. For example,
+   * the handler may have started a new wait.
    */
   resumeIfNeeded(needed: boolean, matches: readonly Match[]): void {
     const { starts, cancels, open } = this.session.history;
@@ -140,8 +143,8 @@ export class Suspender {
   }
 
   /**
-   * Records that the handler has requested an operation, or has ended. If the handler has been dropped, this causes a
-   * second run.
+   * Records that the handler has requested an operation, or has ended. If the worker has already abandoned the handler,
+   * this shows that the handler was still working. The task is then replayed with more time for its I/O.
    */
   noteActivity(): void {
     this.#hasNewActivity = true;
@@ -160,10 +163,11 @@ export class Suspender {
   }
 
   /**
-   * Reports whether a second run that cannot be kept should stay in its slot to wait for its I/O.
+   * Reports whether a waiting handler should stay in its slot so that its I/O can finish. This concerns a second run (a
+   * replay that gives the I/O more time) if the worker cannot keep the handler in memory without a slot.
    *
    * Such a run does not notice when its waits finish, so it gives up the slot once the I/O is expected to be over. If
-   * that is too early, the handler's late request gives the next run more time.
+   * the I/O ends later, the next run gets more time.
    */
   #holdsSlot(running: Run): boolean {
     const { replay } = this;
@@ -243,7 +247,7 @@ export class Suspender {
   #drop(running: Run, name: string, suspend: Json): void {
     this.#spareSteps(running);
     if (!this.#hasNewActivity && this.leftovers.includesAny(this.#blocked.keys())) {
-      // No second run is needed, because the handler's next activity only reacts to the step's rejection, and the
+      // The task needs no extra replay. Whatever the handler does next only reacts to the step's rejection, and the
       // backoff wakes the task.
       this.#mayRunAgain = false;
     }
@@ -255,8 +259,8 @@ export class Suspender {
   }
 
   /**
-   * Exempts the steps of a dropped handler from rejection, except the steps that may hold a permit of a concurrency
-   * limiter.
+   * Leaves the steps of an abandoned handler pending, so that their `catch` blocks do not run. Steps that may hold a
+   * permit of a concurrency limiter are still rejected, which frees the permit.
    */
   #spareSteps({ io }: Run): void {
     this.leftovers.spare((step) => !step.forwarded || io?.idle === true);

@@ -2,13 +2,13 @@
 export const TIMES = {
   /** How long work outside steps may continue while the handler waits. */
   firstRun: 60,
-  /** How long work outside steps may continue in a second run. */
+  /** How long work outside steps may continue in a second run, which is a replay that gives such work more time. */
   secondRun: 600,
-  /** How long a second run may take to get through its queue. */
+  /** How long a task may wait in its queue for a replay that gives its I/O more time. */
   backlog: 3600,
-  /** The extra time that the masters get to learn that a handler has settled. */
+  /** The extra time that the masters get to learn that a waiting handler has no more work outside steps. */
   grace: 10,
-  /** The interval at which the worker checks whether its kept handlers are still needed. */
+  /** The interval at which the worker checks whether the handlers that wait in its memory are still needed. */
   check: 2,
   /**
    * How long the SDK waits for a handler to request its next step or wait. The handler holds a slot during this time,

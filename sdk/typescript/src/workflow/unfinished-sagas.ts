@@ -9,7 +9,7 @@ import type { Session } from "./session.js";
 
 const NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation";
 
-/** The reasons for which the SDK makes a saga compensate. The saga's marker records the text. */
+/** The reasons for which the SDK makes a saga compensate. The text is recorded in the history as the saga's error. */
 export const CANCELLED = "the saga was cancelled";
 export const LOST = "the saga has lost a race";
 
@@ -28,8 +28,8 @@ export interface OpenSaga {
   /** Whether the saga has completed, and stays open only in case it is the last work of a cancelled task. */
   readonly isProvisional: boolean;
   /**
-   * The position at which the saga has completed, if it is provisional and the last saga of a child task. Such a saga
-   * stays open.
+   * The position at which the last saga of a cancelled child task has completed, if the saga may still be undone.
+   * `confirm` leaves such a saga open.
    */
   unreportedAt: number | undefined;
   /**
@@ -37,7 +37,10 @@ export interface OpenSaga {
    * saga.
    */
   noteOperation(name: string | undefined): void;
-  /** Completes the saga if it is provisional and has no `unreportedAt`. */
+  /**
+   * Makes the completion of a saga final, so that a cancellation no longer undoes the saga. Does nothing unless
+   * `isProvisional` is true and `unreportedAt` is unset.
+   */
   confirm(): void;
   /** Stops the saga's block, and makes the saga compensate. */
   interrupt(reason: string): void;
@@ -171,7 +174,7 @@ export class Sagas {
     return this.#some((saga) => block?.outwards.includes(saga.block) === true);
   }
 
-  /** Reports whether a block belongs to an abandoned saga. */
+  /** Reports whether a block belongs to a saga that was cancelled or has lost a race. */
   isInAbandoned(block: Block | undefined): boolean {
     return this.#some((saga) => mustCompensateFirst(saga) && block?.outwards.includes(saga.block) === true);
   }
@@ -181,7 +184,7 @@ export class Sagas {
     [...this.#open].filter(mustCompensateFirst).forEach((saga) => saga.interrupt(LOST));
   }
 
-  /** Completes all provisional sagas that have no `unreportedAt`. */
+  /** Calls `confirm` on every saga, so that a cancellation no longer undoes the sagas that have completed. */
   confirmAll(): void {
     this.#open.forEach((saga) => saga.confirm());
   }

@@ -54,7 +54,10 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   block: Block | undefined;
   /** The highest position whose result the handler had received when this promise's last race ended. */
   lostAt = -1;
-  /** Whether the operation may belong to a floating branch that the promise hooks have missed. */
+  /**
+   * Whether the promise hooks were off when the operation's caller began. It is then unknown whether anything awaits
+   * that caller.
+   */
   isUntraced = false;
   /** Is called when the handler may have started to await this promise. */
   changed = (): void => undefined;
@@ -128,8 +131,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   }
 
   /**
-   * Whether another step or wait has decided a `Promise.race` or `Promise.any` that contains this promise, and nothing
-   * else depends on this promise.
+   * Whether this promise has lost a `Promise.race` or `Promise.any` to another step or wait, and is not awaited
+   * elsewhere.
    */
   get beaten(): boolean {
     const isBeatenIn = (next: Group | Durable<unknown>): boolean => (#followers in next ? next.beaten : next.members > 1 && next.decided);

@@ -329,9 +329,10 @@ export class Workflow {
   }
 
   /**
-   * Returns the error for a handler that returns or restarts without ever having awaited an unfinished child task. A
-   * call is not an error if it was started earlier, in a branch that may have lost a race since. If the handler
-   * returns, such a call causes a warning instead.
+   * Returns an error if the handler returns or restarts, and has forgotten to await an unfinished child task.
+   *
+   * A child task does not count as forgotten if the code that started it may have lost a race since. If the handler
+   * returns, such a child task causes only a warning.
    */
   checkOpenCalls(ending: "returned" | "restarted"): Permanent | undefined {
     const open = [...this.#openCalls].filter(([promise]) => !promise.lost);
@@ -354,7 +355,10 @@ export class Workflow {
     return undefined;
   }
 
-  /** Returns the error for a handler that returns or restarts right after it has started steps in a branch that nothing awaits. */
+  /**
+   * Returns an error if the handler returns or restarts, and has forgotten to await steps that it has just started. An
+   * example is a step in an async callback of `forEach`.
+   */
   checkFloatingSteps(ending: "returned" | "restarted"): Permanent | undefined {
     const [first] = this.branches.forgottenWork();
     if (first === undefined || this.replay.over || this.session.history.cancelledAt !== undefined) {
@@ -627,8 +631,8 @@ export class Workflow {
   }
 
   /**
-   * Resolves when the run has repeated its owed rejections. The handler has returned, but branches that it has not
-   * awaited may still reject requests.
+   * Resolves when the replay has again rejected the requests that earlier runs have rejected. The handler has already
+   * returned, but branches that it has not awaited may still reject requests.
    */
   finishRejections(): Promise<unknown> {
     return unobserved(() => this.replay.rejectionsRepeated());
@@ -716,8 +720,8 @@ export class Workflow {
   }
 
   /**
-   * Starts a step or a wait with `#operation`. Outside steps, the operation is also assigned to the running branch's
-   * pending request, and the races of a step or a child call are tracked.
+   * Starts a step or a wait with `#operation`, and adds two kinds of tracking outside steps. The operation is linked to
+   * the request that the calling code is handling. A step or a child call is also watched for losing a race.
    */
   #startTracked(kind: "step" | "child task" | "wait", name: string, run: (promise: Durable<unknown>) => Promise<unknown>): Durable<any> {
     if (runningStep()) {
@@ -830,8 +834,8 @@ export class Workflow {
 }
 
 /**
- * Reports whether a wait comes from the handler. The SDK's own waits are its markers, and the steps that a replay test
- * skips.
+ * Reports whether the handler has asked for a wait. The SDK also creates waits of its own, to record its decisions and
+ * to stand in for the steps that a replay test skips.
  */
 function isHandlerWait({ kind, name }: Json): boolean {
   return kind !== "STEP_RUN" && !isMarker(name);
