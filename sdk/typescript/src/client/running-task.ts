@@ -19,8 +19,8 @@ export function withSubmitter(spec: Json, cluster: string): Json {
 }
 
 /**
- * @internal Warns if a handler's submit was deduplicated against the handler's own task, because no successor will then
- * run.
+ * @internal Warns if a handler's submit has created no task, because it was taken for a duplicate of the handler's own
+ * task.
  */
 export function warnOfOwnTask(call: Call<unknown>, submitted: Submitted<unknown>): void {
   const caller = submitted.existing && !submitted.replaced ? runningTask() : undefined;

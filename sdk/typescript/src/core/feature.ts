@@ -9,7 +9,7 @@ export const SUPERVISION = 8;
  */
 export const DECLARATIONS = 8;
 
-/** The feature level from which a handler can create a successor by submitting its own task's unique key. */
+/** The feature level from which a handler can queue a follow-up task (a successor) under its own task's unique key. */
 export const SUCCESSORS = 8;
 
 /** The feature level from which a saga compensates when its task is cancelled or passes its deadline. */

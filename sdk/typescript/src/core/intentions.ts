@@ -7,7 +7,7 @@ import { isError } from "./describe.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell } from "./errors.js";
 import { HOLD, retrySeconds, snoozeSeconds } from "./retry-delay.js";
 
-/** The classes of intentions, from the weakest to the strongest. */
+/** The error classes that decide how a task is treated, from the weakest to the strongest. */
 const BY_STRENGTH = [RetryAfter, Snooze, Unwell, CannotRun, Permanent];
 /** The scopes that a Snooze can hold, from the narrowest to the widest. */
 const HOLDS = [undefined, "key", "queue"];
@@ -15,8 +15,9 @@ const HOLDS = [undefined, "key", "queue"];
 const MAX_ERRORS = 100_000;
 
 /**
- * @internal The key under which an error from another thread or process carries the intention that was found there. The
- * value is null if the error has no intention.
+ * @internal The key under which an error from another thread or process carries its intention. An intention is an
+ * error, such as `Permanent` or `Snooze`, that decides how the task is treated. The value is null if the error has
+ * none.
  */
 export const INTENTION = Symbol("intention");
 
@@ -71,8 +72,8 @@ function isFromPromiseAny(error: Error): error is AggregateError {
 }
 
 /**
- * Returns the intentions of the members of a `Promise.any` error. Permanent intentions are left out if a retry may help
- * another member.
+ * Returns the errors, such as `Snooze` or `Permanent`, with which the members of a failed `Promise.any` ask for special
+ * treatment. `Permanent` errors are left out if a retry may help another member.
  */
 function intentionsOfAlternatives(error: AggregateError, known: Map<Error, unknown[]>): unknown[] {
   if (!known.has(error)) {
@@ -97,8 +98,8 @@ function rankOf(error: Error): number {
 }
 
 /**
- * Reports whether intention `a` outranks `b`. It compares their classes, then the scopes of their holds, and then their
- * delays.
+ * Reports whether error `a` takes precedence over `b` in deciding how the task is treated. The errors' classes are
+ * compared first, then the scopes of their option `hold`, and then their delays.
  */
 function isStronger(a: Error, b: Error): boolean {
   return (rankOf(a) - rankOf(b) || holdWidth(a) - holdWidth(b) || delayOf(a) - delayOf(b)) > 0;

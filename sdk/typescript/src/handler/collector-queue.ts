@@ -37,10 +37,14 @@ export type RunCall = (values: unknown[], attempts: Attempt[], signal: AbortSign
 interface Item {
   readonly value: unknown;
   readonly attempt: Attempt | undefined;
-  /** The time at which the item is snoozed if its call has not started. */
+  /**
+   * The time at which the item stops waiting for its call to start. The item's task is then snoozed, and runs again
+   * later.
+   */
   readonly snoozeAt: number;
   /**
-   * For a last retry that shares its call with other items: the time at which the item stops waiting for the result.
+   * The time at which the item stops waiting for its result, so that its task does not time out. It applies only if the
+   * task is on its last retry, and the item shares its call with other items.
    */
   readonly giveUpAt: number;
   /**
@@ -54,7 +58,10 @@ interface Item {
   call: Call;
 }
 
-/** A category of items that may share a call. Last retries have one lane, and all other items have another. */
+/**
+ * A category of items that may share a call. The items of tasks on their last retry have one lane, and all other items
+ * have another.
+ */
 interface Lane {
   /** The maximum number of items in a call that starts now. */
   size: number;
@@ -85,8 +92,8 @@ export class CollectorQueue {
   readonly #pending = new Set<Call>();
   readonly #regular: Lane;
   /**
-   * The lane for items whose tasks would become DEAD after another failure. The lane's size drops to 1 when one of its
-   * calls fails or hangs, which isolates a bad item. The size doubles with each success, so that the backlog of an
+   * The lane for the items of tasks that would become DEAD after another failure. When one of its calls fails or hangs,
+   * the call size drops to 1, which isolates a bad item. The size doubles with each success, so that the backlog of an
    * outage is not processed item by item.
    */
   readonly #lastRetries: Lane = { size: 1 };
@@ -203,9 +210,11 @@ export class CollectorQueue {
   }
 
   /**
-   * Snoozes all items of a call with several last retries, and aborts the call without waiting for the function, which
-   * may hang. This must happen before the tasks time out, because the masters count a timeout as a failure whatever the
-   * handler reports afterwards.
+   * Gives up on a slow call whose tasks are on their last retry, so that those tasks do not become DEAD. The tasks are
+   * snoozed, and the call is aborted without waiting for the function, which may hang.
+   *
+   * This must happen before the tasks time out, because the masters count a timeout as a failure whatever the handler
+   * reports afterwards.
    */
   #snoozeAndAbort(call: Call): void {
     const snooze = new Snooze(SNOOZE_SECONDS, "a call with several last retries is too slow");
@@ -319,8 +328,9 @@ export class CollectorQueue {
   }
 
   /**
-   * Adapts the size of the last-retry lane to the outcomes of a call, and returns the outcomes for the handlers. If the
-   * call had several items and all have failed, their retryable errors are replaced by `Snooze`.
+   * Handles the outcomes of a call whose tasks are on their last retry, and returns the outcomes for the handlers. The
+   * size of later calls is adapted to the outcomes. If the call had several items and all have failed, a single bad
+   * item may be the cause. Their retryable errors are then replaced by `Snooze`, so that the tasks run again.
    */
   #finishLastRetries(outcomes: unknown[]): unknown[] {
     const lane = this.#lastRetries;

@@ -128,7 +128,8 @@ function trackedAttempt(): Attempt | undefined {
 }
 
 /**
- * Returns the reason why an attempt's worker cannot fill the calls of a collector, or "" if the worker can fill them.
+ * Checks that the worker can run enough tasks at once to gather `size` items for each call of a collector. Returns the
+ * text of a warning if it cannot, and otherwise "".
  */
 function findCapacityProblem({ host: { slots } }: Attempt, { size, calls }: Limits): string {
   const needed = size * (calls + 1);

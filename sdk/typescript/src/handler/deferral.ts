@@ -9,8 +9,8 @@ import { now } from "../core/pause.js";
 export const DEFAULT_STOP_GRACE_SECONDS = 3600;
 
 /**
- * @internal Counts the running saga steps of one attempt, and holds back new steps during a deferred cancellation. For
- * an isolated handler, this object is in the worker's main thread.
+ * @internal Delays the cancellation of one attempt until its running saga steps have finished, and holds back new steps
+ * meanwhile. For an isolated handler, this object is in the worker's main thread.
  */
 export class Deferral {
   /** The number of saga steps that are running. */

@@ -21,14 +21,14 @@ export type AnyTask = Task<any, unknown>;
 type Settle = (outcome: unknown) => void;
 
 /**
- * How many of a handler's steps are probed: the promise hooks are turned on briefly, to see whether the step is passed
- * to a combinator such as `Promise.race`. If no probe finds a combinator, later steps run without the hooks.
+ * How many of a handler's steps are checked for use in a combinator such as `Promise.race`. Each check turns on the
+ * promise hooks briefly. If no check finds a combinator, later steps run without the hooks, which is faster.
  */
 const MAX_PROBED_STEPS = 1000;
 
 /**
- * The number of steps that are still to be probed, by handler. It is Infinity once a probe has found concurrent
- * branches.
+ * For each handler, how many more steps are checked for concurrent use, as in `Promise.race`. The number is Infinity
+ * once a check has found concurrency.
  */
 const probesLeft = new WeakMap<object, number>();
 /** The handlers that have needed the promise hooks before. Their later runs turn the hooks on from the start. */
@@ -36,7 +36,7 @@ const handlersWithWaits = new WeakSet<object>();
 
 /**
  * Calls the handler, and returns the handler's result. The promise rejects with `Parked` if the task is suspended and
- * the handler is dropped, which means that the handler never continues.
+ * the handler does not stay in memory. A later attempt then replays the handler.
  */
 export function execute(task: AnyTask, input: unknown, attempt: Attempt): Promise<unknown> {
   return new Promise((resolve, reject) => new Execution(attempt, resolve, reject).start(task, input));
@@ -73,8 +73,8 @@ export class Execution {
     }
     const handle = async (): Promise<unknown> => {
       forgetAll(); // promises that were created earlier do not belong to the handler
-      // Without `await`, the handler's promise would get its subscriber too late, and would look like a floating
-      // branch.
+      // The `await` is needed. Without it, the handler's promise would get its subscriber too late, and the handler
+      // would look like an async function that nothing awaits.
       return await task.handler(input, attempt);
     };
     const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
@@ -102,8 +102,9 @@ export class Execution {
   }
 
   /**
-   * Probes the step that the handler is calling. The promise hooks stay on only if the step is passed to a combinator,
-   * or belongs to an async function that nothing awaits. A plain sequence of steps therefore stays fast.
+   * Turns on the promise hooks briefly, to see how the handler uses the step that it is calling. The hooks stay on only
+   * if the step is passed to a combinator, or belongs to an async function that nothing awaits. A plain sequence of
+   * steps therefore stays fast.
    */
   expectStep(): void {
     if (this.#unhook) {
@@ -131,8 +132,8 @@ export class Execution {
   }
 
   /**
-   * Drops the handler, and ends the run with `Parked`. `failure` has the fields for the attempt's report, which
-   * suspends or restarts the task. If a saga has been unable to compensate, the run fails with that saga's error
+   * Ends the run with `Parked`, so that the handler never continues. `failure` has the fields for the attempt's report,
+   * which suspends or restarts the task. If a saga has been unable to compensate, the run fails with that saga's error
    * instead.
    */
   suspend(name: string, failure: Json): void {
@@ -176,8 +177,8 @@ export class Execution {
   }
 
   /**
-   * Handles the handler's result or error. A workflow may first have to resume, repeat rejections or compensate sagas,
-   * in which case this method runs again afterwards.
+   * Handles the handler's result or error. A workflow may have work to finish first: resuming its suspended task,
+   * repeating an earlier run's rejections of requests, or undoing its sagas. This method then runs again afterwards.
    */
   #conclude(returned: boolean, outcome: unknown): void {
     const { attempt } = this;

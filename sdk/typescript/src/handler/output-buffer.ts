@@ -15,11 +15,13 @@ export const WINDOW_BYTES = 1 << 20;
 const MAX_STORED_BYTES = 1 << 30;
 
 /**
- * Holds the output that no master has confirmed yet. When the memory buffer is full, complete output overflows into a
- * temporary file. Other output keeps only the last 64 KiB of the overflow.
+ * Holds the output that no master has confirmed yet. If the task requires complete output, a full memory buffer
+ * overflows into a temporary file. Otherwise only the last 64 KiB of the overflow are kept.
  */
 export class OutputBuffer {
-  /** The reason why complete output has been dropped, or "" if there was no such failure. */
+  /**
+   * The reason why output was dropped although the task requires complete output. It is "" if that has not happened.
+   */
   failure = "";
   /** Whether the handler may have written output that has never reached this buffer. */
   truncated = false;
@@ -114,7 +116,10 @@ export class OutputBuffer {
     }
   }
 
-  /** Resolves when the memory buffer has room for another window of complete output, or when `resume` is called. */
+  /**
+   * Lets a handler that must not lose output wait for buffer space. Resolves when the memory buffer has room for
+   * another `window` bytes, or when `resume` is called.
+   */
   drain(): Promise<void> {
     return this.#isFull ? (this.#drained ??= new Promise((resolve) => (this.#resume = resolve))) : Promise.resolve();
   }

@@ -29,8 +29,9 @@ export interface FlatError {
   /** The members of an AggregateError. */
   errors?: InnerError[] | undefined;
   /**
-   * The intention among the error's members and causes, or null. It is sent separately, because the copies of the
-   * members and causes may be incomplete, and may have lost their classes.
+   * The member or cause that decides how the task is treated, such as a `Permanent` or a `Snooze`. It is null if there
+   * is none. It is sent separately, because the copies of the members and causes may be incomplete, and may have lost
+   * their classes.
    */
   intention?: FlatError | null;
 }

@@ -79,12 +79,12 @@ export class Isolate {
   /** Whether the isolate can run another attempt. */
   usable = true;
   /**
-   * The time until which the isolate must stay alive, because a handler that was dropped in it may still make a late
-   * request.
+   * The time until which the isolate must stay alive. A handler that was abandoned at a wait may still be working in
+   * the isolate, and ask for another step.
    */
   neededUntil = 0;
   readonly #remote: Remote;
-  /** The host of each cluster, which receives the late requests of dropped handlers. */
+  /** The host of each cluster. It is told when an abandoned handler asks for another step or wait. */
   readonly #hosts = new Map<string, Host>();
   /** Whether code left behind by a finished handler has thrown an uncaught error. The isolate is then not reused. */
   #hadStrayError = false;

@@ -20,8 +20,8 @@ import { findKeys } from "./recipient-keys.js";
 
 /**
  * How long the call that delivers a request waits for the answer, before polling takes over. The wait is short for two
- * reasons. A call that is numbered for deduplication should not stay open for long, and the response provides the
- * task's id for a later timeout error.
+ * reasons. The masters track the call to detect duplicates, so it should not stay open for long. The response also
+ * provides the task's id, which a later timeout error needs.
  */
 const FIRST_WAIT_SECONDS = 1;
 /** The extra time after a wait in which the masters' response can still arrive. */

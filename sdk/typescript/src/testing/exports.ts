@@ -124,7 +124,8 @@ export function checkLargeValues({ id, spec, steps }: Json, canDownload: boolean
 
 /**
  * @internal Returns the signals that the handler is known to have received. A signal that arrived before the handler
- * waited for it counts only if an answer or a later wait proves its receipt.
+ * waited for it may still be unread. Such a signal counts only if it was answered, or if the handler has waited for a
+ * later signal with that name.
  */
 export function receivedSignals({ steps, waits }: Json): Json[] {
   const signals: Json[] = steps.filter((step: Json) => isSignal(step) && !isSagaWait(step));

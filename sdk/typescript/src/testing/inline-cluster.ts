@@ -362,7 +362,10 @@ export class InlineCluster {
     task.busy = false;
   }
 
-  /** Gives a kept handler up to `seconds` of real time for its I/O. Returns true if the task has woken or finished. */
+  /**
+   * Gives a handler that waits in memory up to `seconds` of real time for its I/O. Returns true if the task has woken
+   * or finished.
+   */
   async #linger(task: InlineTask, seconds: number): Promise<boolean> {
     const busy = (): unknown => this.#kept.get(task.record.id)?.attempt.running?.io?.busy;
     // Wait for a few idle turns, because a handler asks to be resumed one turn of the event loop after its I/O
@@ -412,8 +415,8 @@ export class InlineCluster {
   }
 
   /**
-   * Drops a waiting handler, so that tests exercise replays. The handler is kept instead if dropping it could interrupt
-   * its I/O.
+   * Suspends a task whose handler waits. Normally the handler is discarded, so that tests exercise replays. If the
+   * handler may still be doing I/O, it stays in memory instead.
    */
   #suspend(task: InlineTask, attempt: Attempt, { changes, mayStay }: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
     const working = task.secondRun || (hasHooks() && !attempt.running?.io?.idle);
@@ -503,8 +506,8 @@ export class InlineCluster {
   }
 
   /**
-   * Creates a successor if a succeeding task leaves signals of signal-with-start unreceived. The successor has the
-   * task's input and options, and gets those signals.
+   * Creates a follow-up task (a successor) if a task succeeds without having received all signals from
+   * signal-with-start. The successor has the task's input and options, and gets those signals.
    */
   #addSuccessor(task: InlineTask): InlineTask | undefined {
     const signals = task.signalsForSuccessor();

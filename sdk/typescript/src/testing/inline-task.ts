@@ -43,12 +43,16 @@ export class InlineTask {
   /** True if the task's handler has to run again. */
   woken = true;
   /**
-   * True once a dropped handler of this task has made a late request. Later handlers are then kept instead of dropped.
+   * True once a handler of this task has turned out to be still working after it was discarded at a wait. From then on,
+   * the task's handlers stay in memory during waits, so that their I/O can finish.
    */
   secondRun = false;
   snoozes = 0;
   lineage: Lineage;
-  /** True if the task exceeds the limit on a chain of successors. Its submit then does not run it. */
+  /**
+   * True if the task comes too late in a chain of tasks that submit each other. Its submit then does not run it, so
+   * that the chain ends.
+   */
   isPostponed = false;
   /** True while the task has an open saga, and therefore has to compensate when it is cancelled. */
   inSaga = false;
@@ -249,7 +253,8 @@ export class InlineTask {
     const time = this.clock.read();
     const signal = { ...SAGA_WAIT, result: Buffer.from(reason).toString("base64"), time, since: time };
     if (this.cancelReason === undefined) {
-      // The cancellation precedes the steps of a stopping attempt, and the events that no attempt has seen.
+      // In the history, the cancellation comes before the steps of a stopping attempt. It also comes before the events
+      // that no attempt has seen.
       record.steps.push(signal);
     }
     this.cancelReason ??= reason;
@@ -259,9 +264,11 @@ export class InlineTask {
   }
 
   /**
-   * Returns the signals to pass on to a successor: the signals from signal-with-start that the task had not received
-   * when it succeeded. If the task has received no signal at all, the signals that started it are left out. Each task
-   * thereby uses up a signal, so every chain of successors ends.
+   * Returns the signals that a successful task passes on to a follow-up task. These are the signals from
+   * signal-with-start that the handler has not received.
+   *
+   * A task that has received no signal at all does not pass on the signals that started it. Each task thereby uses up a
+   * signal, so every chain of follow-up tasks ends.
    */
   signalsForSuccessor(): Json[] {
     const signals = this.#history.filter((step) => isSignal(step) && !step.error);
@@ -318,8 +325,8 @@ export class InlineTask {
   }
 
   /**
-   * Handles a completion by marking the signals that the handler has not received. Returns false instead if such a
-   * signal prevents the task from succeeding, so that the handler has to run again.
+   * Handles the handler's success, and marks the signals that the handler has not received. Returns false if an
+   * unreceived signal prevents the success, so that the handler has to run again.
    */
   complete(signals: Json[] = []): boolean {
     const read = new Map(signals.map((one) => [one.name, one]));

@@ -187,7 +187,7 @@ class DryRun {
       },
       suspend: (attempt, { mayStay }) => {
         const working = hasHooks() && !attempt.running?.io?.idle;
-        // The handler is dropped immediately after a skipped step, so that a timeout around that step cannot expire.
+        // After a skipped step, the run ends immediately, so that a timeout around that step cannot expire.
         return mayStay && working && this.#wouldRun.size === 0 ? { hold: HOLD_SECONDS } : { dropped: {} };
       },
       late: () => undefined,
@@ -217,16 +217,16 @@ class DryRun {
   }
 
   /**
-   * Adds newly started waits to the report. Skipped steps and the SDK's own markers also look like waits, and are left
-   * out.
+   * Adds the handler's newly started waits to the report. The SDK also uses waits for skipped steps and for its own
+   * bookkeeping, and those are left out.
    */
   #noteWaits(started: Json[]): void {
     started.filter((park) => park.kind !== "STEP_RUN" && !isMarker(park.name) && !isSagaWait(park)).forEach(({ name }) => this.#wouldWait.add(name));
   }
 
   /**
-   * Applies a suspension to the history. Returns true if the SDK has suspended the task only to record a marker, so
-   * that the handler has to run again.
+   * Applies a suspension to the history. Returns true if the SDK has suspended the task only to record an entry of its
+   * own, so that the handler has to run again.
    */
   #applySuspension({ start = [], cancel = [] }: Json): boolean {
     this.#noteWaits(start);

@@ -14,7 +14,10 @@ import { query } from "./api.js";
 import type { Masters } from "./masters.js";
 import type { CallOptions } from "./timeouts.js";
 
-/** A larger upload is announced to the masters first, because a proxy may reject a much larger request. */
+/**
+ * Above this size, the client asks the masters before it uploads a blob. They may reject the blob, already have it, or
+ * ask for it in parts that fit a proxy's size limit.
+ */
 const PREPARE_THRESHOLD_BYTES = 768 << 10;
 /** The maximum number of tries of a multipart upload. */
 const MAX_UPLOAD_TRIES = 4;
@@ -142,9 +145,9 @@ export async function fillTask(masters: Masters, record: Json, options: CallOpti
 }
 
 /**
- * Returns the objects whose "result" has to be downloaded for the steps of a task or an assignment. These are the steps
- * that have their own blob, and one holder for each bundle of small results. The results of child tasks are not
- * included. Pass each object to `unbundle` after its download.
+ * Returns the objects whose "result" has to be downloaded for the steps of a task or an assignment. A step with its own
+ * blob is such an object. Several small results can also share one blob, a bundle, which gets one object. The results
+ * of child tasks are not included. Pass each object to `unbundle` after its download.
  */
 export function stepBlobs({ steps = [] }: Json): Json[] {
   const alone: Json[] = [];
@@ -162,8 +165,8 @@ export function stepBlobs({ steps = [] }: Json): Json[] {
 }
 
 /**
- * Distributes the bytes of a downloaded bundle to the results of its steps. It does nothing if `holder` is not a
- * bundle.
+ * Splits a downloaded bundle, which is one blob with the results of several steps, and gives each step its result. It
+ * does nothing if `holder` is not a bundle.
  */
 export function unbundle(holder: Json): void {
   if (!holder.bundled || !holder.result) {

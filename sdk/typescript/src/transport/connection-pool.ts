@@ -129,7 +129,7 @@ export class Local {
     }
     await this.liveness.check(this.liveness.preferred);
     if (dormant) {
-      // A dormant client closes its connections, because a master accepts only a limited number.
+      // A client that has long been idle closes its connections, because a master accepts only a limited number.
       this.wires.forEach((wire) => wire.close());
     }
   }

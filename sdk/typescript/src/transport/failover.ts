@@ -24,8 +24,8 @@ export class Search {
   /** True while all failures have come from the version check, so that the call itself has not been sent. */
   unsent = true;
   /**
-   * True if the call may have reached a master. If a proxy reports that it has rejected the request, this flag stays
-   * false, whereas `maybe` can become true.
+   * True if the call may have reached a master. A proxy's report that it has rejected the request does not set this
+   * flag, although such a report can set `maybe`.
    */
   #forwarded = false;
   /** True if a master has responded to another request since this call's first failure. */
@@ -124,8 +124,8 @@ export class Search {
   }
 
   /**
-   * Returns an error if servers other than masters reject this request at all addresses, and an outage is not the
-   * cause. There are two such cases. If no master has ever responded, the addresses are wrong. If masters respond to
+   * Returns an error if retrying is pointless, because a server other than a master rejects the request at every
+   * address. There are two such cases. If no master has ever responded, the addresses are wrong. If masters respond to
    * other requests, a proxy has a rule against this request.
    */
   #blocked(): Error | undefined {
@@ -167,7 +167,7 @@ export class Search {
     if (after > 0 && left > 0) {
       await pause(Math.min(after, left), this.signal);
       this.signal?.throwIfAborted();
-      // Select again, because a learned member may have answered its probe during the backoff.
+      // Select again, because another member of the cluster may have proved reachable during the backoff.
       this.#selectMasterAfter(failed);
     }
     if (after >= left - 0.001) {

@@ -31,13 +31,15 @@ const PROBE_TIMEOUT_SECONDS = 0.5;
 const MAX_PROBE_TIMEOUT_SECONDS = 10;
 /** How long a master continues to count as silent, unreachable or slow. */
 const PENALTY_SECONDS = 30;
-/** The timeout of a probe that checks whether a learned member is reachable. */
+/**
+ * The timeout for checking whether a master is reachable at an address that the client has learned from the cluster.
+ */
 const EXPLORE_TIMEOUT_SECONDS = 2;
-/** The delay before a learned member that has not responded is probed again. */
+/** The delay before an address that was learned from the cluster is checked again, after it has not responded. */
 const EXPLORE_RETRY_SECONDS = 0.5;
 /** The interval between two checks for a new leader or a new route. */
 const CHECK_INTERVAL_SECONDS = 0.05;
-/** How long a proxy may still use its silent master after a change of route. */
+/** How long a proxy may still send calls to an unresponsive master, after the client has changed its route header. */
 const SUSPECT_SECONDS = 5;
 /** The values of the route header. nginx and HAProxy hash them to different masters, in clusters of three or five. */
 const ROUTES = ["0", "7", "h"];
@@ -120,7 +122,10 @@ export class Liveness {
     this.#probe = probe;
   }
 
-  /** Records which masters the cluster lists as members. An index beyond the known masters adds a learned member. */
+  /**
+   * Records which masters the cluster lists as members. An index beyond the known masters adds a master whose address
+   * was learned from the cluster.
+   */
   setMembers(members: number[]): void {
     while (this.#masters.length <= Math.max(...members)) {
       this.#masters.push(new Master(false));
@@ -133,7 +138,7 @@ export class Liveness {
     }
     const preferred = this.#masters[this.preferred]!;
     if (!preferred.configured) {
-      // The client may depend on learned members, because the configured addresses may be gone permanently.
+      // The learned addresses are checked now, because the configured addresses may be gone permanently.
       this.explore();
     }
     if (!preferred.known) {
@@ -188,9 +193,9 @@ export class Liveness {
   }
 
   /**
-   * Chooses the preferred master after a response from master `at`. It prefers the leader, so that no follower has to
-   * forward calls, unless this client has recently failed to reach the leader. It never switches to a learned member
-   * from an address that belongs to no member, such as a proxy.
+   * Chooses the master for the next calls, after a response from master `at`. The leader is preferred, so that no
+   * follower has to forward calls. There are two exceptions. The client avoids a leader that it has recently failed to
+   * reach. It also does not leave a proxy for an address that it has learned from the cluster.
    */
   prefer(at: number, leader: number): void {
     const answering = this.#masters[at]!;
@@ -209,12 +214,15 @@ export class Liveness {
     }
   }
 
-  /** Probes the learned members that are not usable yet, without waiting for them. */
+  /**
+   * Starts to check the addresses that were learned from the cluster and are not usable yet. It does not wait for the
+   * results.
+   */
   explore(): void {
     this.#masters.forEach((_, at) => this.#explore(at, EXPLORE_TIMEOUT_SECONDS));
   }
 
-  /** Whether every learned member has been probed. */
+  /** Whether every address that was learned from the cluster has been checked for reachability. */
   get explored(): boolean {
     return this.#masters.every(({ configured, member, reachable }) => configured || !member || reachable !== undefined);
   }
@@ -347,7 +355,10 @@ export class Liveness {
     return isWell;
   }
 
-  /** Returns a failover action if the next master knows a different leader than master `at` has last named. */
+  /**
+   * Checks whether the leader has changed, by asking the master after `at`. If that master names another leader than
+   * `at` last did, the result is an action that moves the waiting calls.
+   */
   async #findFailoverToNewLeader(at: number): Promise<Failover | undefined> {
     const oldLeader = this.#masters[at]!.leader;
     this.explore();
@@ -396,7 +407,8 @@ export class Liveness {
   }
 
   /**
-   * Switches a proxy's address to another route, and aborts its long polls so that they are retried with that route.
+   * Changes the route header for a proxy, so that the proxy chooses another master. The long polls at the proxy are
+   * aborted, and retried with the new route.
    */
   #reroute(at: number, route: string): void {
     const master = this.#masters[at]!;

@@ -232,8 +232,8 @@ export class Watcher {
   }
 
   /**
-   * Rejects the waiting callers with an error. If the error is an outage, which started at `heard`, only the callers
-   * whose patience has run out are rejected.
+   * Rejects the waiting callers with an error. During an outage, a caller is rejected only once its patience has run
+   * out. `heard` is the time at which the outage started.
    */
   #fail(error: unknown, heard: number): void {
     const over = ({ since }: Caller): boolean => now() - Math.max(since, heard) >= this.masters.patience;

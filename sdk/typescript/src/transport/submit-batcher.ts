@@ -14,7 +14,7 @@ export const MAX_TASKS = 1000;
 export const MAX_BYTES = 900 << 10;
 
 // Requests are sent concurrently only if they take longer than this. While requests are fast, sending one at a time
-// puts the most tasks into each. On a slow link, a submit must not have to wait for the whole request of other submits.
+// gives the largest batches. On a slow link, that would make each submit wait too long for the previous request.
 const FAST_REQUEST_SECONDS = 0.01;
 const MAX_REQUESTS = 4;
 

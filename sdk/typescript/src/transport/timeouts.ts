@@ -39,8 +39,8 @@ export interface CallOptions extends RequestOptions {
   /** @internal Whether the response's body is returned as a stream. See `Exchange`. */
   streams?: boolean;
   /**
-   * @internal Set for a blob transfer. `answerTime` and the default timeout then count from the last progress of a
-   * body.
+   * @internal Set for a blob transfer, which may take long. `answerTime` and the default timeout then restart whenever
+   * data is transferred.
    */
   transfers?: boolean;
 }

@@ -8,9 +8,9 @@ import { onAbort } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Waiting } from "./liveness.js";
 
-// A ping is sent after this time without any data: the first value for a busy stream, and the second for an idle
-// stream. Behind a proxy, only the stream itself can show that its master has stopped responding, because other
-// requests may reach other masters.
+// How long a stream may be without data before a ping is sent. A busy stream and an idle stream each have their own
+// limit. The pings are needed behind a proxy, where other requests may reach other masters, and so say nothing about
+// this stream's master.
 const BUSY_PING_SECONDS = 2;
 const IDLE_PING_SECONDS = 10;
 /** A stream without any data for this long is presumed dead, because pings would have produced data. */

@@ -55,7 +55,7 @@ export class Transfers {
     if (!assignment.payload_blob && !assignment.steps) {
       return undefined;
     }
-    // A kept handler that is resumed already has its input.
+    // A handler that has stayed in memory during a suspension already has its input.
     const payload: ValueLocation[] = assignment.resumes ? [] : [[assignment, "payload"]];
     const wanted = [...payload, ...stepBlobs(assignment).map((holder): ValueLocation => [holder, "result"])]
       .filter((place) => missingBlobReference(...place));
@@ -146,8 +146,8 @@ export class Transfers {
   }
 
   /**
-   * Uploads a blob while the attempt's local timeout is paused. The masters decide about the timeout instead: they
-   * extend an attempt that waits for blob space, and stop an attempt that they have not extended.
+   * Uploads a blob, and pauses the attempt's local timeout meanwhile. The masters decide about the timeout instead,
+   * because they may extend an attempt that waits for blob space. Otherwise they stop the attempt when it times out.
    */
   async #upload(blob: Blob, owner: Json): Promise<void> {
     const attempt = this.#running(owner.fence) ?? { timerPauses: 0 };

@@ -7,8 +7,8 @@ import { clearTimeout, setTimeout } from "node:timers";
 export class ExpiringNotes<Note> {
   readonly #entries = new Map<number, { note: Note; timer: NodeJS.Timeout }>();
   /**
-   * The async context in which the timers are created. A timer would otherwise retain its caller's context, and thereby
-   * a dropped handler.
+   * The async context in which the timers are created. A timer would otherwise retain its caller's context, and so keep
+   * an abandoned handler in memory.
    */
   readonly #context = new AsyncResource("taskraft");
 

@@ -32,8 +32,8 @@ export class HandlerReports {
   }
 
   /**
-   * Asks the masters whether the tasks of kept handlers have finished. It does nothing while an earlier check is still
-   * queued.
+   * Asks the masters whether any of the tasks have finished, so that their waiting handlers can be removed from memory.
+   * It does nothing while an earlier check is still queued.
    */
   check(tasks: Iterable<number>): void {
     if (this.#unchecked.length === 0) {

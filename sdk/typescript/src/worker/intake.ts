@@ -15,8 +15,9 @@ import type { Table } from "./table.js";
 
 /** How long the worker retries while another process has the worker's id, or its token is no longer valid. */
 const REJECTION_TIMEOUT_SECONDS = 15;
-// Occasionally a poll or a stream is replaced by a delayed copy of itself. CLONE_REPLACEMENTS replacements within
-// CLONE_WINDOW_SECONDS indicate a clone of this process that uses the same boot id, such as a restored VM.
+// The thresholds for detecting a clone of this process, such as a restored VM. A clone uses the same boot id, so the
+// masters keep replacing one process's poll with the other's. A single replacement can be a delayed copy of a request,
+// but CLONE_REPLACEMENTS within CLONE_WINDOW_SECONDS indicate a clone.
 const CLONE_REPLACEMENTS = 5;
 const CLONE_WINDOW_SECONDS = 30;
 /** The rejections that are not logged, because they are normal after a restart. */
@@ -27,11 +28,17 @@ const PERMANENT_REASONS = new Set(["BOOT_REPLACED", "INVALID_FIELD", "MALFORMED_
 export class Intake {
   /** Set when more tasks have arrived than the worker has free slots. */
   full = false;
-  /** The keeper's epoch at the start of the current stream or poll. shared-state.ts explains the epoch. */
+  /**
+   * The value of `Vitals.epoch` at the start of the current stream or poll. A change means that the event loop was
+   * reported as blocked, so the masters may have requeued the tasks that have not started.
+   */
   epoch = 0;
   /** The time since which the masters have been rejecting the worker for a reason that may be temporary. */
   #rejectedSince: number | undefined;
-  /** The times at which polls were recently replaced. */
+  /**
+   * The times at which the masters have recently replaced this worker's poll with another poll that has the same
+   * identity.
+   */
   #replaced: number[] = [];
   /** Whether the masters have accepted the worker at least once. */
   #wasAccepted = false;
@@ -124,8 +131,8 @@ export class Intake {
   }
 
   /**
-   * Records that a poll was replaced. After many replacements, the worker takes a new identity as soon as it holds no
-   * task.
+   * Records that the masters have replaced this worker's poll with another poll that has the same identity. Many
+   * replacements indicate a clone of this process. The worker then takes a new identity as soon as it holds no task.
    */
   #recordReplacement(): void {
     this.#replaced = [...this.#replaced.filter((at) => now() - at < CLONE_WINDOW_SECONDS), now()];

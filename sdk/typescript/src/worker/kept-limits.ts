@@ -9,21 +9,27 @@ import { now } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { KeptHandler } from "./kept.js";
 
-/** How many second runs can be kept beyond `maxKept`. */
+/**
+ * How many handlers may stay in memory beyond `maxKept` if they are second runs, which are replays that give I/O more
+ * time.
+ */
 const EXTRA_SECOND_RUNS = 1000;
-/** Middleware that delays a handler for this long may be waiting for a lock that a kept handler holds. */
+/** Middleware that delays a handler for this long may be waiting for a lock, held by a suspended handler in memory. */
 const MIDDLEWARE_DELAY_SECONDS = 0.1;
 
-/** The resources that a kept handler uses. */
+/** The resources that a handler uses while it stays in memory during a suspension. */
 export interface Claim {
   bytes: number;
   /** Whether the handler occupies its own thread or process. */
   readonly isolated: boolean;
-  /** The time from which the handler is dropped if middleware delays another handler. */
+  /**
+   * The time from which this handler may be discarded to free a lock. That happens if middleware delays another
+   * handler, which may be waiting for the lock.
+   */
   readonly yieldsAt: number;
 }
 
-/** A set of kept handlers, oldest first, with the total of their bytes. */
+/** A set of suspended handlers that stay in memory, oldest first, with the total of their bytes. */
 class HandlerGroup {
   readonly claims = new Map<KeptHandler, Claim>();
   readonly isolated = new Set<KeptHandler>();
@@ -48,7 +54,10 @@ class HandlerGroup {
 export class KeptLimits {
   readonly #evictable = new HandlerGroup();
   readonly #secondRuns = new HandlerGroup();
-  /** The attempts in a second run that hold their slot while they wait, because their handlers cannot be kept. */
+  /**
+   * The attempts that hold their slot during a wait, so that their I/O can finish. Their handlers cannot stay in memory
+   * without a slot.
+   */
   readonly slotHolders = new Set<Attempt>();
   /** The attempts that are in middleware, each with the time at which it entered, oldest first. */
   readonly #inMiddleware = new Map<Attempt, number>();
@@ -65,7 +74,7 @@ export class KeptLimits {
     return Math.max(this.slots >> 1, 1) - this.slotHolders.size;
   }
 
-  /** Reports whether a handler can be kept, if necessary by evicting other handlers. */
+  /** Reports whether a suspended handler can stay in memory, if necessary by evicting other handlers. */
   admits(claim: Claim, secondRun: boolean): boolean {
     const { claims, isolated, bytes } = this.#secondRuns;
     if (this.maxKept === 0 || bytes + claim.bytes > this.maxBytes || this.#mustYield(claim)) {
@@ -86,14 +95,15 @@ export class KeptLimits {
     this.#secondRuns.remove(handler);
   }
 
-  /** Adds newly buffered output to the bytes that a kept handler uses, and enforces the limits. */
+  /** Adds newly buffered output to the memory use of a suspended handler, and enforces the limits. */
   grow(handler: KeptHandler, bytes: number): void {
     const group = this.#secondRuns.claims.has(handler) ? this.#secondRuns : this.#evictable;
     group.claims.get(handler)!.bytes += bytes;
     group.bytes += bytes;
     this.#evict();
     if (this.#secondRuns.bytes > this.maxBytes) {
-      // Second runs cannot be evicted, so the handler is woken instead. Its next attempt sends the output.
+      // A replay that was started to let I/O finish cannot be evicted, so the handler is woken instead. Its next
+      // attempt sends the output.
       void handler.wake();
     }
   }

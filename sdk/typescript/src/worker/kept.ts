@@ -5,7 +5,7 @@ import type { Attempt, Suspended, Teller } from "../handler/attempt.js";
 import { WINDOW_BYTES } from "../handler/output-buffer.js";
 import type { SuspendAnswer } from "../workflow/protocols.js";
 
-/** @internal The callbacks through which a kept handler notifies its owner. */
+/** @internal The callbacks through which a suspended handler in memory notifies the object that manages it. */
 export interface KeptOwner {
   /** Asks the masters for the task's next attempt. Returns true if an attempt will follow. */
   wake(): Promise<boolean>;

@@ -24,9 +24,9 @@ const TICK_MILLISECONDS = 250;
 const REPORT_TIMEOUT_SECONDS = 2;
 
 /**
- * Keeps the session alive through the keeper's thread until the table's running attempts have finished, and then closes
- * the session with a goodbye. The stream stays open until then, because the masters expire a draining worker's session
- * one second after its stream closes.
+ * Keeps the session alive after a shutdown, until the running attempts have finished, and then ends the session. The
+ * standby thread sends the heartbeats meanwhile. The stream stays open too, because the masters expire a draining
+ * worker's session one second after its stream closes.
  */
 export function linger(me: Identity, table: Table, keeper: Keeper, watchdog: Watchdog, stream: Stream | undefined): void {
   let unconfirmed: Ended[] = [];

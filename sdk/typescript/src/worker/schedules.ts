@@ -21,9 +21,9 @@ const START_TIMEOUT_SECONDS = 3;
  */
 export class Declarer {
   /**
-   * The schedules that the worker's sessions announce. A worker with an application name also announces the schedules
-   * of tasks that only the application's other workers handle. Those schedules would otherwise become dormant while the
-   * other workers are scaled to zero.
+   * The schedules that the worker's sessions announce, which keeps those schedules active. A worker with an application
+   * name announces all of the application's schedules, even for tasks that it does not handle. Those schedules then
+   * keep firing while the application's other workers are scaled to zero.
    */
   readonly announced: Json[];
   readonly #own: Declaration[];
@@ -117,8 +117,8 @@ export class Declarer {
     if (error.status === 400) {
       return error.reason !== ""; // a rejection without a reason comes from a proxy
     }
-    // These rejections are conclusive only in some cases. Older masters do not reveal whether the schedule has already
-    // been applied, and no master reveals it to a worker of another queue.
+    // These rejections prove that the schedule would never run only if the masters also check whether it already
+    // exists. Older masters do not reveal that, and no master reveals it to a worker of another queue.
     return ["NO_RIGHT", "SCHEDULE_EXISTS"].includes(error.reason) && level >= DECLARATIONS && this.queues.includes(call.options.queue || "default");
   }
 

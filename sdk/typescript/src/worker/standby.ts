@@ -19,7 +19,7 @@ const BOOT = `
 const { parentPort, workerData } = require("node:worker_threads");
 new Function("require", workerData.source)(require)("worker/standby-thread.js").keep(parentPort, workerData.clock);`;
 
-/** The standby thread, and the number of keepers that use it. */
+/** The standby thread, and the number of sessions (`Keeper` objects) that use it. */
 let running: { thread: threads.Worker; users: number } | undefined;
 let lastKey = 0;
 

@@ -85,8 +85,8 @@ export class Stream {
   }
 
   /**
-   * Reconnects if the last attach message is outdated. That is the case if the cluster has reached a feature level that
-   * the message did not use, or if the standby thread has reported the worker as blocked.
+   * Reconnects if the leader's information about this worker is outdated. That happens if the cluster has reached a
+   * higher feature level since the stream was opened, or if the standby thread has reported the worker as blocked.
    */
   reattachIfOutdated(): void {
     const isOutdated = (): boolean => this.heart.isOutdated(this.intake.epoch) || (this.me.level < SUPERVISION && this.requests.allowsNow(SUPERVISION));
@@ -119,8 +119,8 @@ export class Stream {
   }
 
   /**
-   * Closes the stream. If `goodbye` is true, it first ends the session with a message on the stream, where the goodbye
-   * cannot overtake the attach.
+   * Closes the stream. If `goodbye` is true, it first ends the session with a message on the stream. On the stream,
+   * that message cannot overtake the message that has started the session.
    */
   async close(goodbye: boolean): Promise<void> {
     this.#closed.abort();

@@ -47,18 +47,22 @@ export class Suspensions {
   readonly #kept = new Map<number, KeptHandler>();
   readonly #unsettled = new ExpiringNotes<Unsettled>((task, note) => this.#settle(task, note));
   /**
-   * For each task, the seconds from its handler's wait to the handler's late request. The worker stores these delays,
-   * because the masters ignore a late request if a wait has ended before the request.
+   * For each task, how many seconds its abandoned handler kept working after its wait began. The task's next run gets
+   * more time accordingly. The worker stores these delays itself, because the masters ignore a report that arrives
+   * after a wait has ended.
    */
   readonly #delays = new ExpiringNotes<number>();
-  /** The fences of the second runs that are postponed until they can hold a slot, by task. */
+  /** The tasks whose replay is postponed until it can hold a slot during its I/O, each with its fence. */
   readonly #postponed = new ExpiringNotes<string>();
-  /** The seconds that the I/O of each second run is expected to take. */
+  /**
+   * The seconds that the I/O is expected to take, for each attempt that replays a handler to give its I/O more time.
+   */
   readonly #secondRuns = new WeakMap<Attempt, number>();
   /** The time at which each run of a handler first waited. */
   readonly #firstWaits = new WeakMap<Attempt, number>();
   /**
-   * The kept handlers that have used part of their time in earlier waits, and are therefore dropped before they settle.
+   * The suspended handlers that have used up part of their time in memory during earlier waits. Each is discarded when
+   * its entry expires, even if it may still be working.
    */
   readonly #earlyDrops = new ExpiringNotes<KeptHandler>((_task, handler) => handler.drop());
   readonly #reports: HandlerReports;
@@ -73,12 +77,18 @@ export class Suspensions {
     this.#reports = new HandlerReports(me, (task) => this.#cancel(task));
   }
 
-  /** Reports whether an attempt is a second run, because the task's previous handler is known to have been cut off. */
+  /**
+   * Reports whether an attempt is a second run: a replay that gets more time, because the task's previous handler was
+   * abandoned while it was still working.
+   */
   isSecondRun(attempt: Attempt): boolean {
     return attempt.assignment.second_run === true || this.#delays.get(attempt.task) !== undefined;
   }
 
-  /** Decides whether a waiting handler is kept, is dropped, or holds its slot while it waits. */
+  /**
+   * Decides what happens to a handler that waits. It stays in memory without a slot, is abandoned and replayed later,
+   * or holds its slot during the wait.
+   */
   suspend(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
     const { task, assignment, isolate } = attempt;
     const ioTime = this.#expectedIoTime(attempt);
@@ -108,7 +118,10 @@ export class Suspensions {
     return answer;
   }
 
-  /** Handles a late request of a dropped handler, by asking the masters for a second run of its task. */
+  /**
+   * Handles an abandoned handler that has asked for another step or wait. The handler was evidently still working, so
+   * the masters are asked to run its task again.
+   */
   late({ task, fence, delay }: LateRequest): void {
     this.#rememberDelay(task, delay);
     if (this.#unsettled.get(task)?.fence === fence) {
@@ -120,8 +133,8 @@ export class Suspensions {
   }
 
   /**
-   * Ends the suspension of a task that has been assigned again. If a kept handler is resumed, it returns that handler's
-   * attempt.
+   * Ends the suspension of a task that has been assigned again. If the task's handler is still in memory and resumes,
+   * the method returns that handler's attempt.
    */
   assigned(attempt: Attempt): Attempt | undefined {
     const { task, assignment } = attempt;
@@ -140,7 +153,7 @@ export class Suspensions {
     return handler.attempt;
   }
 
-  /** Records that an attempt has freed its slot, which may let a postponed second run start. */
+  /** Records that an attempt has freed its slot, which may let a replay start that is waiting for a slot. */
   finished(attempt: Attempt): void {
     const held = this.limits.slotHolders.delete(attempt);
     if (held) {
@@ -148,15 +161,15 @@ export class Suspensions {
     }
   }
 
-  /** Drops all kept handlers, and prevents further handlers from being kept. */
+  /** Abandons all suspended handlers that are in memory, and lets no further handler stay there. */
   drain(): void {
     this.#draining = true;
     this.#kept.forEach((handler) => handler.drop());
   }
 
   /**
-   * Sends the remaining reports, for at most `patience` seconds. The masters' timers replay the handlers that have not
-   * settled.
+   * Sends the remaining reports, for at most `patience` seconds. If a handler may still have been working, a timer on
+   * the masters replays its task later.
    */
   async close(patience: number): Promise<void> {
     clearInterval(this.#checker);
@@ -164,7 +177,8 @@ export class Suspensions {
     for (const task of this.#unsettled.tasks()) {
       const { fence, secondRun } = this.#unsettled.get(task)!;
       if (secondRun) {
-        // The masters' timer for a second run is long, so the replay is requested now.
+        // The masters would wait a long time before they replay this task by themselves, so the replay is requested
+        // now.
         this.#replay(task, fence);
       }
     }
@@ -174,15 +188,16 @@ export class Suspensions {
   }
 
   /**
-   * Stores the delay of a late request. The entry has to outlast a postponement, or else the next run would again get
-   * too little time.
+   * Stores how long an abandoned handler kept working, so that the task's next run gets enough time. The entry has to
+   * last even if that run is postponed.
    */
   #rememberDelay(task: number, delay: number): void {
     this.#delays.set(task, Math.max(delay, this.#delays.get(task) ?? 0), TIMES.secondRun + TIMES.backlog);
   }
 
   /**
-   * Returns the seconds that the handler's I/O is expected to take, or undefined if the attempt is not a second run.
+   * Returns the seconds that the handler's I/O is expected to take. The result is undefined unless the attempt is a
+   * replay of a handler that was abandoned during its I/O.
    */
   #expectedIoTime(attempt: Attempt): number | undefined {
     if (this.isSecondRun(attempt)) {
@@ -194,9 +209,9 @@ export class Suspensions {
   }
 
   /**
-   * Returns the seconds for which a handler may still be kept, unless the masters advise a longer time. The time counts
-   * from the handler's first wait. Otherwise a loop of short waits would keep the handler forever, and the code before
-   * the loop would never run again.
+   * Returns the seconds for which a suspended handler may still stay in memory, unless the masters advise a longer
+   * time. The time counts from the handler's first wait. Otherwise a loop of short waits would keep the handler
+   * forever, and the code before the loop would never run again.
    */
   #timeLeft(attempt: Attempt, secondRun: boolean): number {
     const time = now();
@@ -261,12 +276,12 @@ export class Suspensions {
       return;
     }
     this.#reports.add(task, fence, { settled: true });
-    // A settled handler is dropped, because data that it has fetched outside steps, such as a token, may expire during
-    // a longer wait.
+    // The handler has finished its work outside steps, and is now discarded. Data that it has fetched, such as a token,
+    // may expire during a longer wait.
     this.#kept.get(task)?.drop();
   }
 
-  /** Drops the kept handler of a task that has finished, and aborts the handler's I/O. */
+  /** Discards the suspended handler of a task that has finished, and aborts the handler's I/O. */
   #cancel(task: number): void {
     const handler = this.#kept.get(task);
     this.#forget(task);
@@ -287,16 +302,16 @@ export class Suspensions {
     if (this.#kept.size > 0) {
       this.#reports.check(this.#kept.keys());
     }
-    // The second runs that were last requested may have gone to other workers, so their slots here are still free.
+    // The replays that were last requested may have gone to other workers, so their slots here are still free.
     this.#replayPostponed(this.limits.freeHolds);
   }
 
-  /** Asks the masters to run a task again, because its dropped handler was cut off. */
+  /** Asks the masters to run a task again, because its handler was abandoned while it was still working. */
   #replay(task: number, fence: string): void {
     this.#reports.add(task, fence, { cut_off: true, resume: true });
   }
 
-  /** Asks the masters to wake a task for its kept handler. Returns true if an assignment will follow. */
+  /** Asks the masters to wake a task whose handler waits in memory. Returns true if an assignment will follow. */
   async #resume(task: number, fence: string): Promise<boolean> {
     const answer = await this.sender.record({ ask: "waits", task, fence, resume: true });
     return JSON.parse(answer).outcome === "STEP_RECORDED";
@@ -304,8 +319,8 @@ export class Suspensions {
 }
 
 /**
- * Returns the fields that describe a handler in a suspension. The masters replay the task if the handler has not
- * settled within `time` seconds plus a grace period.
+ * Returns the fields that describe a handler in a suspension. The worker has `time` seconds, plus a grace period, to
+ * report that the handler has no more work outside steps. Otherwise the masters replay the task.
  */
 function handlerFields(time: number, handler: Json): Json {
   return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };

@@ -49,10 +49,11 @@ export class Watchdog {
 }
 
 /**
- * Returns the seconds after a stop during which a handler does not count as hung. The task's stop grace period takes
- * precedence. Otherwise, a saga's step that cleans up after a cancellation has until the attempt's timeout. In a
- * runtime without promise hooks every handler seems idle, so a handler there gets as much time as it had run before the
- * stop.
+ * Returns the seconds after a stop during which a handler does not count as hung.
+ *
+ * If the task has a stop grace period, that period applies. Otherwise, a saga's step that cleans up after a
+ * cancellation has until the attempt's timeout. Without promise hooks, every handler seems idle. A handler in such a
+ * runtime gets as much time as it had run before the stop.
  */
 function graceSeconds({ assignment, began, deadline, deferral, stoppedAt, stopReason }: Attempt): number {
   const ofSagaStep = stopReason === "cancelled" && deferral?.steps ? Math.max(deadline - stoppedAt, 0) : 0;
