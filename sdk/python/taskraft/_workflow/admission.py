@@ -13,13 +13,15 @@ from .state import Steps
 
 
 async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_repeat: bool = False) -> None:
-    """Returns if the handler may start a new step, wait or reply, and raises otherwise.
+    """Checks that the handler may start a new step, wait or reply, and raises if it may not.
 
-    New work is forbidden after a step has raised an error that a replay would not get. It is also forbidden in a
-    cancelled task. Sagas that have lost a race compensate before this function returns.
+    New work is forbidden in a cancelled task. It is also forbidden after a step's error that the history does not
+    contain, because a replay might take another path. Sagas that have lost a race compensate before this function
+    returns.
 
     `subject` describes the new work for error messages. `step` is the step's name, or "" for a wait or a reply.
-    `is_repeat` marks a cut-off step (see cut_off.py), which may run although the task is cancelled.
+    `is_repeat` is true for a step that a crash may have interrupted (see cut_off.py). Such a step may run again
+    although the task is cancelled.
     """
     if inside.get():
         return
@@ -61,11 +63,13 @@ def _end_cancelled_branch() -> None:
 
 
 async def _await_cancelled_sagas(steps: Steps, blocking: bool) -> None:
-    """Returns when the cancelled sagas may compensate, or when another branch has compensated them.
+    """Delays the compensation of cancelled sagas, in case the handler is about to fail.
 
-    An error may have caused the cancellation, and this wait gives that error the time to end the handler first. The
-    wait ends as soon as no cancelled saga is left. If it lasted longer, steps that the handler starts together would
-    run one after the other.
+    An error may have caused the cancellation, and that error needs time to end the handler. The wait ends when the
+    other branches can get no further.
+
+    The wait ends early if another branch has compensated the sagas. Otherwise, steps that the handler starts together
+    would run one after the other.
     """
     sagas = steps.sagas
     if blocking:

@@ -1,7 +1,7 @@
-"""Sets the time limits for a handler's work outside steps while one of its branches is in a durable wait.
+"""Limits how long a handler may keep working outside steps while one of its branches is in a durable wait.
 
-An example of such work is an HTTP request in a background asyncio task. If a suspension may have interrupted the work,
-the task gets a second run: a replay in which the limits are higher. All times are in seconds.
+An example of such work is an HTTP request in a background asyncio task. A suspension may interrupt that work. The task
+then gets a second run, which is a replay with higher limits. All times are in seconds.
 """
 
 from __future__ import annotations
@@ -9,13 +9,15 @@ from __future__ import annotations
 from .history import Json
 from .idle import Activity
 
-BRIEF_TIMEOUT = 5.0  # the limit for a handler that may be doing nothing, and may hold a lock
+# The limit for a handler that may be idle. It is short because the handler may hold a lock that other tasks need.
+BRIEF_TIMEOUT = 5.0
 FIRST_RUN_TIMEOUT = 60.0  # the limit for I/O that the handler awaits in an ordinary run
-SECOND_RUN_TIMEOUT = 600.0  # the limit for I/O in a second run
+SECOND_RUN_TIMEOUT = 600.0  # The limit for I/O in a second run, which is a replay that gives interrupted I/O more time.
 REPORT_MARGIN = 10.0  # the extra time for a report to reach the masters before their timer expires
 # The limit in a replay test. A plain future looks like I/O, and would otherwise delay the test by a minute.
 REPLAY_TEST_TIMEOUT = 1.0
-POSTPONED_DELAY = 900.0  # the delay of a second run for which the worker has no capacity
+# How long a second run (a replay with higher limits) is put off if the worker has no capacity for it.
+POSTPONED_DELAY = 900.0
 
 
 class Allowance:
@@ -24,8 +26,9 @@ class Allowance:
     def __init__(self, assignment: Json, inline: bool) -> None:
         self.second_run = bool(assignment.get("second_run"))
         self.longest = SECOND_RUN_TIMEOUT if self.second_run else FIRST_RUN_TIMEOUT
-        # If a task's waits finish often, the task is always replayed before its second run is due. To let its I/O
-        # finish anyway, every 4th attempt gets twice the time, every 8th attempt four times the time, and so on.
+        # Give some attempts more time, so that slow I/O eventually finishes. Every 4th attempt gets twice the time,
+        # every 8th attempt four times the time, and so on. A task whose waits finish often needs this, because it is
+        # always replayed before its second run is due.
         number: int = 1 if inline else assignment.get("attempt", 1)
         self._factor = max((number & -number) // 2, 1)
 
@@ -35,7 +38,7 @@ class Allowance:
         self.longest = FIRST_RUN_TIMEOUT
 
     def kept(self, activity: Activity) -> float:
-        """Returns the seconds after which a kept handler with this activity is dropped."""
+        """Returns the seconds for which a suspended handler with this activity may stay in the worker's memory."""
         if activity is Activity.IDLE:
             return 0.0
         if self.second_run or activity is Activity.AWAITED_IO:
@@ -45,7 +48,10 @@ class Allowance:
         return BRIEF_TIMEOUT
 
     def in_slot(self, activity: Activity) -> float:
-        """Returns the seconds for which a handler with this activity may hold its slot, if the handler cannot be kept."""
+        """Returns the seconds for which a handler with this activity may delay its suspension, and so hold its slot.
+
+        This limit applies if the handler cannot stay in memory during the suspension.
+        """
         if activity is Activity.IDLE:
             return 0.0
         if self.second_run:

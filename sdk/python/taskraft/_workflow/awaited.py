@@ -19,7 +19,7 @@ class AwaitedTasks:
 
     def __init__(self) -> None:
         self._awaited: weakref.WeakSet[Task] = weakref.WeakSet()
-        # The asyncio tasks that wait for a child task, and that the handler is not known to have awaited.
+        # The asyncio tasks that the handler may have forgotten to await. Each of them is waiting for a child task.
         self._maybe_forgotten: set[Task] = set()
         self._budget = _MAX_INSPECTED_TASKS
 

@@ -21,7 +21,7 @@ from .postponement import postpone_cancellation
 from .protocols import Child
 from .state import Steps, current
 
-# The most omitted results that are fetched together.
+# The most child task results that are fetched in one batch, when a long history has left them out.
 PAGE_SIZE = 1000
 
 
@@ -103,10 +103,10 @@ def _claim_calls(steps: Steps, names: list[str], digests: list[int], group: str 
 
 
 async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blocking: bool) -> None:
-    """Compares the input of a call with the history, and warns about the first input that has changed.
+    """Compares the input of a child task with the recorded input, and warns about the first input that has changed.
 
-    If a loop with numbered calls is about to start the same item a second time, the task fails with an error that the
-    handler cannot catch.
+    A replay may visit a loop's items in another order, and could then start the same item twice. In that case, the task
+    fails with an error that the handler cannot catch.
     """
     with steps.lock:
         warned = steps.call_matcher.has_changed_input

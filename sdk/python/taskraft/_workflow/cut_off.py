@@ -1,14 +1,15 @@
-"""Decides which steps of a saga have to run again because an earlier attempt may have been cut off in them.
+"""Decides which steps of a saga have to run again because a crash may have interrupted them.
 
 An attempt is cut off if a crash, a shutdown or a timeout ends it. A step that was running then may have had its effect
 without being recorded. Running such a step again is called a repeat.
 
-A replay delays each new step until the handler has received all recorded results. One of those results may fail the
-step's saga, or make the saga lose a race. The first run would have waited for the step and compensated it. The replay
-therefore has to run the step again, with the same step key.
+For example, a saga runs "hotel" and "flight" concurrently. The failure of "flight" is recorded, and the worker crashes
+while "hotel" is running. A replay receives the failure first, and would normally never start "hotel". The hotel may be
+booked, however. The replay therefore runs "hotel" again with the same step key, and then compensates it. The same
+applies if the saga loses a race.
 
-The only evidence that the first run was still waiting for the step is that the history has no later entries. For that
-reason, no branch starts new work while an ending saga waits for its steps.
+A repeat is needed only if the first run was still waiting for the step. The only evidence for that is that the history
+has no later entries. For that reason, no branch starts new work while an ending saga waits for its steps.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ class Repeat(enum.Enum):
 
     TASK_CANCELLED = enum.auto()
     SAGA_FAILED = enum.auto()
-    BRANCH_CANCELLED = enum.auto()  # the branch has to receive its cancellation after the step
+    BRANCH_CANCELLED = enum.auto()  # the step's branch is cancelled, and receives the cancellation after the step
 
 
 def precedes_cancellation(steps: Steps, name: str) -> bool:
@@ -47,10 +48,11 @@ def has_begun_to_compensate(block: Block | None) -> bool:
 
 
 async def await_replay(steps: Steps, is_before_cancellation: bool) -> Repeat | None:
-    """Delays a new step of a saga until the replay shows whether the step is a repeat.
+    """Finds out whether a saga's unrecorded step has to run again because a crash may have interrupted it.
 
-    Returns the reason for the repeat, or None if the step is an ordinary new step. Only async code calls this function.
-    `is_before_cancellation` is the result of precedes_cancellation.
+    The function waits until the replay has got far enough to tell. It returns the reason for running the step again, or
+    None for an ordinary new step. Only async code calls this function. `is_before_cancellation` is the result of
+    precedes_cancellation.
     """
     block = block_of.get()
     if block is None or inside.get() or _has_ended(block) or not (is_before_cancellation or _may_lack_steps(steps)):
@@ -76,7 +78,7 @@ def _has_ended(block: Block) -> bool:
 
 
 def _may_lack_steps(steps: Steps) -> bool:
-    """Reports whether an earlier attempt may have reached this point, and ended before its running steps were recorded.
+    """Reports whether the history may lack steps because an earlier attempt ended while they were running.
 
     The result is always False for a cancelled task.
     """
@@ -89,7 +91,10 @@ def _may_lack_steps(steps: Steps) -> bool:
 
 
 def _was_still_waiting(steps: Steps, block: Block) -> bool:
-    """Reports whether no earlier run has got past the point at which this ending saga waits for its running steps."""
+    """Reports whether earlier runs ended while this saga was still waiting for its running steps.
+
+    A saga waits for those steps before it compensates. If an earlier run got past that wait, no step was interrupted.
+    """
     if steps.park or steps.is_interrupted or steps.requests.owed or steps.sagas.has_met_cancellation:
         return False
     return not has_begun_to_compensate(block) and steps.find_next_recorded() is None and not steps.history.has_awaited_steps_later()

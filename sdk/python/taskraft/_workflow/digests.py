@@ -24,9 +24,13 @@ class InputCheck:
         self.displaced: dict[int, str] = {}
 
     def mixed_up_with(self, name: str, digest: int, recorded: int | None) -> str | None:
-        """Stores the input of a call, and returns the name of another call that has received the result for this input.
+        """Detects that two calls of child tasks have swapped their inputs in a replay.
 
-        `recorded` is the call's digest in the history. It is None for a new call, and 0 if the digest is unknown.
+        Returns the name of the call that has already received the result for the input `digest`. Returns None if there
+        is no such call.
+
+        `recorded` is the digest that the history has for the call `name`. It is None for a new call, and 0 if the
+        digest is unknown.
         """
         if recorded in (0, digest):
             return None

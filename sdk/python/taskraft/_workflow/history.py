@@ -37,16 +37,19 @@ MAX_NAME = 128  # the longest name of a step, in bytes
 # The suffix of the content type of a nested step. A replay skips the outer step's function, so it never asks for the
 # nested step.
 NESTED = "; nested=1"
-# The content type of a permanent failure of a step that has no retry policy.
+# The content type that is recorded when a step without a retry policy raises Permanent.
 PLAIN_PERMANENT = "application/json; permanent=1"
-AFTER_ERRORS = "rejected after errors"  # the note in the names of the markers that reruns.py reads
+# Earlier SDK releases recorded an extra step that lists the steps that failed before a request was rejected. This text
+# is part of that step's name (see reruns.py).
+AFTER_ERRORS = "rejected after errors"
 _NOTES = f"started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|{AFTER_ERRORS}"
 _MARKER = re.compile(rf" \(({_NOTES})( \d+)?\)$")
 
 Json = dict[str, Any]
 Key = tuple[str, str, int]  # kind, name and index
-# A point in time: the later of a timestamp and the recording time of a step. The step is given by its key, because its
-# time is unknown until a later attempt receives it from the masters.
+# A point in time, given as a timestamp and an optional step. It stands for the timestamp or the step's recording time,
+# whichever is later. The step is given by its key, because only a later attempt learns the step's time from the
+# masters.
 Moment = tuple[str, Key | None]
 
 # A task waits for this signal while it is inside a saga. If the task is cancelled, the masters record the signal, and
@@ -67,7 +70,10 @@ def park_of(key: Key) -> Json:
 
 
 def marker_name(name: str, note: str) -> str:
-    """Returns the marker name "NAME (NOTE)". A name that is too long is truncated and gets a checksum."""
+    """Returns the name "NAME (NOTE)" for a marker, which is a step that the SDK adds to the history for itself.
+
+    A name that is too long is truncated and gets a checksum.
+    """
     data, suffix = name.encode(), f" ({note})"
     if len(data) + len(suffix) > MAX_NAME:
         suffix = f"~{zlib.crc32(data):08x}{suffix}"
@@ -87,9 +93,10 @@ def is_marker(name: str) -> bool:
 
 
 def is_replayed(step: Json) -> bool:
-    """Reports whether a replay of unchanged code delivers this step to the handler, provided that the first run did.
+    """Reports whether a step is of a type that a replay delivers to the handler.
 
-    That excludes backoffs, restarts, failed tries that were retried, nested steps and markers.
+    A replay does not deliver backoffs, restarts, failed tries that were retried, nested steps, or the SDK's own steps
+    (markers).
     """
     if step["kind"] in (BACKOFF, "STEP_RESTART") or (step["kind"] == FAILURE and not step.get("result")):
         return False
@@ -149,42 +156,50 @@ class History:
         self.positions: dict[Key, int] = {}
         self.open: dict[Key, Json] = {}
         self.omitted: dict[str, Json] = {}  # The steps whose results have to be fetched, by the id of their child task.
-        self.used: set[Key] = set()  # the keys whose names this run has claimed, and must not use again
+        # The keys of the steps and waits that this run has used. A second use of a key is an error.
+        self.used: set[Key] = set()
         # The steps and waits that the handler has asked for in this run, including finished and cancelled ones.
         self.asked: set[Key] = set()
         self.closing: set[str] = set()  # the signal names that must have no pending signal when the task succeeds
-        # By step name, the index of the first try of the step's next call. It is set when a call's last try fails.
+        # By step name, the index at which the tries continue if the handler calls a failed step again. An entry is set
+        # when the step has used up its tries.
         self.tries: dict[str, int] = {}
         self.permanent: dict[str, Json] = {}  # the permanent failures that are not recorded, by step name
         # The steps without a retry policy that the handler is awaiting. Their failures usually leave no record.
         self.without_policy: set[str] = set()
-        self.rerun_markers: list[int] = []  # the positions of the markers that reruns.py reads
+        # The positions of the entries in which earlier SDK releases listed failed steps (see reruns.py).
+        self.rerun_markers: list[int] = []
         self.compensations: Counter[str] = Counter()  # how often a compensation was added under each name
         self.starts: dict[Key, Json] = {}  # the new waits that have not been sent to the masters yet
         # The waits that the next suspension cancels. A value of True lets a running child task finish its attempt.
         self.cancels: dict[Key, bool] = {}
-        # The number of failures that the handler has received, and that no later step in the history has reacted to.
+        # The number of failures that the handler has received, not counting those to which a recorded step has already
+        # reacted. A manual retry could discard these failures (see _Step._mark_start).
         self.failures = 0
-        self.marked_failures = 0  # the value of `failures` when this run recorded its latest marker
-        # The position of the last step that started after all the failures that precede it in the history.
+        # The value of `failures` when the SDK last added a step of its own (a marker) to the history in this run.
+        self.marked_failures = 0
+        # The position of the last step that may be a reaction to earlier failures. A step qualifies if it did not run
+        # concurrently with any of those failures.
         self._last_reaction = -1
         self.failed = 0  # how many failed tries this attempt has recorded
-        # By step name, the value of `failed` when the step's function was called.
+        # By step name, the value of `failed` when the step's function was called. The difference shows how many tries
+        # have failed while the step was running.
         self.failed_before: dict[str, int] = {}
         self.seen: Moment = ("", None)  # the recording time of the latest step that the handler has received
-        # By signal name, the received indexes above the index in _first_unreceived.
+        # By signal name, the indexes of the signals that were received out of order, ahead of _first_unreceived.
         self._received: dict[str, set[int]] = {}
         self._first_unreceived: dict[str, int] = {}  # by signal name, the lowest index that was not received
         self._abandoned: set[str] = set()  # the signal names for which the handler has cancelled a wait
         self._signals: dict[str, int] = {}  # by signal name, the index of the last signal that was sent, or -1
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # the handler has asked for, or skipped, all steps before this position
-        # The compensations that a replay runs again, because they have failed permanently in an earlier run. Their records
-        # follow steps that the replay has yet to reach, so receiving them is no progress.
+        # The names of the compensations that are recorded out of order, because they failed permanently and ran again
+        # later. Receiving their results must not advance the replay, which has yet to reach the steps in between.
         self._late_compensations: set[str] = set()
         # The highest position that the handler has received. It is infinite once the handler has received a new step.
         self._last_delivered: float = -1
-        self.cancellation: int | None = None  # the position of CANCELLATION
+        # The position of the signal that records the task's cancellation, or None if the history has no such signal.
+        self.cancellation: int | None = None
         # The values that earlier runs have published, by name.
         self._published = {one["name"]: one for one in assignment.get("published", ())}
         self._publishes: Counter[str] = Counter()  # by name, how often this run has published outside steps
@@ -200,7 +215,7 @@ class History:
     def extend(self, assignment: Json) -> None:
         """Adds the steps and waits of an assignment.
 
-        Call it for the first attempt, and whenever a kept handler resumes.
+        Call this method for the first attempt, and whenever a suspended handler resumes from memory.
         """
         for step in assignment.get("steps", ()):
             if (key := key_of(step)) not in self.positions:
@@ -250,7 +265,11 @@ class History:
         return None if call is None else int(call.get("input_digest", 0))
 
     def find_unasked_before(self, position: int) -> Key | None:
-        """Returns a step or a wait that earlier runs asked for before `position`, but that this run has not asked for."""
+        """Finds a step or a wait before `position` that this run's code has not reached yet.
+
+        The replay uses the result to hold back later results, so that they arrive in their recorded order. Returns None
+        if the code has reached them all.
+        """
         while self._has_begun_before(position):
             # A wait counts even if it never finished. Otherwise a replay would not cancel the loser of a race.
             if self._earlier_waits[-1][1] not in self.asked:
@@ -265,9 +284,11 @@ class History:
         return None
 
     def _has_begun_before(self, position: int) -> bool:
-        """Reports whether the oldest wait in _earlier_waits started before the step at `position` was recorded.
+        """Reports whether a replay should reach the oldest wait in _earlier_waits before it gets the step at
+        `position`.
 
-        A wait that started together with that step's own wait also counts.
+        That is the case if the wait started before the step was recorded. It is also the case if the two started at the
+        same time, like a sleep and a child task in one race.
         """
         if not self._earlier_waits or position < 0:
             return False
@@ -328,9 +349,13 @@ class History:
         return int(self._published.get(name, {}).get("count", 0))
 
     def has_published(self, name: str, number: int) -> bool:
-        """Reports whether an earlier run has made the `publish` call with this number, or a later call with this name.
+        """Reports whether a replay should skip a `publish` call because an earlier run has already made it.
 
-        The result is False once the handler has received a step that was recorded after the latest published value.
+        `number` counts the calls with this name. For example, if the stored value comes from call 3, calls 1 to 3 are
+        skipped.
+
+        Skipping ends when the replay receives a step that is newer than the stored value, because any call after that
+        step must be new.
         """
         return number <= self.count_published(name) and self._last_delivered < self._published[name].get("position", 0)
 
@@ -354,9 +379,10 @@ class History:
         return key if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}) else None
 
     def note_compensation(self, name: str, is_skipped: Callable[[Json], bool]) -> None:
-        """Notes that a compensation starts. It is late if its record follows a step that this run has not reached.
+        """Notes that a compensation starts, and checks whether its result is recorded out of order.
 
-        Steps for which `is_skipped` returns True are ignored.
+        The result is out of order if the history has a step before it that this run has not reached. Receiving such a
+        result does not advance the replay. Steps for which `is_skipped` returns True are ignored.
         """
         if self._last_delivered == math.inf:
             return
@@ -365,9 +391,9 @@ class History:
             self._late_compensations.add(name)
 
     def find_next_recorded(self, is_skipped: Callable[[Json], bool]) -> Key | None:
-        """Returns the step or wait with which an earlier run continued from the point that this run has reached.
+        """Returns the step or wait that an earlier run did next, from this run's current point in the history.
 
-        Returns None if no earlier run continued, or if the next event was a compensation or the task's cancellation.
+        Returns None if no earlier run got further, or if the next event was a compensation or the task's cancellation.
         Steps for which `is_skipped` returns True are ignored.
         """
         if self._last_delivered == math.inf:
@@ -381,10 +407,10 @@ class History:
         return next(filter(None, map(self._unasked, later)), None)
 
     def has_awaited_steps_later(self) -> bool:
-        """Reports whether an earlier run waited for its running steps after the point that this run has reached.
+        """Reports whether the rest of the history proves that an earlier run let its running steps finish.
 
-        A run does that before it starts to compensate, and before the brief suspension of waits.catch_up. Both leave a
-        marker.
+        A run lets its steps finish before it compensates, and before the brief suspension of waits.catch_up. In both
+        cases the SDK records a step of its own (a marker), and this method looks for such a step.
         """
         later = () if self._last_delivered == math.inf else self.steps[int(self._last_delivered) + 1 :]
         return any(is_marker(step["name"]) and (step["kind"] == SLEEP or " (compensating" in step["name"]) for step in later)
@@ -394,7 +420,11 @@ class History:
         return self.cancellation is not None and self.positions.get(key, -1) > self.cancellation
 
     def find_work_before_cancellation(self, progress: float) -> str | None:
-        """Returns the name of a step or a child task that finished between the position `progress` and the cancellation."""
+        """Returns the name of a step or a child task that finished after position `progress`, but before the
+        cancellation.
+
+        Returns None if there is no such step or child task.
+        """
         later = () if progress == math.inf else self.steps[int(progress) + 1 : self.cancellation]
         return next((step["name"] for step in later if step["kind"] in (RUN, CALL) and not is_marker(step["name"])), None)
 
@@ -426,7 +456,10 @@ class History:
         return "9999" if step is None else max(known, _sortable(step.get("time", "")))
 
     def claim_marker(self, kind: str, name: str, note: str) -> Key:
-        """Claims and returns the key for a new marker. If the name is taken, a number is added to the note."""
+        """Reserves and returns an unused key for a marker, which is a step that the SDK adds to the history for itself.
+
+        The marker is named "NAME (NOTE)". If that name is taken, a number is added to the note.
+        """
         key, n = (kind, marker_name(name, note), 0), 1
         while key in self.positions or key in self.used:
             n += 1
@@ -489,10 +522,10 @@ class History:
         return wait.name in self._abandoned and _sortable(timer["since"]) < self._time_of(wait.made)
 
     def _needs_new_timer(self, wait: SignalWait, timer: Json) -> bool:
-        """Reports whether an open timer belongs to an earlier, cancelled wait, so that `wait` needs its own timer.
+        """Reports whether `wait` needs a new timer, because the open timer belongs to an earlier, cancelled wait.
 
-        One suspension can both start the timer and finish the sleep that wins the race against it. The times are then
-        equal, so the timer's length decides.
+        Normally the older start time reveals the old timer. The times can be equal, however, if the earlier wait lost a
+        race within the suspension that started its timer. The timer's length then decides.
         """
         if _sortable(timer["since"]) != self._time_of(wait.made):
             return self._is_inherited_timer(wait, timer)
@@ -533,7 +566,8 @@ class History:
     def loses_signals(self, name: str) -> bool:
         """Reports whether a signal with this name would be lost if the task succeeded now.
 
-        A signal that was sent with signal-with-start is not lost, because it passes to a successor task.
+        A signal is not lost if its sender asked to start the task when needed (signal-with-start). The masters pass
+        such a signal on to a new task.
         """
         indexes = range(self._first_unreceived.get(name, 0), self._signals.get(name, -1) + 1)
         signals = filter(None, (self.find((SIGNAL, name, index)) for index in indexes))
@@ -566,7 +600,7 @@ class History:
                 waits.pop(key, None)
         for park in start:
             self.starts.pop(key := key_of(park), None)
-            # A signal wait is not added, because `match` needs the masters' own record of the wait's timer.
+            # Do not store a signal wait as open, because `match` needs the masters' own record of the wait's timer.
             if key[0] != SIGNAL or key == CANCELLATION:
                 self.open[key] = self._sent[key] = park
 

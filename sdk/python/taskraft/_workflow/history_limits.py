@@ -20,7 +20,8 @@ class HistorySize:
     blobs: int = 0  # the bytes of results stored as blobs, except for the results of child tasks
     results: int = 0  # the bytes within `inline` that are results of step functions
     early_signals: int = 0  # the number of signals that arrived before the handler waited for them
-    early_bytes: int = 0  # the bytes within `inline` that belong to early signals
+    # The part of `inline` that belongs to signals that arrived before the handler waited for them.
+    early_bytes: int = 0
 
     def add(self, step: dict[str, Any]) -> None:
         """Adds a step to the totals. A step that this attempt records has no "kind" field yet."""
@@ -39,7 +40,8 @@ class HistorySize:
 
     def exceeded(self, count: int) -> str:
         """Describes the limit that a history of this size with `count` steps exceeds, or returns "" if the history fits."""
-        # The first MAX_BYTES of inline results have always been allowed in addition to the blobs.
+        # For compatibility with existing histories, the first MAX_BYTES of inline results do not count towards the
+        # limit.
         results = self.blobs + max(self.results - MAX_BYTES, 0)
         if results >= MAX_RESULT_BYTES:
             return f"{MAX_RESULT_BYTES >> 20} MiB of results"

@@ -32,9 +32,9 @@ class HistoryUsage:
         return self._entries >= share * MAX_STEPS or self._text_bytes >= share * MAX_BYTES or self._result_bytes >= share * MAX_RESULT_BYTES
 
     def calls_for_restart(self, has_requests: bool) -> bool:
-        """Reports whether the handler should restart.
+        """Reports whether the history is so full that the handler should restart.
 
-        A restart would drop the requests that have no reply yet, so the threshold is higher while `has_requests` is
-        true.
+        The threshold is half of a limit. It is 5/8 while requests await a reply (`has_requests`), because a restart
+        would drop those requests.
         """
         return self.reaches(5 / 8 if has_requests else 1 / 2)

@@ -21,7 +21,7 @@ from typing import Any
 
 from .context import inside, of_attempt
 
-# If the event loop has more ready callbacks than this, a single handler does not scan them for itself.
+# The most ready callbacks of the event loop that a quick check scans. With more callbacks, the check gives up.
 _MAX_INSPECTED_CALLBACKS = 64
 
 Task = asyncio.Task[Any]
@@ -41,7 +41,7 @@ class Activity(enum.IntEnum):
 
     @property
     def is_io(self) -> bool:
-        """Whether dropping the handler would cancel work in progress."""
+        """Whether the handler has I/O in progress, which would be cancelled if the handler were removed from memory."""
         return self >= Activity.BACKGROUND_IO
 
 
@@ -108,9 +108,9 @@ def may_run_other_task(handler: object, task: Task | None) -> bool:
 
 
 def probe(view: View, handler: object, root: Task | None, waiting: Collection[Task]) -> Activity:
-    """Returns the Activity of a handler.
+    """Inspects a handler's asyncio tasks, and returns what they are waiting for apart from durable waits.
 
-    `root` is its main task, and `waiting` has its tasks that are in a durable wait.
+    `root` is the handler's main task, and `waiting` has its tasks that are in a durable wait.
     """
     tasks = {*view.tasks_of(handler), *waiting, *filter(None, [root])}
     busy = view.is_busy(handler)
@@ -183,7 +183,10 @@ def _group_members(manager: object) -> Collection[object]:
 
 
 def _leads_to_wait(task: Task, waiting: Container[Task]) -> bool:
-    """Reports whether a task is in a durable wait, or awaits only tasks of which at least one leads to such a wait."""
+    """Reports whether a task is blocked by a durable wait, either directly or through other tasks.
+
+    A task that also awaits something other than a task, such as I/O, does not count.
+    """
     if task in waiting:
         return True
     parts = awaited_futures(task, through_shields=False) or []
@@ -227,10 +230,9 @@ async def has_timed_out(handler: object, root: Task | None) -> bool:
 
 
 async def cancels_itself() -> bool:
-    """Reports whether the current task was cancelled by a block that it is inside, and that will catch the
-    cancellation.
+    """Reports whether the current task's cancellation comes from one of the task's own `with` blocks.
 
-    Such a block is a timeout, a TaskGroup or an anyio cancel scope.
+    Such a block is a timeout, a TaskGroup or an anyio cancel scope. The block will catch the cancellation.
     """
 
     def is_own(task: Task) -> bool:
@@ -294,7 +296,7 @@ async def receive_cancellation() -> None:
 
 
 def _has_expired_timeout(handler: object, root: Task | None, cancelled: Task) -> bool:
-    """Reports whether a task that awaits the task `cancelled` is inside a timeout that has expired."""
+    """Reports whether the task `cancelled` was cancelled by an expired timeout in another task that awaits it."""
     others = {*View().tasks_of(handler), *filter(None, [root])} - {cancelled}
     return any(_is_expiring(task) and cancelled in awaited_by([task], ())[0] for task in others)
 
@@ -309,7 +311,10 @@ def _is_expiring(task: Task) -> bool:
 
 
 def awaits_foreign_lock(tasks: Collection[Task]) -> bool:
-    """Reports whether one of these tasks waits in `async with` for a lock or a semaphore that none of the tasks holds."""
+    """Reports whether one of these tasks is waiting for a lock or a semaphore that is held outside these tasks.
+
+    Only waits in `async with` are detected.
+    """
     wanted: set[int] = set()
     held: set[int] = set()
     for task in tasks:

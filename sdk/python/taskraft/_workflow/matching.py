@@ -1,9 +1,10 @@
 """Matches a replay's calls of child tasks with the recorded calls by their inputs.
 
-A loop over a set can number its calls differently in a replay. A call whose input has moved therefore exchanges names
-with the call that is recorded with that input. An exchange neither adds nor drops a name, so no input runs twice.
+A loop over a set can visit its items in another order in a replay. For example, "send 0" may now have the input that is
+recorded for "send 1". The two calls then exchange names, so that each input gets its own result. An exchange neither
+adds nor drops a name, so no input runs twice.
 
-Siblings are calls that were started together, and whose names have the same stem: they differ only in their numbers.
+A name's stem is the name without its numbers. Siblings are calls that were started together and have the same stem.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from .history import CALL, History
 _PUNCTUATION_TO_SPACE = bytes.maketrans(b'{}[],:"', b"       ")
 _NUMBER = re.compile(r"\d+")
 
-_SiblingKey = tuple[str, str, int]  # the stem of a name, the time at which the call was started, and a digest
+# A call's name without its numbers, the call's start time, and the digest of its input.
+_SiblingKey = tuple[str, str, int]
 
 
 def fan_out_name(group: str, index: int) -> str:
@@ -36,8 +38,8 @@ class CallMatcher:
         self._handler_names: dict[str, str] = {}  # the inverse of _recorded_names
         # The names of the recorded calls. This index is built when an input first differs from the history.
         self._siblings: defaultdict[_SiblingKey, deque[str]] = defaultdict(deque)
-        # The calls whose inputs have changed, by the stem of their name and their recorded digest. Each value has the
-        # call's name and the _unordered_digest of its new input.
+        # The calls whose inputs differ from the history. A key is the call's name without numbers, and the digest of
+        # its recorded input. A value is the call's full name, and the _unordered_digest of its new input.
         self._displaced: dict[tuple[str, int], tuple[str, int]] = {}
 
     @property
@@ -74,11 +76,12 @@ class CallMatcher:
                 self._exchange_names(fan_out_name(group, i), names.popleft())
 
     def match_sibling(self, name: str, digest: int) -> None:
-        """Gives a single call whose input has changed the name of the recorded sibling with that input, if there is
-        one.
+        """Matches a single call with a recorded call by its input, in case a loop has changed its order in the replay.
 
-        Calls that were started at another time are ignored. In a sequential loop, a timestamp in an input can have
-        advanced to the timestamp of a later call, and would match by accident.
+        For example, if "send 0" now has the recorded input of "send 1", the two calls exchange names.
+
+        Only calls that were started together can match. In a sequential loop, an input that contains the current time
+        could otherwise match a later call by accident.
         """
         own = self.recorded_name(name)
         if self._digest_of(own) in (None, 0, digest) or self._is_claimed(own):
@@ -93,10 +96,13 @@ class CallMatcher:
                 return
 
     def find_repeated(self, name: str, digest: int, payload: bytes) -> str | None:
-        """Stores the input of a claimed call, and detects a call that would run an input for the second time.
+        """Detects a new call that would run an input for the second time, because a loop has changed its order.
 
-        That happens if a new call has the recorded input of an earlier call whose input has changed. The earlier call's
-        new input is then skipped. Returns the name of the earlier call, or None.
+        For example, "send 0" is recorded with input A. A replay calls "send 0" with B, and then the new "send 1" with
+        A. A would run twice, and B never. The method then returns "send 0", the name of the earlier call. Otherwise it
+        returns None.
+
+        Call this method for every call, because it also remembers the inputs that have changed.
         """
         recorded = self._digest_of(name)
         if recorded in (0, digest):
@@ -110,9 +116,9 @@ class CallMatcher:
         return first[0]
 
     def _exchange_names(self, name: str, recorded: str) -> None:
-        """Gives the call `name` the unclaimed name `recorded`.
+        """Makes the call `name` use the history's name `recorded`, which no call of this run has used yet.
 
-        The call that had that name gets the name that is freed.
+        The call that would have used `recorded` gets the other name in exchange.
         """
         owner = self._handler_names.get(recorded, recorded)
         vacated = self.recorded_name(name)

@@ -1,7 +1,7 @@
 """Tracks the requests that a run of a handler has received, but has not replied to yet.
 
-A rejection is owed if an earlier run has rejected the request, and that outcome is binding. This run then has to repeat
-the rejection before it starts any new work.
+If an earlier run has rejected a request, the sender relies on that rejection. When the rejection is recorded as
+binding, this run has to repeat it before starting any new work. Until then, the rejection is called owed.
 """
 
 from __future__ import annotations
@@ -80,10 +80,10 @@ class PendingRequests:
                 self._unfinished[request] -= 1
 
     def find_in_progress(self) -> Json | None:
-        """Returns a request that another branch is still carrying out, or None.
+        """Finds a request that another branch is still carrying out. Returns None if there is no such request.
 
-        The request's sender is waiting for a reply. The branch has asked for a step or a child task for the request,
-        and is still in a step or a wait.
+        A request counts if its sender is waiting for a reply, and a step or a child task has been started for it. The
+        branch must also still be in a step or a wait.
         """
         for key, request in list(self.unreplied.items()):
             is_awaited = request.get("request_id") and not request.get("answered")

@@ -1,4 +1,7 @@
-"""Lets a cancelled branch of a saga finish its current operation, because its next statement may add a compensation."""
+"""Delays the cancellation of a saga's branch until the branch's current operation has finished.
+
+The branch's next statement may add a compensation, which would otherwise be lost.
+"""
 
 from __future__ import annotations
 

@@ -50,8 +50,8 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
 def _is_saga_ending(steps: Steps, blocking: bool) -> bool:
     """Reports whether the running branch is in a saga that is going to compensate.
 
-    Such a branch records no published values, replies or verdicts. It keeps running until its next step or wait,
-    because it may still have to add the compensation for its last step.
+    Such a branch records no published values, replies or results of validators. It keeps running until its next step or
+    wait, because it may still have to add the compensation for its last step.
     """
     block = block_of.get()
     if block is None or inside.get():
@@ -75,7 +75,7 @@ class Reply:
 
     @property
     def _replied(self) -> bool:
-        """Whether this run has replied. Only its first reply is compared with the recorded outcome."""
+        """Whether this run has already answered or rejected the request."""
         return self._key not in self._steps.requests.unreplied
 
     def _note_reply(self) -> None:
@@ -100,17 +100,18 @@ class Reply:
     async def reject(self, reason: object, blocking: bool) -> None:
         """Records a rejection of the request.
 
-        An attempt that is stopping for any reason but a cancellation records nothing, because the next attempt may
-        still carry out the request. An owed rejection is exempt from that rule.
+        Nothing is recorded while the attempt is stopping, because the next attempt may still carry out the request.
+        There are two exceptions: the task was cancelled, or an earlier run has already made a binding rejection.
         """
         if self._steps.attempt.stopping not in ("", "cancelled") and self._key not in self._steps.requests.owed:
             return
         await self._send({"error": cut(str(reason), MAX_ERROR) or "rejected"}, blocking)
 
     async def validate(self, check: Callable[[], Any], blocking: bool) -> bool:
-        """Returns whether the request is accepted.
+        """Validates the request, and returns True if it is accepted.
 
-        Calls `check` and records its verdict, unless a verdict is recorded.
+        The first run calls `check` and records the decision. A replay returns the recorded decision without calling
+        `check`.
         """
         self._steps.check_not_unwinding()
         if self._validated or self._replied:  # a replay could not tell the verdicts apart
@@ -141,14 +142,16 @@ class Reply:
         return reason is None
 
     def _marker(self, accepted: bool) -> str:
-        """Returns the name of the marker that records a verdict. All SDKs must build the same name."""
+        """Returns the name of the history entry that records the validator's decision. All SDKs must build the same
+        name.
+        """
         return marker_name(reruns.subject_of(self._signal), "validator accepted" if accepted else "validator refused")
 
     def _replay_verdict(self) -> bool | None:
-        """Returns the recorded verdict, or None if the request has not been validated.
+        """Returns whether an earlier run accepted the request, or None if the history has no decision.
 
-        If no marker has the verdict, the request's recorded outcome counts as the verdict. That covers requests that
-        were handled by code without a validator.
+        Code without a validator records no decision. In that case, a recorded answer counts as an acceptance, and a
+        recorded rejection as a refusal.
         """
         for accepted in (True, False):
             name = self._marker(accepted)
@@ -158,10 +161,10 @@ class Reply:
         return {replay_errors.ANSWERED: True, replay_errors.REJECTED: False}.get(self._signal.get("outcome", ""))
 
     async def _record_verdict(self, reason: str | None, blocking: bool) -> None:
-        """Records a verdict. `reason` is None for an acceptance.
+        """Records the validator's decision. `reason` is the reason for a rejection, or None for an acceptance.
 
-        A rejection is recorded as the reply if the sender is waiting. An acceptance needs a marker, because the answer
-        may follow days later.
+        If the sender is waiting, a rejection is recorded as the reply. Any other decision gets a history entry of its
+        own. An acceptance needs that entry because the answer may follow days later.
         """
         steps = self._steps
         if reason is not None and self._awaited:
@@ -174,10 +177,10 @@ class Reply:
         steps.consume(name)
 
     def _is_repeatable(self, is_rejection: bool) -> bool:
-        """Reports whether every replay will repeat the reply.
+        """Reports whether every replay will make this reply again, so that the reply can be recorded as binding.
 
-        A replay skips a reply inside a step. It also cannot reach a rejection that follows an unrecorded failure of a
-        step, unless a marker names that step.
+        A replay skips a reply inside a step. A replay may also miss a rejection that follows a step's unrecorded
+        failure, unless the history lists that step as failed (see reruns.py).
         """
         return not inside.get() and not (is_rejection and self._steps.reruns.unnamed)
 
@@ -225,7 +228,8 @@ class Reply:
 def _is_interrupted(steps: Steps) -> bool:
     """Reports whether the attempt is ending, or the branch's saga has failed.
 
-    The first run sent no reply in that state either, so a differing reply does not contradict the history.
+    A reply in that state may differ from the recorded reply without being an error, because the first run would not
+    have sent it.
     """
     block = block_of.get()
     return bool(steps.attempt.stopping or steps.park) or (block is not None and block.closed)

@@ -36,11 +36,12 @@ from .unrecorded_errors import UnrecordedErrors
 # The most iterations of the event loop that the handler gets to react to a result. The next result follows sooner if
 # the loop shows that the handler has no ready callbacks.
 _MAX_TURNS = 100
-# The limit on iterations if the loop hides its callbacks, and only the main task has started steps and waits.
+# The most iterations of the event loop that a handler without branches gets to react to a result. This limit applies
+# only if the SDK cannot inspect the loop's ready callbacks.
 _MAX_TURNS_UNBRANCHED = 4
 
-# The seconds within which a handler must ask for a recorded step that has the name of a new call, or for a recorded
-# call that has the name of a new step.
+# The seconds to wait before deciding that new code has turned a step into a child task, or the other way round. A
+# handler may use one name for both, so another branch gets this long to reach the recorded entry.
 TWIN_TIMEOUT = 5.0
 # The seconds to wait for the handler to ask for a recorded step, once the code is known to have changed.
 _LATER_GAP_TIMEOUT = 0.05
@@ -65,7 +66,8 @@ class _Waiter:
     task: Task
     block: Block | None  # the innermost saga that the asyncio task is inside
     missing: set[Key] = field(default_factory=set)  # the waits that have to finish before the task continues
-    twin: Key | None = None  # a recorded step or call that the handler has to ask for first
+    # A recorded step or call with the same name as the waiter's new one. The handler has to reach that entry first.
+    twin: Key | None = None
     outlasts_saga: bool = False  # whether the waiter is exempt from cancellation when its saga fails
 
 
@@ -126,9 +128,11 @@ class Replay:
         self._arrivals = itertools.count()
         self._signals: dict[_Waiter, SignalWait] = {}
         self._blocked: dict[Key, _Waiter] = {}  # the waiters whose steps are not in the history yet, by the step's key
-        self._held: dict[_Waiter, None] = {}  # the waiters that are blocked until all owed rejections are repeated
+        # The waiters that are blocked until this run has rejected every request that an earlier run rejected.
+        self._held: dict[_Waiter, None] = {}
         self._conditions: dict[_Waiter, Callable[[], bool]] = {}
-        self._reruns: dict[_Waiter, None] = {}  # the waiters that are about to rerun a step (see reruns.py)
+        # The waiters that are about to run a failed step again, to reproduce its error (see reruns.py).
+        self._reruns: dict[_Waiter, None] = {}
         # The number of steps in the history that have been checked against _blocked.
         self._known = len(steps.history.steps)
         self._awaited = AwaitedTasks()
@@ -139,7 +143,8 @@ class Replay:
         # The time at which the handler last asked for a step or a wait, received its result or cancelled it.
         self._progress = time.monotonic()
         self._turns = 0  # the number of turns since request_turn was last called
-        # The result of Suspension.prepare, or None if that has not run since the handler's last progress.
+        # Whether Suspension.prepare has found that the handler can stay in memory. It is reset to None whenever the
+        # handler makes progress.
         self._prepared: bool | None = None
         self._flushed = 0.0  # the value of _progress when new waits were last sent to the masters
         # The most seconds to wait for the handler to ask for a recorded step.
@@ -149,7 +154,7 @@ class Replay:
         # The number of branches inside Steps.holding_results, for example to await a response from the masters. No
         # result is delivered until this number is 0.
         self.result_holds = 0
-        # The asyncio task of the latest request that the Replay itself has started, to send waits or prepare a
+        # The asyncio task of the Replay's latest request to the masters. Such a request sends waits or prepares a
         # suspension.
         self.background_request: Task | None = None
 
@@ -224,9 +229,7 @@ class Replay:
                 raise Parked(self._steps.park)
 
     async def drain(self) -> None:
-        """Waits until the steps that were running when the handler failed are recorded, so that a retry does not repeat
-        them.
-        """
+        """Waits until the running steps of a failed handler are recorded, so that a retry does not repeat them."""
         self.orphan_branches()
         try:
             while self._steps.running:
@@ -236,8 +239,9 @@ class Replay:
             self._drained = None
 
     def is_next(self, position: int) -> bool:
-        """Reports whether the calling task may receive the step at `position` immediately, because no result could
-        precede it.
+        """Reports whether the caller may receive the step at `position` without waiting for its turn.
+
+        That is the case only if no other result could come first.
         """
         steps = self._steps
         if self._waiting or steps.running or self.result_holds or steps.suspension.kept or asyncio.current_task() is not self.root:
@@ -253,9 +257,9 @@ class Replay:
             await self._wait(self._enqueue(position, self._waiter()))
 
     async def turn_despite_cancellation(self, position: int) -> None:
-        """Awaits the turn of the step at `position` in a branch that has caught its cancellation.
+        """Waits until a cancelled branch may receive the step at `position`.
 
-        The branch receives the cancellation again at its next await.
+        The caller has caught its cancellation, and receives the cancellation again at its next await.
         """
         while True:
             try:
@@ -267,7 +271,7 @@ class Replay:
         idle.cancel_again()
 
     async def await_attempt(self) -> None:
-        """Returns when a kept handler has been resumed in a new attempt."""
+        """Waits until a handler that stayed in memory during a suspension has been resumed in a new attempt."""
         await self._wait(self._enqueue(_FIRST, self._waiter()))
 
     async def await_history_end(self) -> None:
@@ -296,19 +300,21 @@ class Replay:
             self._conditions.pop(waiter, None)
 
     async def await_twin(self, twin: Key) -> None:
-        """Returns when the handler has asked for the recorded step or call `twin`.
+        """Waits until another branch reaches `twin`, a recorded step or call with the same name as the caller's new
+        one.
 
-        The task fails if the handler does not.
+        If no branch does, new code has turned a step into a child task or the other way round, and the task fails.
         """
         waiter = self._waiter()
         waiter.twin = twin
         await self._wait(self._enqueue(len(self._steps.history.steps), waiter))
 
     async def await_rerun_turn(self, marker: int) -> None:
-        """Returns when a step may be rerun (see reruns.py). `marker` is the position of the marker that names the step.
+        """Waits until a failed step may run again to reproduce its error (see reruns.py).
 
-        The rerun starts at that position. It starts earlier if the replay is stuck before a recorded step, which the
-        handler may reach only through the rerun's error.
+        `marker` is the position of the history entry that lists the step as failed. The step normally starts when the
+        replay reaches that position. It starts earlier if the replay is stuck, because the handler may need the step's
+        error to get any further.
         """
         waiter = self._waiter()
         self._reruns[waiter] = None
@@ -318,7 +324,7 @@ class Replay:
             self._reruns.pop(waiter, None)
 
     async def await_rejections(self) -> None:
-        """Returns when the handler has repeated all the rejections that it owes."""
+        """Waits until this run has rejected every pending request that an earlier run rejected."""
         waiter = self._waiter()
         self._held[waiter] = None
         try:
@@ -335,7 +341,10 @@ class Replay:
         await self._turn_unless(_LAST, condition)
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Returns when `condition` holds and the other branches are blocked, before any of them receives another result."""
+        """Waits until `condition` holds and the other branches are blocked.
+
+        The caller then continues before any other branch receives a result.
+        """
         waiter = self._waiter()
         self._conditions[waiter] = condition
         try:
@@ -408,9 +417,9 @@ class Replay:
             self.note_progress()
 
     def note_progress(self) -> None:
-        """Notes that the handler has asked for a step or a wait, received its result or cancelled it.
+        """Notes that the handler has made progress: it has started, finished or cancelled a step or a wait.
 
-        If the handler is kept, this also requests a new attempt.
+        If the task is suspended with its handler still in memory, this method also requests a new attempt.
         """
         self._progress, self._prepared = time.monotonic(), None
         if self._steps.suspension.kept:
@@ -419,10 +428,10 @@ class Replay:
         self.request_turn()
 
     def request_turn(self) -> None:
-        """Schedules a turn, in which the Replay checks again whether it can deliver a result or has to suspend the
-        task.
+        """Schedules a check of whether the Replay can deliver a result, or has to suspend the task.
 
-        Call this method after any change that could unblock a branch. It also unwinds a handler that was dropped.
+        Call this method after any change that could unblock a branch. If the worker has decided to remove the suspended
+        handler from memory, this method also ends the handler.
         """
         self._turns = 0
         if self._drained is not None and not self._drained.done():
@@ -437,7 +446,7 @@ class Replay:
             _scheduler.add(self._loop, self)
 
     def _turn(self, view: idle.View) -> None:
-        """Runs one turn. It calls _advance once the handler has finished reacting to the previous result."""
+        """Calls _advance if the handler has finished reacting to the previous result, and otherwise checks again later."""
         steps, self._turn_is_due = self._steps, False
         if self._review_is_due:
             self._review(view)
@@ -524,10 +533,11 @@ class Replay:
         self.request_turn()
 
     def _awaits_rejection(self, view: idle.View) -> bool:
-        """Waits for a handler to repeat an owed rejection, when no result is left to deliver.
+        """Gives the handler time to reject a request that an earlier run rejected.
 
-        At this point, only work outside steps can still lead to the rejection. Returns True while the handler gets more
-        time, and False if the task may be suspended. Raises the error that stops the task when the time is up.
+        No result is left to deliver at this point, so only work outside steps can still lead to the rejection. Returns
+        True while the handler gets more time, and False if the task may be suspended. Raises the error that stops the
+        task when the time is up.
         """
         steps = self._steps
         if steps.is_interrupted:
@@ -588,8 +598,9 @@ class Replay:
             return True
         activity = idle.probe(view, self._steps, self.root, self._waiting)
         if history.without_policy and activity is Activity.LOCK and not twin and not idle.awaits_foreign_lock(view.tasks_of(self._steps)):
-            # A step without a retry policy may hold the lock that the other branches wait for. In an earlier run, that
-            # step may have released the lock by failing, which left no record.
+            # Avoid a deadlock by skipping ahead. A step without a retry policy may hold the lock that the other
+            # branches wait for. In an earlier run, that step may have released the lock by failing, which left no
+            # record.
             history.skip_to(position)
             return True
         if self._reruns and self._steps.requests.owed and activity is not Activity.IDLE:
@@ -618,7 +629,10 @@ class Replay:
         return passed < bound
 
     def _suspend(self, view: idle.View, signals: list[Match]) -> None:
-        """Suspends the task, and keeps or unwinds its handler. Work outside steps may delay the suspension."""
+        """Suspends the task. The handler either stays in memory or is ended, to be replayed later.
+
+        Work outside steps may delay the suspension.
+        """
         steps, suspension = self._steps, self._steps.suspension
         skipped = self._skipped_step()
         if skipped is not None:  # unwind now, because a timeout around a step is allowed and must not expire
@@ -632,7 +646,8 @@ class Replay:
                 raise Permanent(_NATIVE_TIMEOUT)
             self._keep(signals, None)
             return
-        # A legitimate timeout around a step also surrounds the wait of waits.catch_up before that step.
+        # Allow a timeout while catching up. The SDK's own brief wait before a step (waits.catch_up) is inside any
+        # timeout that the handler has put around the step.
         if not steps.catching_up and self._has_timed_wait(view):
             raise Permanent(_NATIVE_TIMEOUT)
         activity = idle.probe(view, steps, self.root, self._waiting)
@@ -651,7 +666,10 @@ class Replay:
         return any(idle.has_timeout_around_wait(task, self._waiting) for task in view.tasks_of(self._steps))
 
     def _keep(self, signals: list[Match], activity: Activity | None) -> None:
-        """Tries to keep the handler during the suspension. The first call only starts Suspension.prepare."""
+        """Tries to suspend the task with its handler still in memory.
+
+        This takes two calls. The first starts Suspension.prepare in the background, and the second suspends the task.
+        """
         suspension = self._steps.suspension
         if self._prepared is None:
             self._start_background_request(self._prepare())
@@ -665,9 +683,9 @@ class Replay:
             self._next_turn()
 
     def _plan_review(self, delay: float, grid: float) -> None:
-        """Schedules a check of the kept handler's activity in `delay` seconds.
+        """Schedules a check, in `delay` seconds, of whether the suspended handler should still stay in memory.
 
-        The time is rounded up to a multiple of `grid`, so that many handlers share one idle.View.
+        The time is rounded up to a multiple of `grid`, so that many handlers share one snapshot of the event loop.
         """
 
         def due() -> None:
@@ -680,13 +698,13 @@ class Replay:
         self._timer = self._loop.call_at(math.ceil((self._loop.time() + delay) / grid) * grid, due)
 
     def _review(self, view: idle.View) -> None:
-        """Checks the activity of a kept handler, which is dropped if it has used up its time."""
+        """Checks what a suspended handler is waiting for, and has it removed from memory if its time is up."""
         suspension = self._steps.suspension
         self._review_is_due = False
         if suspension.kept:
             self._plan_review(allowance.BRIEF_TIMEOUT / 20, grid=allowance.BRIEF_TIMEOUT)
-            # Dropping the handler would silently lose an asyncio timeout around a wait, so such a timeout counts as
-            # I/O. The second run then reports the timeout as an error.
+            # Treat an asyncio timeout around a durable wait as I/O, because ending the handler would silently lose the
+            # timeout. Interrupted I/O causes an extra replay, which reports the timeout as an error.
             timed = self._has_timed_wait(view)
             suspension.review(Activity.AWAITED_IO if timed else idle.probe(view, self._steps, self.root, self._waiting))
 

@@ -1,7 +1,7 @@
-"""Builds the errors for a replay that contradicts its history, such as the reply that a request's sender has received.
+"""Builds the errors for a replay that contradicts its history, for example by rejecting a request that was answered.
 
-It also builds the errors for restarts and cancellations that would lose work. A `succeeded` argument is
-Reruns.succeeded: the steps that had failed before a rejection, and have a result now.
+The module also builds the errors for restarts and cancellations that would lose work. A `succeeded` argument lists the
+steps that failed in an earlier run, but have succeeded in this run (see reruns.py).
 """
 
 from __future__ import annotations
@@ -41,12 +41,15 @@ def describe_restart(request: Json) -> Disagreement:
 
 
 def describe_owed(request: Json, succeeded: list[str]) -> Disagreement:
-    """Returns the error for a run that cannot reach a recorded rejection without starting new work."""
+    """Returns the error for a replay that carries on with a request that an earlier run rejected."""
     return _describe(request, "was rejected, but this replay continues with it", _remedy_for_rejection(succeeded))
 
 
 def describe_signal(signal: Json, is_certain: bool) -> Disagreement:
-    """Returns the error for a restart that would deliver a signal again, although steps have followed the signal."""
+    """Returns the error for a restart that would deliver a signal a second time.
+
+    `is_certain` is false if the history only suggests that an earlier run has handled the signal.
+    """
     was = "was" if is_certain else "may have been"
     return _describe(signal, f"{was} handled, but this replay restarts before it", _RESTORE, noun="signal")
 
@@ -65,13 +68,19 @@ def describe_open_saga(compensation: str) -> Permanent:
 
 
 def describe_unreached(name: str) -> Disagreement:
-    """Returns the error for a cancelled task whose replay does not reach the step `name`, and may lack compensations."""
+    """Returns the error for a cancelled task whose replay stops short of the recorded step `name`.
+
+    Such a replay may not have added all of its compensations.
+    """
     problem = f"the task was cancelled, but this replay does not get to {name!r}, and may lack compensations"
     return Disagreement(f"{problem}: {_RESTORE} and retry it, or undo its work by hand")
 
 
 def describe_abandoned(requests: list[Json]) -> str | None:
-    """Returns the warning for a restart that leaves these requests without a reply, or None if no sender is waiting."""
+    """Returns the warning for a restart that leaves these requests without a reply.
+
+    Returns None if no sender is waiting for a reply.
+    """
     names = sorted({request["name"] for request in requests if request.get("request_id") and not request.get("answered")})
     if not names:
         return None
@@ -94,6 +103,9 @@ def _describe(request: Json, problem: str, remedy: str, noun: str = "request") -
 
 
 def describe_work_after_saga(name: str) -> Permanent:
-    """Returns the error for a cancelled child task whose completed saga neither the child nor its parent can undo."""
+    """Returns the error for a child task that was cancelled too late to undo its completed saga.
+
+    The step `name` has already finished after the saga. The parent gets no result, so it cannot undo the work either.
+    """
     problem = f'the child task was cancelled after its saga had completed and "{name}" had ended, so nothing has undone its work'
     return Permanent(f"{problem}: check its steps, and undo them by hand")

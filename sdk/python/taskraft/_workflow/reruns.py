@@ -1,8 +1,10 @@
-"""Handles steps that failed without a record before the handler rejected a request.
+"""Replays old histories in which a step's unrecorded failure made the handler reject a request.
 
-Only histories written by earlier SDK releases have such steps. They list the names of the steps in a marker, so this
-module calls them named steps. A replay needs their errors to repeat the rejection. It therefore runs the named steps
-again (a rerun), although new steps normally wait until the rejection is repeated.
+Earlier SDK releases did not record such a failure. They only listed the step's name in an extra history entry, a
+marker. This module calls the listed steps named steps.
+
+A replay needs the step's error to reach the rejection again, so it runs the step again (a rerun). This is an exception
+to the rule that no new step starts until the rejection is repeated.
 """
 
 from __future__ import annotations
@@ -12,23 +14,34 @@ from collections.abc import Callable, Iterable
 
 from .history import AFTER_ERRORS, RUN, History, Json, marker_name
 
-# The suffix of the content type of a named step that succeeded while the handler still had to repeat a rejection.
+# A suffix for a result's content type. It shows that the step ran again only to reproduce the error behind a rejection,
+# but succeeded instead.
 RERUN = "; rerun=1"
 
 
 class Reruns:
-    """The steps that markers name, and the unrecorded step failures of one run. The caller must hold Steps.lock."""
+    """Tracks the steps that have failed without a record, in this run or according to an old history.
+
+    The caller must hold Steps.lock.
+    """
 
     def __init__(self, history: History) -> None:
-        self.succeeded: list[str] = []  # the named steps that have returned a result in this run
+        # The steps that the history lists as failed, but that have returned a result in this run.
+        self.succeeded: list[str] = []
         self._history = history
         self._markers_read = 0
-        self._named: dict[str, int] = {}  # by step name, the position of the first marker that names the step
-        self.unnamed: set[str] = set()  # the steps that have failed without a record, and that no marker names
-        self._failed_again: set[str] = set()  # the named steps that have failed in this run
+        # By step name, the position of the first history entry that lists the step as failed.
+        self._named: dict[str, int] = {}
+        # The steps that have failed in this run without a record, and that the history does not list as failed.
+        self.unnamed: set[str] = set()
+        # The steps that the history lists as failed, and that have failed again in this run.
+        self._failed_again: set[str] = set()
 
     def marker_of(self, step: str, read: Callable[[Json], bytes]) -> int | None:
-        """Returns the position of the first recorded marker that names a step, or None. `read` decrypts a marker."""
+        """Returns the position of the first history entry that lists a step as failed, or None if no entry does.
+
+        `read` decrypts such an entry.
+        """
         for position in self._history.rerun_markers[self._markers_read :]:
             for name in json.loads(read(self._history.steps[position])):
                 self._named.setdefault(name, position)
@@ -36,16 +49,17 @@ class Reruns:
         return self._named.get(step)
 
     def is_named(self, step: str) -> bool:
-        """Reports whether a marker names a step. Only the markers that marker_of has already read are considered."""
+        """Reports whether the history lists a step as failed. Only entries that marker_of has already read count."""
         return step in self._named
 
     def barrier(self, step: str, owed: Iterable[Json]) -> int | None:
-        """Returns the position from which results have to wait for the rerun of a named step, or None if none have to
-        wait.
+        """Returns the position from which the replay holds back results while a failed step runs again.
 
-        The position is that of the step's marker. Later results wait because they could decide a race, or start new
-        work that takes a lock which the rejection needs. A loop may also have called the step after the marker was
-        recorded, and such a call delays no results.
+        The position is that of the entry that lists the step as failed. Later results could decide a race, or start
+        work that takes a lock which the rejection needs.
+
+        Returns None if no results have to wait. That is the case for a later call of the same step, for example in a
+        loop.
         """
         position = self._named[step]
         is_before = step not in self._failed_again or self._history.steps[position]["name"] in map(first_marker_name, owed)
@@ -65,19 +79,19 @@ class Reruns:
             self.succeeded.append(step)
 
     def has_marker(self, request: Json) -> bool:
-        """Reports whether an earlier attempt has recorded a marker before it rejected a request."""
+        """Reports whether the history has an entry that lists the steps that failed before this request was rejected."""
         history = self._history
         return bool(history.rerun_markers) and history.has((RUN, first_marker_name(request), 0))
 
 
 def subject_of(request: Json) -> str:
-    """Returns the part before the note in the name of a request's marker: the request's name, and its id or index."""
+    """Returns the text that identifies a request in the names of history entries: its name, and its id or index."""
     return f"{request['name']} {request.get('request_id') or request.get('index', 0)}"
 
 
 def first_marker_name(request: Json) -> str:
-    """Returns the name of the first marker that lists the failed steps for a request.
+    """Returns the name of the first history entry that lists the failed steps for a request.
 
-    A request can have further, numbered markers, because a run may end between its marker and its rejection.
+    A request can have further, numbered entries, because a run may end after the entry but before the rejection.
     """
     return marker_name(subject_of(request), AFTER_ERRORS)

@@ -32,7 +32,10 @@ class Library:
         return contextlib.nullcontext(lambda: False)
 
     def inline_step(self) -> contextlib.AbstractContextManager[None]:
-        """Returns the context manager that replaces `step` in a test mode, where steps run in the test's transaction."""
+        """Returns the context manager that a test mode uses instead of the `step` hook.
+
+        In a test mode, steps run inside the test's own transaction.
+        """
         return contextlib.nullcontext()
 
     async def release(self, steps: HandlerRun, blocking: bool) -> bool:

@@ -69,10 +69,10 @@ def _find_disagreement(steps: Steps) -> replay_errors.Disagreement | None:
 
 
 def _find_handled_signal(steps: Steps, left: list[Json]) -> replay_errors.Disagreement | None:
-    """Returns an error if the restart would deliver a signal again that an earlier run may have handled.
+    """Checks that the restart does not deliver a signal that an earlier run has already handled.
 
-    `left` has the signals that this run has not received. Such a signal is suspect if the history has later work that
-    this run has not reached.
+    `left` has the signals that this run has not received. Such a signal may have been handled if it is followed in the
+    history by work that this run has not reached. Returns the error for such a signal, and otherwise None.
     """
     history = steps.history
     reached, unreached = _work_positions(steps)
@@ -88,9 +88,9 @@ def _find_handled_signal(steps: Steps, left: list[Json]) -> replay_errors.Disagr
                 if signal.get("answered")
                 else replay_errors.describe_signal(signal, is_certain=True)
             )
-    # The history does not show whether an early signal was received, so use a heuristic. An unreached step is harmless
-    # if new code has only removed it. Such a step comes before a step that the handler has reached, and its name has a
-    # different stem from all reached steps.
+    # The history does not show whether these signals were received, so guess from the steps that this run has not
+    # reached. Such a step is harmless if new code has simply removed it. A step counts as removed if the handler has
+    # reached a later step, and no reached step has the same name apart from numbers.
     is_beyond = end > max(reached.values(), default=-1)
     if is_beyond or not set(map(stem, reached)).isdisjoint(map(stem, unreached)):
         return replay_errors.describe_signal(suspects[0], is_certain=False)

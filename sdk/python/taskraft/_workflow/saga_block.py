@@ -41,27 +41,33 @@ class Block:
         self.outer = outer
         # Runs the compensations if the block is cancelled or left unfinished. Its argument is the `blocking` flag.
         self.compensate = compensate
-        # Whether the block may start no more steps or waits. A replay sets this as soon as it finds the saga's marker.
+        # Whether the block may start no more steps or waits. A replay sets this flag as soon as the history shows that
+        # the saga has started to compensate.
         self.stopped = False
         self.is_compensating = False  # whether this run has reached the point at which the saga compensates
         self.is_cancelled = False  # whether the block must not complete. Its inner sagas can still compensate.
-        # Whether the block only waits for its pending results. That is the case just before it is cancelled, and while
-        # a final error propagates out of the event loop of a `def` handler.
+        # Whether the block starts no new work, and only waits for the results of its steps. This flag is set just
+        # before the block is cancelled. It is also set while a permanent error leaves the event loop of a `def`
+        # handler.
         self.is_draining = False
-        self.has_lost_race = False  # whether `wait_any` cancels the block's owner because another argument has won
-        # Whether the block has skipped a published value or a reply that no earlier run had reached. That proves that
-        # the block was still open when the task was cancelled.
+        # Whether the block is in an argument of `wait_any` that is being cancelled because another argument has won.
+        self.has_lost_race = False
+        # Whether the block is known to have been unfinished when the task was cancelled. The proof is that the replay
+        # has reached a `publish` call or a reply in the block that no earlier run had made.
         self.has_skipped_work = False
         self.waits: set[Key] = set()
         self.undos: Undos = {}
         self.recorded: str | None = None  # the error for which an earlier attempt started to compensate
-        self.marker_position: int | None = None  # the position of the marker that contains the error in `recorded`
-        # The number of running steps, plus the recorded steps and calls whose results a branch is about to receive.
+        # The position of the history entry in which an earlier attempt recorded that the saga is compensating.
+        self.marker_position: int | None = None
+        # The number of results that the saga has to wait for before it compensates. It counts the running steps, and
+        # the recorded results that a branch is about to receive.
         self.pending_results = 0
-        self.running_steps = 0  # the number of pending results whose steps are not recorded yet
+        self.running_steps = 0  # the number of steps in the block that have started, but are not recorded yet
         # The asyncio task that has entered the block, or None if blocking code has entered it.
         self.owner: asyncio.Task[Any] | None = None
-        self.earlier_cancels = 0  # the number of cancellations that the owner had caught before it entered the block
+        # How often the block's asyncio task had already been cancelled when it entered the block.
+        self.earlier_cancels = 0
         self.context = contextvars.Context()  # the context variables as they were outside the block
         self.compensation: asyncio.Task[None] | None = None  # the asyncio task that runs `compensate`
 
@@ -103,7 +109,7 @@ class Block:
 
     @property
     def note(self) -> str:
-        """The note in the name of the block's marker. For a nested saga, the note includes the depth."""
+        """The text that identifies the saga's "compensating" entry in the history. A nested saga adds its depth."""
         depth = len(list(self.outwards()))
         return "compensating" if depth == 1 else f"compensating {depth}"
 
@@ -114,10 +120,9 @@ class Block:
 
 
 def awaiting_result(is_running_step: bool = False) -> contextlib.AbstractContextManager[None]:
-    """Returns a context manager that counts a pending result in the enclosing sagas.
+    """Returns a context manager that keeps the enclosing sagas from compensating until a result has arrived.
 
-    Use it around a wait for a result that is certain to arrive. A saga waits for such results before it compensates,
-    because the branch may add a compensation after each result.
+    The branch may add a compensation after that result. Use this function only for a result that is certain to arrive.
     """
     block = block_of.get()
     return _OUTSIDE if block is None else _counted(block, is_running_step)

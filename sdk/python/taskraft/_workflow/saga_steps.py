@@ -44,12 +44,12 @@ class SagaSteps:
         self._attempt._end_saga_step()
 
     def postpones(self, answer: str, own: int = 0) -> bool:
-        """Reports whether the masters' response would stop the attempt, but has to wait for other running saga steps.
+        """Reports whether the attempt should put off stopping until its other saga steps have finished.
 
-        `own` is the number of running steps that the response itself finishes.
+        The masters respond with STEP_VOID both for a lost attempt and for a cancelled task. A cancelled task's steps
+        are still recorded, so they should finish. If the attempt is really lost, the heartbeat stops it.
 
-        The masters record the steps of a cancelled task, but respond as if the attempt were lost. If the attempt is
-        really lost, the heartbeat stops it.
+        `own` is the number of running steps that this response finishes.
         """
         return answer == "STEP_VOID" and self.running > own and not self._attempt._stopping
 
@@ -96,8 +96,9 @@ async def run_shielded[R](work: Coroutine[Any, Any, R], may_finish: Callable[[],
     """Runs `work` in a separate asyncio task, so that the work can finish although the caller is cancelled.
 
     When the caller is cancelled, `may_finish` decides whether the work continues. If it does, the caller receives its
-    cancellation after the work. `must_end` is called at each cancellation, and cancels the work by returning True,
-    whatever `may_finish` has decided.
+    cancellation after the work.
+
+    `must_end` overrides that decision. It is called at each cancellation, and the work is cancelled if it returns True.
     """
     outcome: _Outcome[R] = _Outcome()
     task = asyncio.Task(outcome.capture(work))

@@ -52,7 +52,7 @@ _ANY_NAME = "the name of a step, signal or published value"  # the subject of th
 
 
 class NotALeaf(BaseException):
-    """Aborts the function of a step that is listed in Steps.leaves, when that function starts a nested step or a wait."""
+    """Aborts a step that starts a nested step or a wait, although Steps.leaves forbids that for the step."""
 
 
 def current() -> Steps:
@@ -71,7 +71,9 @@ class Steps:
     """
 
     keys: Sealing | None = None  # the task's encryption keys, which encrypt the results that it records
-    park: Json | None = None  # the wait for which the handler is unwinding. An abort or a restart sets it too.
+    # The wait for which the task is being suspended. Any value means that the SDK is ending the handler, so an abort or
+    # a restart sets this field too.
+    park: Json | None = None
     failure: Json | None = None  # the fields of the report that suspends or restarts the task
     error: BaseException | None = None  # the error that fails the attempt after `abort`, in place of a suspension
     # The error of a compensation. The attempt fails with this error, whatever the handler does.
@@ -84,8 +86,11 @@ class Steps:
     # The number of sagas that are compensating. A history limit may have caused their failure, so their steps may use
     # the extra space that the masters allow beyond the limit.
     compensating = 0
-    catching_up = 0  # the number of branches inside suspending_promptly
-    keepable = False  # whether resuming the handler after a suspension would have the same effect as a replay
+    # The number of branches in a brief suspension that must not wait for I/O (see suspending_promptly).
+    catching_up = 0
+    # Whether the handler may stay in memory during a suspension. That is safe only if resuming the handler has the same
+    # effect as replaying it.
+    keepable = False
     thread = 0  # the identifier of the handler's thread
     receipts: list[Json] | None = None  # the counts of received signals, for the report of a completed task
     # Whether the SDK has cancelled the handler's main asyncio task, and has to call `uncancel` on it.
@@ -95,7 +100,8 @@ class Steps:
     _warned_of_disagreement = False
     # Collects the names of the calls that the handler has never awaited. It is None unless _check_calls is running.
     _abandoned: list[str] | None = None
-    # For the latest marker, the value of History.failures when the marker was sent, and the masters' response.
+    # Describes the latest step that the SDK has added to the history for itself (a marker). It holds the value of
+    # History.failures at that time, and the future of the masters' response.
     last_marker: tuple[int, Future[str]] | None = None
     _root: Task | None = None
     _replays: dict[asyncio.AbstractEventLoop, Replay] | None = None
@@ -269,7 +275,10 @@ class Steps:
             raise Stopped("cancelled") from None
 
     def explain_timeout(self, block: Block | None, going_on: str) -> Exception | None:
-        """Returns the error for a saga that is ending although a timeout has cancelled one of its steps, or None.
+        """Checks that an ending saga has no step that a timeout of asyncio or anyio has cancelled.
+
+        Such a step may have had its effect, but the saga cannot compensate it. Returns the error to raise if there is
+        such a step, and otherwise None.
 
         If `block` is None, all sagas are checked. `going_on` describes the handler's next action for the error message.
         """
@@ -283,16 +292,19 @@ class Steps:
         return timeout.explain(going_on)
 
     def _check_failure(self, error: BaseException) -> None:
-        """Replaces a handler's permanent error that would hide a saga's timed-out step or its failed compensation."""
+        """Raises a more informative error if the handler's permanent `error` would hide a problem in a saga.
+
+        The problem is either a step that has timed out, or a compensation that has failed.
+        """
         if is_permanent(error) and (explained := self.explain_timeout(None, "its own error")):
             raise explained from error
         if self._history is not None and (completed := self.sagas.add_failed_compensations(error)):
             raise completed from error
 
     def find_next_recorded(self) -> Key | None:
-        """Returns the step or wait with which an earlier run continued from the point that this run has reached.
+        """Returns the step or wait that an earlier run did next, from this run's current point in the history.
 
-        Returns None if no earlier run continued, or if the next event was a compensation or the task's cancellation.
+        Returns None if no earlier run got further, or if the next event was a compensation or the task's cancellation.
         """
         with self.lock:
             return self.history.find_next_recorded(self.is_sealed_nested)
@@ -330,8 +342,9 @@ class Steps:
         return self._history is not None or bool(self.attempt.assignment.get("steps"))
 
     async def _leave(self, blocking: bool) -> None:
-        """Obtains a new attempt for a handler that has ended while it was kept, because only an attempt can report an
-        outcome.
+        """Obtains a new attempt if the handler has ended while its task was suspended.
+
+        Only an attempt can report the handler's outcome to the masters.
         """
         if not self.attempt._stopping and not self.park:
             await self.await_attempt(blocking)
@@ -339,7 +352,8 @@ class Steps:
     async def await_attempt(self, blocking: bool) -> None:
         """Returns when the handler has an attempt.
 
-        A kept handler first has to request a new attempt from the masters.
+        A handler that has stayed in memory during a suspension has no attempt, so it first requests one from the
+        masters.
         """
         if blocking:
             with self.lock:
@@ -415,11 +429,11 @@ class Steps:
             await self.replay().await_rest()
 
     async def await_rejections(self, blocking: bool) -> None:
-        """Returns when the handler has repeated the recorded rejections of the requests that it has received.
+        """Waits until this run has rejected every pending request that an earlier run rejected.
 
-        Call this method before any new work that has an effect. Unchanged code needs no new steps to reach a rejection,
-        apart from the reruns of reruns.py. The attempt therefore fails if the other branches cannot reach the
-        rejection.
+        Call this method before any new work that has an effect, so that a rejected request is never carried out. The
+        attempt fails if the other branches cannot reach the rejection. Unchanged code needs no new steps to reach it,
+        except in the old histories of reruns.py.
         """
         owed = self.requests.owed
         while owed and not inside.get():
@@ -433,10 +447,10 @@ class Steps:
                 await self.replay().await_rejections()
 
     def _hold_thread(self) -> None:
-        """Blocks until another thread makes progress towards an owed rejection, and aborts the attempt if none does in
-        time.
+        """Gives another thread time to reject a request that an earlier run rejected.
 
-        Another thread may be handling the request, but the SDK cannot see whether that is so.
+        The SDK cannot see whether another thread is handling the request. This method therefore blocks until any thread
+        makes progress, and aborts the attempt if none does in time.
         """
         with self.lock:
             if not self.requests.owed:
@@ -452,9 +466,10 @@ class Steps:
         return self.attempt.stopping not in ("", "draining")
 
     def cap_rejection_time(self, seconds: float) -> float:
-        """Returns how long work outside steps may take to reach an owed rejection, which is at most `seconds`.
+        """Returns how many seconds a replay gets to repeat a recorded rejection, which is at most `seconds`.
 
-        The result is at most half of the attempt's time, so that the task stops with a clear error before it times out.
+        The result is also at most half of the attempt's time, so that the task stops with a clear error before it times
+        out.
         """
         if self.attempt._dry or self.attempt.inline:
             return min(seconds, allowance.REPLAY_TEST_TIMEOUT)
@@ -465,10 +480,10 @@ class Steps:
         return replay_errors.describe_owed(next(iter(self.requests.owed.values())), self.reruns.succeeded)
 
     async def disagree(self, error: replay_errors.Disagreement, is_binding: bool, blocking: bool) -> None:
-        """Reports that the replay contradicts the history.
+        """Handles a reply that contradicts the recorded reply.
 
-        The attempt fails if the recorded outcome is binding. Otherwise there is only one warning for the run, because
-        an older history may contradict itself.
+        The attempt fails if `is_binding` is true, which means that every replay has to repeat the recorded reply.
+        Otherwise the method only warns, once per run, because an older history may contradict itself.
         """
         if is_binding:
             await self.fail(error, blocking)
@@ -534,7 +549,7 @@ class Steps:
             raise Permanent(f"{_ANY_NAME} has no control characters, got {name!r}")
 
     def check_not_unwinding(self) -> None:
-        """Raises Parked if the handler is unwinding after a suspension or a drop, so that it cannot start new work."""
+        """Raises Parked if a suspension is already ending the handler, so that cleanup code cannot start new work."""
         if self.history and self.park and (threading.get_ident() in self.suspension.unwinding or self.suspension.discarded):
             raise Parked(self.park)  # the caller is in a `finally` block, or has caught Parked
 
@@ -572,7 +587,8 @@ class Steps:
     def running_step(self, name: str, is_rerun: bool = False) -> Iterator[None]:
         """Counts a step as running during the `with` block, which prevents a suspension.
 
-        If the step is a rerun (see reruns.py), later results are also withheld until the block ends.
+        `is_rerun` is true if a failed step runs again to reproduce its error (see reruns.py). Later results are then
+        held back until the block ends.
         """
         with self.lock:
             self.running += 1
@@ -624,7 +640,7 @@ class Steps:
 
     @property
     def stale(self) -> bool:
-        """Whether the attempt has been running steps for so long that its waits may have finished without its knowledge."""
+        """Whether it is time to ask the masters if any waits have finished while the attempt was running steps."""
         return self.history.recorded > 0 and time.monotonic() - self.history.began > WAIT_CHECK_INTERVAL
 
     def first_unconfirmed(self) -> int:
@@ -721,7 +737,7 @@ class Steps:
         return step
 
     def consume(self, text: str, payload_bytes: int = 0, result_bytes: int = 0) -> None:
-        """Adds an entry that the handler receives to the usage of the history, and warns if the history is nearly full.
+        """Counts a received entry towards the history's size limits, and warns if the history is nearly full.
 
         Entries inside a step do not count, because a replay does not reach them.
         """

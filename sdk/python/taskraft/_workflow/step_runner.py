@@ -217,7 +217,8 @@ async def run(
         if isinstance(e, Exception) and step.lacks_record and not inside.get():
             with steps.lock:
                 steps.reruns.note_failure(name)
-            if steps.requests.owed and not blocking:  # the time limit for the owed rejection starts now
+            # The replay still has to repeat a recorded rejection. Its time limit for that starts now.
+            if steps.requests.owed and not blocking:
                 steps.replay().note_progress()
         raise
     finally:
@@ -237,14 +238,19 @@ class _Step:
 
     details: Callable[[], str] | None = None
     lacks_record = True  # whether the error that this call raises is missing from the history
-    _marker: int | None = None  # the position of the marker that names this step (see reruns.py)
-    _rerun = ""  # the suffix RERUN if the step runs while a rejection is owed, and otherwise ""
+    # The position of the entry in which an old history lists this step as failed (see reruns.py).
+    _marker: int | None = None
+    # A suffix for the result's content type. It is RERUN if the step runs again to reproduce the error behind a
+    # recorded rejection, and otherwise "".
+    _rerun = ""
     _repeat: cut_off.Repeat | None = None  # set if the step runs only so that its saga can compensate it
-    _precedes_cancellation = False  # whether the step may have been cut off before the task was cancelled
+    # Whether the task is cancelled, and a crash may have interrupted this step before the cancellation.
+    _precedes_cancellation = False
     _is_spared = False  # whether the step has continued although its branch was cancelled
     _running = False  # whether the step's function is running
-    _defers_cancellation = False  # whether SagaSteps counts the running try
-    # Whether the masters' response to this step requires the attempt to stop, once the other saga steps have finished.
+    _defers_cancellation = False  # whether a cancellation of the task has to wait for the running try
+    # Whether the masters have answered this step with STEP_VOID. The attempt then stops as soon as the other saga steps
+    # have finished.
     _is_void = False
     # Reports whether the running try has an uncommitted database write.
     _find_open_write: Callable[[], bool] | None = None
@@ -301,9 +307,10 @@ class _Step:
         return done
 
     async def _run_again(self, index: int, first: int) -> Json:
-        """Runs the remaining tries of a cut-off step in a cancelled task.
+        """Finishes a step that a crash may have interrupted before the task was cancelled.
 
-        The saga compensates without this step's result only if the step fails permanently.
+        The saga needs the step's result in order to undo the step. The saga compensates without that result only if the
+        step fails permanently.
         """
         steps, block = self._steps, block_of.get()
         assert block is not None
@@ -327,10 +334,11 @@ class _Step:
                 raise
 
     def _release_rejection(self, done: Json) -> None:
-        """Waives an owed rejection if the step whose failure caused the rejection was later called again with success.
+        """Lets a replay continue without repeating a recorded rejection, if the error that caused it cannot recur.
 
-        An example is a loop that uses the same step name for every try at a payment. No replay can get the step's error
-        again, and the recorded result is not an effect of the rejected request.
+        For example, a loop calls the step "pay" for each request until a payment succeeds. The step fails for the first
+        request, which is rejected, and succeeds for the second. A replay gets the recorded success already for the
+        first request, and cannot reject it. That is harmless, because the payment was made for the second request.
         """
         steps = self._steps
         if self._marker is None or self._outer or open_result(steps, done)[1].endswith(RERUN):
@@ -374,7 +382,7 @@ class _Step:
         return None
 
     async def _try_and_deliver(self, index: int, earlier: int, is_rerun: bool) -> tuple[Json, Exception | None]:
-        """Runs one try, and returns its record and its error when the branch's turn has come.
+        """Runs one try, waits until the branch may receive the outcome, and returns the try's record and its error.
 
         A cancelled branch still receives a recorded result if its saga may have to compensate the step.
         """
@@ -423,9 +431,9 @@ class _Step:
         return tried
 
     async def _await_rerun(self) -> bool:
-        """Awaits the turn of a step that a marker names (see reruns.py).
+        """Waits until this step may run again, if an old history lists it as failed (see reruns.py).
 
-        Returns True if the step has to run now, because an owed rejection may depend on the step's error.
+        Returns True if the step has to run now, because the replay may need its error to repeat a rejection.
         """
         if self._marker is None or self._outer or self._blocking:
             return False
@@ -436,8 +444,8 @@ class _Step:
     async def _await_start(self) -> None:
         """Returns when a new try may start.
 
-        By then, no recorded result can still cancel this branch, and no owed rejection blocks the step. The masters
-        have also received the handler's cancellations of child tasks.
+        By then, no recorded result can still cancel this branch, and the step no longer has to wait for the replay to
+        repeat a rejection. The masters have also received the handler's cancellations of child tasks.
         """
         steps, history = self._steps, self._steps.history
         if not self._blocking and not self._discard:
@@ -489,10 +497,11 @@ class _Step:
         return True
 
     async def _mark_start(self) -> None:
-        """Records a "started" marker if the step starts after the handler has received a failure.
+        """Records that this step has started, if the step may be a reaction to a failure.
 
-        A manual retry discards a failure that no entry follows in the history. The marker prevents that, because this
-        step may have its effect without ever being recorded.
+        A manual retry discards any failure at the end of the history, and runs the failed work again. That would be
+        wrong if this step had already reacted to the failure without being recorded. An extra "started" entry after the
+        failure prevents that.
         """
         steps, history, failures = self._steps, self._steps.history, self._steps.history.failures
         if failures <= history.marked_failures:
@@ -518,8 +527,8 @@ class _Step:
         self.lacks_record = False
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
         is_plain = failure.get("content_type") == PLAIN_PERMANENT
-        # A step without a policy can also have a failure that a saga has recorded. Only a replay receives such a failure
-        # here, so it must not count towards the usage of the history.
+        # Count the failure towards the history's limits only if every run receives it here. A saga may record the
+        # failure of a step without a policy afterwards, and only a replay receives that record.
         if self._policy is not None or is_plain:
             self._consume(failure["error"], 0)
         if self._policy is None and is_plain:
@@ -527,9 +536,9 @@ class _Step:
         raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
 
     def _consume(self, error: str, result_bytes: int) -> None:
-        """Adds the finished step to the usage of the history.
+        """Counts the finished step and its failed tries towards the history's size limits.
 
-        Its earlier tries are added only now, because a replay does not deliver them one by one.
+        The failed tries are counted only now, because a replay does not deliver them one by one.
         """
         for failure in self._retried:
             self._steps.consume(self._name + failure["error"])
@@ -542,8 +551,8 @@ class _Step:
             await asyncio.sleep(seconds)
             return
         park = park_of((BACKOFF, self._name, index)) | {"patience": duration(seconds)}
-        # Wait outside the saga if the step is a repeat (see cut_off.py), so that the saga's end does not cancel the
-        # wait.
+        # A step that runs again after a crash (see cut_off.py) waits outside its saga, so that the saga's end does not
+        # cancel the backoff.
         before = block_of.set(None if self._precedes_cancellation else block_of.get())
         try:
             await waits.wait(self._steps, self._name, [park], self._blocking)
@@ -580,8 +589,8 @@ class _Step:
             if self._nested:
                 failure["content_type"] = values.CONTENT_TYPE + NESTED
             interrupted = steps.attempt.stopping or isinstance(intention_in(e), (Snooze, CannotRun, Unwell))
-            # A saga cannot undo a repeat (see cut_off.py) that has no result. The last try of a repeat therefore only
-            # fails the attempt, and the next attempt tries again.
+            # A step that runs again after a crash (see cut_off.py) needs a result, or its saga cannot undo it. If its
+            # last try fails, only the attempt fails, and the next attempt tries again.
             is_retried_with_task = policy is None or (last and self._precedes_cancellation and not is_permanent(e))
             if is_retried_with_task or interrupted or self._returned:
                 with steps.lock:
@@ -606,8 +615,8 @@ class _Step:
     def _error_blocks_handler(self) -> bool:
         """Whether an unrecorded error of this step forbids the handler to start new work.
 
-        It does not while a recorded reply is being replayed. An earlier SDK release may have sent that reply after the
-        error, and the replay has to reach the reply.
+        Nested steps and compensations are exempt. So is a step in a replay that has yet to repeat a recorded reply,
+        because an earlier SDK release may have sent that reply after the error.
         """
         steps = self._steps
         return not (self._outer or self._discard or steps.requests.replays_reply)
@@ -781,8 +790,9 @@ class _Step:
 
 
 def check_branch(steps: Steps, blocking: bool) -> None:
-    """Raises if the running branch must not continue, because its saga or handler has failed, or its attempt has to
-    stop.
+    """Raises if the running branch must not continue.
+
+    That is the case if its saga or its handler has failed, or if the attempt has to stop.
     """
     if inside.get():
         return
@@ -820,7 +830,10 @@ async def record(steps: Steps, step: Json, blocking: bool) -> Json:
 
 
 async def mark(steps: Steps, marker: Json, blocking: bool) -> None:
-    """Records a marker. In the history, the marker follows all failures that the handler has received so far."""
+    """Records a marker, which is a step that the SDK adds to the history for itself.
+
+    In the history, the marker follows all failures that the handler has received so far.
+    """
     failures = steps.history.failures
     with steps.running_step(marker["name"]):
         _, answer = steps.record(marker)

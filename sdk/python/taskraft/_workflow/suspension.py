@@ -52,30 +52,36 @@ class Suspension:
 
     def __init__(self, steps: SuspensionHost) -> None:
         self._steps = steps
-        self.kept = False  # whether the handler is alive without an attempt
-        self.discarded = False  # whether the kept handler was dropped, so that no attempt will continue it
+        self.kept = False  # whether the task is suspended, and its handler is still in memory
+        # Whether the worker has given up the suspended handler in its memory, so that no attempt will continue it.
+        self.discarded = False
         self.unwinding = {steps.thread}  # the threads that may start no new work once Steps.park is set
         self.allowance = allowance.Allowance(steps.attempt.assignment, steps.attempt.inline)
-        self.since = 0.0  # the monotonic time at which the handler was last kept
+        self.since = 0.0  # The monotonic time of the latest suspension in which the handler stayed in memory.
         self._first_kept: float | None = None
-        self._until = 0.0  # the monotonic time by which the kept handler is dropped
-        self._activity: Activity | None = None  # the kept handler's activity, or None if it has not been probed
-        self._fence = 0  # the fencing token of the attempt whose suspension has kept the handler
-        self._woken = False  # whether the kept handler has requested its next attempt
-        # The seconds until the second run (see allowance.py) of a handler that unwinds, or 0 if it needs no second run.
+        self._until = 0.0  # the monotonic time at which the worker removes the suspended handler from memory
+        # What the suspended handler is waiting for apart from durable waits. It is None until that has been inspected.
+        self._activity: Activity | None = None
+        self._fence = 0  # the fencing token of the attempt that was suspended last
+        self._woken = False  # whether the suspended handler has requested its next attempt
+        # If the suspension interrupts work outside steps, the seconds until an extra replay gives that work more time
+        # (see allowance.py). Otherwise 0.
         self._replay_after = 0.0
-        self._postponed = False  # whether this is a second run for which the worker has no capacity
+        # Whether this extra replay with higher time limits is put off, because the worker has no capacity for it.
+        self._postponed = False
         self._is_saga_wait_unconfirmed = False
-        self._signals: list[Match] = []  # the signal waits that were open when the handler unwound
+        self._signals: list[Match] = []  # the signal waits that were open when the suspension ended the handler
 
     @property
     def advised_keep_time(self) -> float:
-        """The seconds for which the masters advise keeping the handler. It is 0 if a replay is cheap."""
+        """The seconds for which the masters advise keeping the suspended handler in memory. It is 0 if a replay is
+        cheap.
+        """
         return seconds(self._steps.attempt.assignment.get("keep", ""))
 
     @property
     def can_keep(self) -> bool:
-        """Whether the handler's state and the worker's capacity currently allow keeping the handler."""
+        """Whether the handler could stay in memory during a suspension, given its state and the worker's capacity."""
         return self._steps.keepable and self._steps.attempt._can_keep()
 
     async def flush(self, blocking: bool) -> None:
@@ -115,7 +121,10 @@ class Suspension:
             await self.flush(blocking)
 
     def time_in_slot(self, activity: Activity, since: float) -> float:
-        """Returns how many seconds after the monotonic time `since` a handler that cannot be kept may hold its slot."""
+        """Returns how many seconds a handler may delay its suspension in order to finish work outside steps.
+
+        The seconds count from the monotonic time `since`. The limit applies if the handler cannot stay in memory.
+        """
         attempt = self._steps.attempt
         if attempt._dry:
             return min(self.allowance.in_slot(activity), allowance.REPLAY_TEST_TIMEOUT)
@@ -126,7 +135,7 @@ class Suspension:
         return min(self.allowance.in_slot(activity), max(0.9 * left, left - allowance.BRIEF_TIMEOUT))
 
     def plan_second_run(self, activity: Activity) -> None:
-        """Schedules the second run for a handler that has to unwind while it still has work outside steps."""
+        """Schedules an extra replay with higher time limits, because the suspension interrupts work outside steps."""
         if self._postponed:
             self._replay_after = allowance.POSTPONED_DELAY
         elif self.allowance.second_run:
@@ -139,9 +148,9 @@ class Suspension:
             self._steps.warn(_CUT_OFF)
 
     def unwind(self, key: Key | None, signals: list[Match]) -> None:
-        """Marks the handler as unwinding for the wait `key` and these signal waits.
+        """Notes that the task is suspended for the wait `key` and these signal waits, and that its handler has to end.
 
-        The caller must then end the handler.
+        The caller must then end the handler. A later attempt replays it.
         """
         steps = self._steps
         self._signals += signals
@@ -151,7 +160,7 @@ class Suspension:
         steps.log_skipped(signals)
 
     async def report(self, blocking: bool) -> Json:
-        """Returns the fields of the report for a handler that has unwound."""
+        """Returns the fields of the report that suspends the task, after the handler has been ended."""
         await self._fit_into_report(blocking)
         start, cancel = self._steps.history.changes(self._signals)
         suspend: Json = {"start": start, "cancel": cancel}
@@ -160,9 +169,10 @@ class Suspension:
         return {"suspend": suspend}
 
     async def prepare(self, blocking: bool) -> bool:
-        """Prepares to keep the handler, by sending large waits and releasing database connections.
+        """Prepares the handler to stay in memory during a suspension. Returns False if the handler cannot stay.
 
-        Call this method before `keep`, which cannot wait. Returns False if the handler cannot be kept.
+        The method sends large waits to the masters, and releases database connections. Call it before `keep`, which
+        cannot wait.
         """
         if not self.can_keep:
             return False
@@ -173,9 +183,9 @@ class Suspension:
         return True
 
     def keep(self, signals: list[Match], activity: Activity | None) -> bool:
-        """Suspends the task and keeps its handler alive. Returns False if the handler cannot be kept.
+        """Suspends the task and keeps its handler in memory. Returns False if that is not possible.
 
-        `activity` is None if the handler has not been probed.
+        `activity` says what else the handler is waiting for. It is None if that has not been inspected.
         """
         steps, history = self._steps, self._steps.history
         start, cancel = history.changes(signals)
@@ -187,7 +197,8 @@ class Suspension:
         if activity is Activity.IDLE:
             self._until = self.since + (self.advised_keep_time or allowance.BRIEF_TIMEOUT)
         else:
-            # The handler is probed only when the advised time has passed, so its limit has to be later than that.
+            # The handler's activity is first inspected after the advised time, so the handler must stay in memory for
+            # longer than that.
             given = max(self.advised_keep_time + allowance.BRIEF_TIMEOUT, self.allowance.longest)
             self._until = self.since + given
             handler["replay_after"] = duration(given + allowance.REPORT_MARGIN)
@@ -202,13 +213,13 @@ class Suspension:
         return True
 
     def review(self, activity: Activity) -> None:
-        """Stores the kept handler's current activity, and drops the handler if its time for that activity is used up."""
+        """Stores what the suspended handler is waiting for, and has it removed from memory if its time is up."""
         self._activity = activity
         if not self._woken and time.monotonic() - self.since >= self.allowance.kept(activity):
             self._steps.attempt._drop(self._fence)
 
     def is_overdue(self, now: float, blocks_others: bool) -> bool:
-        """Reports whether the worker should drop the kept handler.
+        """Reports whether the worker should remove the suspended handler from memory.
 
         `blocks_others` is true if the handler may be blocking another attempt.
         """
@@ -220,7 +231,7 @@ class Suspension:
         return now >= self._until
 
     def drop_report(self, expired: bool) -> dict[str, bool]:
-        """Returns the fields of the API's HandlerReport for dropping the kept handler.
+        """Returns the HandlerReport fields that tell the masters that the suspended handler is removed from memory.
 
         `expired` is true if the handler has used up all of its time.
         """
@@ -231,9 +242,9 @@ class Suspension:
         return {"cut_off": True, "resume": self._activity is Activity.AWAITED_IO}
 
     def wake(self) -> None:
-        """Requests a new attempt for a kept handler that has made progress.
+        """Requests a new attempt for a handler that has made progress in memory while its task was suspended.
 
-        It does nothing if the handler is not kept.
+        The method does nothing if the task is not suspended in that way.
         """
         if not self.kept or self._woken:
             return
@@ -248,26 +259,30 @@ class Suspension:
         attempt.record({"ask": "waits", "fence": str(fence), "start": [], "resume": True}).add_done_callback(answered)
 
     def block(self) -> None:
-        """Blocks the calling thread while the handler is kept. Raises Parked if the handler is dropped."""
+        """Blocks the calling thread until the suspended task is resumed.
+
+        Raises Parked if the worker removes the handler from memory instead.
+        """
         self._steps.lock.wait_for(lambda: not self.kept)
         if self.discarded:
             raise Parked(self._steps.park or {})
 
     def resume(self, assignment: Json) -> None:
-        """Continues a kept handler in a new attempt."""
+        """Continues a handler that has stayed in memory during a suspension, in a new attempt."""
         with self._steps.lock:
             self._steps.history.extend(assignment)
             if self._first_kept is not None and time.monotonic() - self._first_kept >= allowance.SECOND_RUN_TIMEOUT:
-                # With the long limits of a second run, a handler in a loop of waits would be kept for ever. The code
-                # before the loop, which may fetch a token that expires, would then never run again.
+                # Return to the ordinary time limits, so that the handler is eventually replayed. Otherwise, a handler
+                # that waits in a loop would stay in memory for ever. The code before the loop would never run again,
+                # for example to renew a token.
                 self.allowance.end_second_run()
             self.kept = False
         self._steps.notify()
 
     def discard(self) -> None:
-        """Makes a dropped handler unwind as in an ordinary suspension.
+        """Ends a suspended handler that the worker is removing from memory.
 
-        The masters have already recorded that suspension.
+        The handler ends as in an ordinary suspension. The masters have already recorded that suspension.
         """
         steps = self._steps
         with steps.lock:

@@ -1,13 +1,14 @@
-"""Tracks the sagas that have neither completed nor compensated, and compensates sagas that end without failing.
+"""Tracks the unfinished sagas, and compensates those that end without an error of their own.
 
-Such a saga compensates when its task is cancelled or passes its deadline, when the saga loses a race, and when the
-handler succeeds without completing the saga.
+That happens when the task is cancelled or passes its deadline, when the saga loses a race, and when the handler
+succeeds without completing the saga.
 
 A cancelled branch does not know why it was cancelled. If the cause is a retryable error, the next attempt continues the
 saga. The saga of a cancelled branch therefore compensates only once the handler continues.
 
-A cancelled task is replayed so that its sagas add their compensations again. The replay meets the cancellation when it
-has got as far as the task had got. cut_off.py explains repeats.
+A cancelled task is replayed so that its sagas add their compensations again. The replay "meets the cancellation" when
+it reaches the point at which the task was cancelled. A repeated step is a step that runs again because a crash may have
+interrupted it (see cut_off.py).
 """
 
 from __future__ import annotations
@@ -76,19 +77,21 @@ class UnfinishedSagas:
         # The sagas whose blocks are running.
         self._entered: dict[Block, None] = {}
         self._cancelled: dict[Block, None] = {}  # the cancelled sagas, which compensate before the handler continues
-        # The sagas that a retryable error has exited. They compensate if the handler ends without such an error.
+        # The sagas whose blocks were left by a retryable error. A retry would continue them, so they compensate only if
+        # the handler ends without such an error.
         self._interrupted: dict[Block, None] = {}
         # The sagas that have completed in the replay of a cancelled task. Each entry also has the saga's compensations,
         # and the value of History.progress when the saga completed.
         self._completed: list[tuple[Block, Undos, float]] = []
-        # In a cancelled child task, the saga whose completion had not been reported to the masters. It is the last
-        # completed saga, provided that no other saga was open when it completed, and none has been entered since.
+        # In a cancelled child task, a completed saga that the masters still considered open. Only the last completed
+        # saga qualifies, and only if no other saga has been open during or since its completion.
         self._unreported: Block | None = None
         self.reports_to_masters = False  # whether the cluster's feature level lets a cancelled task compensate
         self._has_handler_ended = False
         self._handler_error: Exception | None = None
         self._compensating_thread = threading.RLock()
-        # The monotonic time by which all threads are assumed to have reached their cut-off steps.
+        # The monotonic time until which a cancelled task waits for its threads to reach the steps that a crash
+        # interrupted.
         self._threads_due: float | None = None
         self._watcher: asyncio.Task[None] | None = None
         self.has_met_cancellation = False  # whether the replay of a cancelled task has got as far as the task had got
@@ -97,8 +100,10 @@ class UnfinishedSagas:
         # The descriptions of the compensations that have failed permanently, by name.
         self.failed_compensations: dict[str, str] = {}
         self.started_compensations: set[str] = set()  # the names of the compensations that are running or have finished
-        self.repeats: set[str] = set()  # the names of the repeated steps that are running or in a backoff
-        # By step name, the saga and the error of each repeated step that has failed with a retryable error.
+        # The names of the steps that are running again, or are in a backoff, because a crash may have interrupted them.
+        self.repeats: set[str] = set()
+        # The steps that ran again after a crash, and failed with a retryable error. Each name maps to the step's saga
+        # and the error.
         self.failed_repeats: dict[str, tuple[Block, Exception]] = {}
 
     def __bool__(self) -> bool:
@@ -141,9 +146,10 @@ class UnfinishedSagas:
         self._move(block, None)
 
     def note_skipped_work(self) -> None:
-        """Notes that the running branch skips a published value or a reply that no earlier run has recorded.
+        """Marks the running branch's sagas as unfinished at the time of the task's cancellation.
 
-        That proves that the branch's sagas were still open when the task was cancelled.
+        Call this method when the replay skips a `publish` call or a reply that no earlier run has made. It proves that
+        the task never got this far.
         """
         here = block_of.get()
         if here is not None and self.awaits_cancellation and self._steps.find_next_recorded() is None:
@@ -151,9 +157,10 @@ class UnfinishedSagas:
                 block.has_skipped_work = True
 
     def keep_if_last_work(self, block: Block) -> None:
-        """Stores the compensations of an outermost saga that is about to complete in the replay of a cancelled task.
+        """Saves the compensations of a saga that is about to complete, in case they are needed after all.
 
-        The saga still has to compensate if it turns out to be the task's last work.
+        This applies to an outermost saga in the replay of a cancelled task. The saga still has to compensate if it
+        turns out to be the task's last work.
         """
         if self.awaits_cancellation and block.outer is None and not block.stopped:
             self._completed.append((block, dict(block.undos), self._steps.history.progress))
@@ -164,7 +171,8 @@ class UnfinishedSagas:
         """Marks a cancelled task's completed sagas for compensation if they were the task's last work.
 
         They have to compensate because the task's caller never receives the result. A saga was the last work if the
-        handler has only returned after it, or if a child task had not yet reported the saga's end to the masters.
+        handler returned with no further step or wait. In a child task, a saga also counts if the masters did not yet
+        know that it had ended.
         """
         steps = self._steps
         for block, undos, progress in reversed(self._completed):
@@ -219,9 +227,9 @@ class UnfinishedSagas:
 
     @contextlib.contextmanager
     def repeating(self, step: str) -> Iterator[None]:
-        """Surrounds the tries and backoffs of a repeated step in a cancelled task.
+        """Keeps all sagas from compensating while a step that a crash may have interrupted runs again.
 
-        No saga compensates until the `with` statement has ended.
+        The `with` statement must cover all of the step's tries and backoffs. Only a cancelled task uses this method.
         """
         steps = self._steps
         with steps.lock:
@@ -235,17 +243,17 @@ class UnfinishedSagas:
             steps.notify()
 
     def await_slower_threads(self) -> None:
-        """Gives the other threads of a cancelled task time to ask for their cut-off steps.
+        """Gives the other threads of a cancelled task time to reach the steps that a crash may have interrupted.
 
-        Call this method before a thread continues past the cancellation. It sleeps because a thread, unlike an asyncio
-        task, is unknown to the SDK until it calls a step.
+        Call this method before a thread continues past the cancellation. The method can only sleep, because the SDK
+        does not know of a thread until that thread calls a step.
         """
         if self._steps.attempt.assignment.get("cut_off"):
             self._threads_due = self._threads_due or time.monotonic() + _THREAD_LAG
             time.sleep(max(self._threads_due - time.monotonic(), 0))
 
     def await_repeats(self) -> None:
-        """Blocks until the repeated steps on other threads have finished.
+        """Blocks until other threads have finished the steps that they are running again after a crash.
 
         Raises Parked if such a step has suspended the task or failed the attempt.
         """
@@ -256,9 +264,10 @@ class UnfinishedSagas:
             raise Parked(steps.park)
 
     def find_failed_repeat(self) -> Exception | None:
-        """Returns the error of a repeated step that the next attempt has to try again, or None.
+        """Returns the error of a step that ran again after a crash and failed, so that the next attempt has to retry
+        it.
 
-        A step does not count if the handler has reacted to the error by failing the step's saga.
+        Returns None if there is no such step. A step does not count if its saga has already failed.
         """
         return next((error for block, error in list(self.failed_repeats.values()) if not block.closed), None)
 
@@ -314,7 +323,10 @@ class UnfinishedSagas:
             steps.attempt.check()
 
     async def cancel_inner(self, outer: Block) -> None:
-        """Returns when the sagas that other asyncio tasks run inside a cancelled block have compensated."""
+        """Cancels the sagas that are nested in the block `outer`, and waits until they have compensated.
+
+        Those sagas run in other asyncio tasks.
+        """
         await self._cancel_branches(outer.contains)
         for block in [block for block in self._cancelled if outer.contains(block)]:
             await self.compensate(block, blocking=False)
@@ -348,9 +360,7 @@ class UnfinishedSagas:
         await steps.replay().until(lambda: not any(block.pending_results for block in wanted))
 
     async def _cancel_branches(self, is_wanted: Callable[[Block], bool]) -> None:
-        """Cancels the asyncio tasks inside the sagas that `is_wanted` selects, and waits until the tasks have left the
-        sagas.
-        """
+        """Cancels the asyncio tasks of the sagas that `is_wanted` selects, and waits until they have left those sagas."""
         await self._drain(is_wanted)
         replay, loop = self._steps.replay(), asyncio.get_running_loop()
         wanted = filter(is_wanted, list(self._entered))
@@ -399,7 +409,10 @@ class UnfinishedSagas:
             await self.compensate_cancelled(blocking)
 
     def find_failed_compensation(self) -> Permanent | None:
-        """Returns the error that prevents a run from succeeding after a compensation has failed permanently, or None."""
+        """Returns an error that lists the permanently failed compensations, or None if there are none.
+
+        A run with such a compensation must not succeed, because some of its work has not been undone.
+        """
         if not self.failed_compensations:
             return None
         return Permanent("\n".join([*self.failed_compensations.values(), _NOT_UNDONE]))
@@ -411,13 +424,19 @@ class UnfinishedSagas:
         return text
 
     def add_failed_compensations(self, error: BaseException) -> Permanent | None:
-        """Returns a replacement for a handler's final error if that error lacks a failed compensation, or None."""
+        """Returns a copy of the handler's permanent error that also lists the failed compensations.
+
+        Returns None if the error is not permanent, or already lists them all.
+        """
         final = find_final_error(error)
         missing = [failure for failure in list(self.failed_compensations.values()) if failure not in str(final)]
         return Permanent("\n".join([str(final), *missing])) if final is not None and missing else None
 
     def find_other_branch(self) -> str | None:
-        """Returns the name of a compensation in an open saga that does not enclose the running branch, or None."""
+        """Finds an open saga in another branch, and returns the name of one of its compensations.
+
+        Returns None if no other branch has an open saga with a compensation.
+        """
         here = block_of.get()
         around = [] if here is None else list(here.outwards())
         return next((name for block in list(self._entered) if block not in around for name in block.undos), None)
@@ -431,10 +450,12 @@ class UnfinishedSagas:
         return not inside.get() and await self.is_cancelled_with_branch(is_replayed)
 
     async def is_cancelled_with_branch(self, is_replayed: bool) -> bool:
-        """Reports whether the cancellation of the running branch also ends its saga, while the attempt continues.
+        """Reports whether the running branch's saga is being cancelled together with the branch.
 
-        The result is also True if an error in a TaskGroup has caused the cancellation, because that error may fail the
-        saga. `is_replayed` is true if the branch was waiting for a result of an earlier attempt.
+        A cancellation by a failed TaskGroup also counts, because the group's error may fail the saga. The result is
+        False if the whole attempt is ending.
+
+        `is_replayed` is true if the branch was waiting for a result of an earlier attempt.
         """
         steps, block = self._steps, block_of.get()
         if block is None or steps.park or steps.attempt.stopping:
@@ -473,9 +494,10 @@ class UnfinishedSagas:
         raise Compensating
 
     def find_unreached(self) -> Exception | None:
-        """Returns the error for a run of a cancelled task that may lack compensations, or None.
+        """Checks that the replay of a cancelled task has added all of its compensations.
 
-        Compensations may be missing if the run ends before the history does, or if a repeated step has failed.
+        Compensations may be missing if the replay has stopped before the end of the history. They may also be missing
+        if a step ran again after a crash, and failed. Returns the error for either case, and otherwise None.
         """
         key = self._steps.find_next_recorded()
         return self.find_failed_repeat() if key is None else self._handler_error or replay_errors.describe_unreached(key[1])
@@ -497,8 +519,8 @@ class UnfinishedSagas:
         `error` instead.
         """
         steps = self._steps
-        # The handler can also end with Compensating before the cancellation is met. That happens if a saga has lost a
-        # race in an earlier run, and the winner of the race is now waiting to compensate too.
+        # Compensating is not a failure, even if the replay has not reached the cancellation yet. It can end the handler
+        # early if a saga lost a race in an earlier run, and the winner is now waiting to compensate too.
         if error is not None and not self.has_met_cancellation and not isinstance(error, Compensating):
             if not isinstance(error, Exception) or steps.undo_error is not None or not (self or find_final_error(error)):
                 return False  # the next attempt may get further

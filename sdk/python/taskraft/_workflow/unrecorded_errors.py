@@ -25,7 +25,9 @@ class UnrecordedError:
     step: str
     error: Exception | None  # the step's error, or None if a timeout of asyncio or anyio has cancelled the step
     block: Block | None  # the step's saga
-    ahead: set[Key]  # the result of History.ahead when the try failed
+    # The recorded steps and waits that the handler had not reached when the try failed. Reaching one of them proves
+    # that an earlier run continued after the error.
+    ahead: set[Key]
     failure: Json | None = None  # the fields with which a saga can record the error
 
     def explain(self, going_on: str) -> Exception:
@@ -57,9 +59,9 @@ class UnrecordedErrors:
         self.by_step[step] = UnrecordedError(step, error, block, self._history.ahead(), failure)
 
     def find(self, next_step: str) -> UnrecordedError | None:
-        """Returns an error that forbids the handler to call the step `next_step`, or None.
+        """Finds an unrecorded step error that forbids the handler to start the step `next_step`.
 
-        Pass "" for other new work.
+        Pass "" for new work other than a step. Returns None if the work may start.
         """
         is_retry = next_step in self.by_step
         for one in list(self.by_step.values()):
@@ -74,10 +76,9 @@ class UnrecordedErrors:
         return None
 
     def find_timeout(self, block: Block | None) -> UnrecordedError | None:
-        """Returns the entry of a saga's step that a timeout has cancelled, and that the saga therefore cannot
-        compensate.
+        """Finds a step in the saga `block` that a timeout has cancelled. The saga cannot compensate such a step.
 
-        If `block` is None, all sagas are searched.
+        If `block` is None, all sagas are searched. Returns None if there is no such step.
         """
         for one in self.by_step.values():
             if one.error is not None or one.block is None or not one.ahead.isdisjoint(self._history.asked):

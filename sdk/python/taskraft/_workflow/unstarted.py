@@ -34,9 +34,7 @@ class UnstartedHost(Protocol):
 
 
 def must_be_awaited[F: Callable[..., Coroutine[Any, Any, Any]]](function: F) -> F:
-    """Decorates an async workflow operation, so that the task stops if the handler never starts the operation's
-    coroutine.
-    """
+    """Decorates an async workflow operation, so that the task stops if the handler forgets to await the operation."""
 
     @functools.wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:

@@ -84,9 +84,9 @@ def _was_cancelled_with_task(steps: Steps, key: Key) -> bool:
 
 
 async def _awaits_results_anyway(steps: Steps, keys: list[Key]) -> bool:
-    """Lets a cancelled branch receive the results of its finished child tasks, if its saga may have to compensate them.
+    """Lets a cancelled branch receive the results of its finished child tasks, so that its saga can compensate them.
 
-    Returns True after the turn of those results has come, and False if the branch does not receive them.
+    Returns True once the branch may receive the results. Returns False if the cancellation should proceed without them.
     """
     calls = [steps.history.find(key) if key[0] == CALL else None for key in keys]
     if not all(calls) or all(call.get("error") for call in filter(None, calls)):
@@ -176,9 +176,10 @@ async def _admit(steps: Steps, name: str, keys: Collection[Key], blocking: bool)
 
 
 async def check_kind_unchanged(steps: Steps, key: Key, blocking: bool) -> None:
-    """Fails the task if a new step has the name of a recorded call, or a new call has the name of a recorded step.
+    """Fails the task if new code has turned a recorded step into a child task, or the other way round.
 
-    The handler may use one name for both, so the task continues if another branch asks for the recorded entry in time.
+    A handler may also use one name for both a step and a child task. The task therefore continues if another branch
+    reaches the recorded entry in time.
     """
     history = steps.history
     if (other := history.find_unclaimed_twin(key)) is None:
@@ -196,8 +197,8 @@ async def check_kind_unchanged(steps: Steps, key: Key, blocking: bool) -> None:
 async def catch_up(steps: Steps, name: str, note: str, blocking: bool) -> None:
     """Suspends the task briefly to synchronize with the masters.
 
-    The masters receive the handler's cancellations of waits, and the handler receives the waits that have finished. The
-    history gets a marker that is built from `name` and `note`.
+    The masters learn which waits the handler has cancelled, and the handler learns which waits have finished. The
+    suspension is recorded as a sleep of zero seconds with the name "NAME (NOTE)".
     """
     with steps.lock:
         key = steps.history.claim_marker(SLEEP, name, note)
@@ -206,9 +207,10 @@ async def catch_up(steps: Steps, name: str, note: str, blocking: bool) -> None:
 
 
 async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
-    """Calls catch_up if the handler has cancelled a child task, and returns True in that case.
+    """Tells the masters about cancelled child tasks before a step starts. Returns True if that suspended the task.
 
-    The child must not keep running while a step undoes its work. The child may also have succeeded in the meantime.
+    A cancelled child must not keep running while the step undoes its work. The child may also have succeeded in the
+    meantime.
     """
     with steps.lock:
         cancelled = any(key[0] == CALL for key in steps.history.cancels) and not inside.get()
@@ -218,11 +220,12 @@ async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
 
 
 async def report_closed_sagas(steps: Steps, name: str, blocking: bool) -> bool:
-    """Calls catch_up before a step if this task is a child whose last saga has closed, and returns True in that case.
+    """Tells the masters before a step that this child task has left its last saga. Returns True if it did so.
 
-    Without that report, a cancellation would make the masters interrupt the step for a compensating run that has
-    nothing to undo. Another branch may open a new saga before each suspension, so each step causes at most one
-    suspension.
+    Otherwise, a cancellation would make the masters interrupt the step in order to compensate, with nothing to undo.
+
+    The report costs a brief suspension. Each step causes at most one, because other branches could keep opening new
+    sagas.
     """
     history = steps.history
     if CANCELLATION not in history.cancels or not steps.attempt.assignment.get("is_child") or inside.get() or steps.is_interrupted:
@@ -234,9 +237,13 @@ async def report_closed_sagas(steps: Steps, name: str, blocking: bool) -> bool:
 
 
 async def _suspend_thread(steps: Steps, key: Key | None, signals: list[Match]) -> None:
-    """Suspends the task from blocking code. Returns when a kept handler is resumed, and otherwise raises Parked."""
+    """Suspends the task from blocking code.
+
+    If the handler stays in memory, this function returns when the task is resumed. Otherwise it raises Parked.
+    """
     suspension = steps.suspension
-    # A replay test waits for a step that it has skipped. An owed rejection may depend on that step's error.
+    # A replay test runs no new step, and waits instead. Do not insist on a recorded rejection then, because the
+    # rejection may depend on the skipped step's error.
     is_skipped_step = key is not None and key[0] == RUN
     if not is_skipped_step:
         await steps.await_rejections(blocking=True)
