@@ -321,10 +321,10 @@ async def _await_compensable_results(steps: Steps, error: Exception) -> None:
 
 
 async def _await_repeats(steps: Steps) -> None:
-    """Waits until the sagas have repeated their cut-off steps, which asyncio.run would otherwise cancel.
+    """Waits until the sagas have finished the steps that they run again after a crash (see cut_off.py).
 
-    Such a step may not be running yet. A cancelled branch needs a few iterations of the event loop to start the step,
-    and a cancelled task's step may be in a backoff.
+    asyncio.run would otherwise cancel those steps. Such a step may not be running yet: it may be in a backoff, or need
+    a few iterations of the event loop to start.
     """
     if steps.has_sagas and not steps.park and not inside.get():
         steps.replay().orphan_branches()

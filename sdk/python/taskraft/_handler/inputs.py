@@ -1,4 +1,4 @@
-"""Lets a handler read its input tasks: its dependencies, or the tasks whose callback it is."""
+"""Lets a handler read its input tasks, which are its dependencies or the tasks that triggered it as a callback."""
 
 from __future__ import annotations
 

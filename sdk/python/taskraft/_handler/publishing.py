@@ -25,8 +25,8 @@ async def publish(name: str, value: Any) -> None:
     """Publishes a value from a handler or a step, and returns when the value is recorded.
 
     Callers read the value with `Submitted.value`. Reading needs no worker, and still works after the task has finished.
-    A replay skips the earlier `publish` calls, but after a failed attempt, the calls that followed the last step are
-    repeated.
+    A replay skips the `publish` calls that were already made. A retry after a failure, however, repeats the calls that
+    were made since the last step.
 
     Args:
         name: The name of the value. The new value replaces any earlier value with this name.

@@ -32,7 +32,8 @@ from ..errors import Permanent
 
 P = ParamSpec("P")
 
-_CANCELLED = "the saga was cancelled"  # the reason in the marker of a saga that has not failed
+# The reason that the history records when a saga compensates because of a cancellation instead of an error.
+_CANCELLED = "the saga was cancelled"
 
 
 class Saga:
@@ -93,7 +94,8 @@ class Saga:
         self._block = Block(block_of.get(), self._compensate_unfinished)
         self._blocking = False
         self._is_inside_step = False
-        self._is_marked = False  # whether this run of the handler has recorded the saga's marker
+        # Whether this run of the handler has recorded in the history that the saga is compensating.
+        self._is_marked = False
         self._caught: BaseException | None = None  # the retryable error that has left the block
 
     def on_failure(self, name: str, undo: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -210,7 +212,10 @@ class Saga:
             steps.sagas.note_finished(self._block)
 
     async def _receive_cancellation(self, steps: Steps, error: BaseException | None, blocking: bool) -> None:
-        """Raises a cancellation that arrived while the block was open, if the block has exited without observing it."""
+        """Raises CancelledError at the end of the block if the saga was cancelled while the block was open.
+
+        The block's code may have ended without noticing the cancellation, but the saga still has to compensate.
+        """
         if error is None and not blocking:
             await idle.receive_cancellation()
         if not steps.sagas.awaits_cancellation or self._block.closed or steps.undo_error is not None:
@@ -220,9 +225,10 @@ class Saga:
         elif steps.sagas.find_failed_repeat() is not None:
             was_open = False  # the attempt fails, and the next attempt repeats the failed step (see cut_off.py)
         elif steps.sagas.has_got_cancelled_child:
-            # the error may be the handler's reaction to the cancelled child, and must not hide a failed compensation
+            # The error may only be the handler's reaction to a cancelled child task. Treat it as the cancellation, so
+            # that it cannot hide a failed compensation.
             was_open = isinstance(error, Exception)
-        else:  # every attempt may fail with this error, so no attempt would ever compensate
+        else:  # treat a retryable error as the cancellation, because it may recur in every attempt
             was_open = isinstance(error, Exception) and find_final_error(error) is None and steps.find_next_recorded() is None
         if was_open:
             await steps.sagas.meet_cancellation(blocking)
@@ -248,10 +254,10 @@ class Saga:
             await sagas.compensate(block, blocking)
 
     def _leave_unfinished(self, steps: Steps, note: Callable[[Block], None]) -> bool:
-        """Passes the block to `note`, which registers it to compensate later, and returns True.
+        """Registers the block to compensate later, by passing it to `note`. Returns True if the block was registered.
 
-        If the history shows that an earlier SDK version continued from here without compensating, marks the block as
-        finished and returns False.
+        An old history may show that an earlier SDK release continued from here without compensating. The replay has to
+        do the same, so the block then counts as finished, and the result is False.
         """
         is_due = steps.find_next_recorded() is None
         (note if is_due else steps.sagas.note_finished)(self._block)
@@ -363,7 +369,7 @@ class Saga:
         """Ends the other branches of a failed block, and records that the saga is compensating."""
         self._cancel_waits(steps, blocking)
         if not blocking and not inside.get():
-            if self._block.undos:  # the saga records a marker, so a replay can continue at the same point
+            if self._block.undos:  # the history records this point, so a replay compensates at the same point
                 await steps.replay().await_results_before(self._block.marker_position)
             await self._await_results(steps)
         with steps.lock:
@@ -406,7 +412,7 @@ class Saga:
 
     async def _mark(self, steps: Steps, text: str, blocking: bool) -> None:
         block = self._block
-        if not block.undos:  # if a child has succeeded unobserved, the replay registers its compensation
+        if not block.undos:  # a cancelled child task may have succeeded, and then needs a compensation
             await waits.apply_cancels(steps, "saga", blocking)
         elif block.recorded is None and not self._is_marked:
             self._is_marked = True
@@ -436,10 +442,10 @@ def _error_of_cancelled_saga(failures: dict[str, str]) -> Permanent:
 
 
 async def _record_failures(steps: Steps, failures: dict[str, Json], blocking: bool) -> None:
-    """Records the errors of steps without a policy before a saga compensates, and removes them from `failures`.
+    """Records the errors of steps without a retry policy, and removes them from `failures`.
 
-    Otherwise such a step could succeed in a later attempt, and the workflow would continue although it has been
-    compensated.
+    Call this function before a saga compensates. Without a record, such a step could succeed in a later attempt, and
+    the workflow would continue although its work has been undone.
     """
     while failures:
         name, failure = failures.popitem()
