@@ -16,7 +16,7 @@ Json = dict[str, Any]
 SIGNAL, CALL, VALUE, ANSWER = "STEP_SIGNAL", "STEP_CALL", "STEP_VALUE", "STEP_ANSWER"
 
 _ATTEMPT_STEP_KINDS = ("STEP_RUN", "STEP_FAILURE")  # the kinds of the steps that an attempt records itself
-# The fields of an unreceived signal that survive a restart or pass to a successor.
+# The fields that are copied when an unreceived signal is delivered again, after a restart or to a new task.
 _CARRIED_OVER_FIELDS = ("result", "content_type", "request_id", "answered", "outcome", "outcome_binding", "passes_on")
 
 
@@ -49,8 +49,8 @@ class History:
         self.values: dict[str, Json] = {}  # the latest published value of each name
         self.answers: dict[tuple[str, str], Json] = {}  # the answers to requests, by name and request id
         self._published: dict[str, Json] = {}  # the API's Published message for each name
-        # The Published messages since the last step. If the attempt fails, the next attempt publishes these values
-        # again.
+        # The API's Published messages for the values that were published since the last step. If the attempt fails, the
+        # next attempt publishes these values again.
         self.unsettled: dict[str, Json] = {}
 
     @classmethod
@@ -59,7 +59,8 @@ class History:
         history = cls()
         history._waits = {_wait_key(wait): wait for wait in waits}
         for step in steps:
-            # A record lacks the number of the publish call, so use the value's version, which is an upper bound.
+            # An export does not say how many `publish` calls led to a value. Use the value's version, which is an upper
+            # bound.
             if step["kind"] == VALUE:
                 history._published[step["name"]] = {"name": step["name"], "count": step["index"], "position": len(history.steps)}
             elif step["kind"] != ANSWER:
@@ -125,7 +126,7 @@ class History:
         self.end({"kind": SIGNAL, "name": name, "index": index}, outcome)
 
     def has_pending(self, receipts: list[Json]) -> bool:
-        """Returns True if an unreceived signal prevents the task's completion from being accepted."""
+        """Returns True if the task may not complete yet, because it has to receive a pending signal first."""
         received = {r["name"]: r["count"] for r in receipts if r["none_pending"]}
         return any(step["name"] in received for step in self._unreceived(received))
 
@@ -152,18 +153,20 @@ class History:
         """Records the cancellation of a task that is inside a saga, and closes all waits but those for child tasks."""
         self._waits = {key: wait for key, wait in self._waits.items() if wait["kind"] == CALL}
         self.is_inside_saga, self.is_compensating, self.failures = False, True, 0
-        # Insert the cancellation before the events that no attempt has seen, so that a last-moment approval does not
-        # complete the saga.
+        # Let the cancellation precede the signals and results that the handler has not seen yet. Otherwise, an approval
+        # that arrived just before the cancellation could complete the saga.
         later = self.steps[self._assigned_step_count :]
         self.steps[self._assigned_step_count :] = [step for step in later if step["kind"] in _ATTEMPT_STEP_KINDS]
         self.end(park_of(CANCELLATION), {"result": base64.b64encode(reason.encode()).decode()})
         self.steps += [step for step in later if step["kind"] not in _ATTEMPT_STEP_KINDS]
 
     def signals_for_successor(self, receipts: list[Json], first_signals: int) -> list[Json]:
-        """Returns the unreceived signals of signal-with-start, which a successful task passes on to its successor.
+        """Returns the signals that a new task has to take over, because this task has succeeded without receiving them.
 
-        A task that has received no signal at all does not pass on the `first_signals` signals that came with its
-        submit. This rule guarantees that every chain of successors ends.
+        Only signals that were sent with `signal_with_start` are passed on.
+
+        `first_signals` is the number of signals that started this task. If the task has received no signal at all,
+        those signals are dropped. Otherwise, a handler that ignores its signals would start new tasks for ever.
         """
         left = self._unreceived({receipt["name"]: receipt["count"] for receipt in receipts})
         has_received = self._has_received_signal or len(left) < len(self._unreceived({}))
@@ -205,5 +208,5 @@ class History:
             self.carry_over(step)
 
     def carry_over(self, signal: Json) -> None:
-        """Records a signal that was not received before a restart, or by the task's predecessor."""
+        """Adds a leftover signal to this history. The signal comes from before a restart, or from an earlier task."""
         self.signal(signal["name"], {field: signal[field] for field in _CARRIED_OVER_FIELDS if field in signal})

@@ -181,7 +181,8 @@ class _Replay:
     def _apply_suspension(self, report: Json) -> bool:
         """Applies the suspension in a handler's report to the history.
 
-        Returns True if the SDK has suspended the task only to record a marker, so that the handler has to run again.
+        Returns True if the handler has to run again at once. That is the case if the SDK has suspended the task only to
+        synchronize with the masters.
         """
         waits = report.get("suspend", {"start": []})
         self.start_waits(waits["start"])
@@ -198,7 +199,10 @@ class _Replay:
         return True
 
     def start_waits(self, waits: list[Json]) -> None:
-        """Adds new waits to `would_wait`. Ignores markers, and the waits that represent steps which the replay skips."""
+        """Adds the handler's new waits to `would_wait`.
+
+        Waits that the SDK creates for itself are ignored, including the waits that stand in for skipped steps.
+        """
         for wait in waits:
             if wait["kind"] != RUN and not is_marker(wait["name"]):
                 _append_unique(self.report.would_wait, wait["name"])
