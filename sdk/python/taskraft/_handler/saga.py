@@ -412,7 +412,7 @@ class Saga:
 
     async def _mark(self, steps: Steps, text: str, blocking: bool) -> None:
         block = self._block
-        if not block.undos:  # a cancelled child task may have succeeded, and then needs a compensation
+        if not block.undos:  # a cancelled child task may have succeeded, and a replay then registers its compensation
             await waits.apply_cancels(steps, "saga", blocking)
         elif block.recorded is None and not self._is_marked:
             self._is_marked = True

@@ -23,7 +23,7 @@ from .result_stream import End, Watch
 from .streams import NoStream
 
 ENDED = ("SUCCEEDED", "DEAD", "CANCELLED")
-# The length in seconds of a short poll. A poll is short if other polls may be waiting for their turn.
+# The length in seconds of a short poll. A task's first poll is short, and so is a poll that others may be waiting for.
 SHORT_WAIT = 1.0
 # The limit on concurrent polls for task results, which are used if the WebSocket is unavailable. The limit applies
 # separately to each task's first poll and to repeated polls, so that slow tasks do not delay new waits.
@@ -66,7 +66,7 @@ class _SharedWaiter:
         self._waiting: dict[int, set[asyncio.Future[dict[str, Any]]]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._flushing = False
-        # The asyncio tasks that poll for results, by task id. The value is None while results arrive over the
+        # The asyncio tasks that poll for results, by task id. This field is None while results arrive over the
         # WebSocket.
         self._polls: dict[int, asyncio.Task[None]] | None = None
         self._first_poll_slots, self._later_poll_slots = asyncio.Semaphore(MAX_POLLS), asyncio.Semaphore(MAX_POLLS)

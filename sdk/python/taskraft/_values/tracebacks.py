@@ -66,7 +66,8 @@ def find_final_error(error: BaseException) -> BaseException | None:
 def find_permanent(error: BaseException) -> Permanent | None:
     """Returns the Permanent that rules out a retry after `error`. Returns None if there is no such exception.
 
-    The Permanent may be `error` itself, a member of an exception group, or a cause.
+    The Permanent may be `error` itself, a member of an exception group, or a cause. It counts only if it is the
+    strongest match of `intention_in`.
     """
     intention = intention_in(error)
     return intention if isinstance(intention, Permanent) else None

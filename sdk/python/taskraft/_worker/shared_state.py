@@ -9,7 +9,7 @@ standby first increments the epoch, and then reads the fences. The worker first 
 the epoch.
 
 This order leaves two cases. Either the standby sees the fence, and the masters leave the attempt alone. Or the worker
-sees a changed epoch, and does not start the attempt.
+sees that the epoch has changed since it requested tasks, and does not start the attempt.
 """
 
 from __future__ import annotations

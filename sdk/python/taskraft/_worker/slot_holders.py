@@ -1,7 +1,7 @@
 """Keeps waiting workflows from occupying all of a worker's slots.
 
-A waiting handler normally frees its slot. The exception is a second run, which is a replay with higher time limits (see
-kept.py). If a second run cannot stay in memory without a slot, it waits in its slot, and is called a holder.
+The limit applies only to second runs, which are replays with higher time limits (see kept.py). If a second run cannot
+stay in memory without a slot, it waits in its slot, and is called a holder.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ ABSENCE = 60.0
 
 
 class SlotHolders:
-    """Lets at most half of a worker's slots be occupied by holders, which are handlers that wait in their slots.
+    """Lets at most half of a worker's slots be occupied by holders, which are second runs that wait in their slots.
 
-    A handler over the limit is postponed: its task is suspended with a timer, and is woken early when there is room.
-    Tasks are woken one at a time. The timer is long enough for every current holder to continue or to reach its time
-    limit.
+    A second run over the limit is postponed: its task is suspended with a timer, and is woken early when there is room.
+    Tasks are woken one at a time. Only holders that are waiting count towards the limit. The timer is long enough for
+    each of them to continue or to reach its time limit.
     """
 
     def __init__(self, slots: int, wake: Callable[[int, int], None]) -> None:

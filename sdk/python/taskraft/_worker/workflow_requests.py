@@ -36,7 +36,8 @@ class Requests:
         self.level = FLOOR  # the cluster's last known feature level, which never decreases
         self.too_old: TooOld | None = None  # set once a read of the level has shown that the worker must stop
         self._recheck = 0.0
-        # After a failed read of the feature level, the monotonic time before which the level is not read again.
+        # After a read of the feature level was rejected, the monotonic time before which the level is not read again.
+        # An outage does not set this time.
         self._refused_until = 0.0
         self._refreshing = threading.Lock()  # held while _refresh_level runs in the background
         self._wakes: set[Future[str]] = set()  # unanswered requests to resume a handler

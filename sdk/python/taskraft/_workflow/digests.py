@@ -24,10 +24,10 @@ class InputCheck:
         self.displaced: dict[int, str] = {}
 
     def mixed_up_with(self, name: str, digest: int, recorded: int | None) -> str | None:
-        """Detects that two calls of child tasks have swapped their inputs in a replay.
+        """Remembers the input of a call, such as an agent run, and detects that a replay has mixed up two calls.
 
-        Returns the name of the call that has already received the result for the input `digest`. Returns None if there
-        is no such call.
+        Returns the name of another call that has already received the result for the input `digest`. Returns None if
+        there is no such call.
 
         `recorded` is the digest that the history has for the call `name`. It is None for a new call, and 0 if the
         digest is unknown.

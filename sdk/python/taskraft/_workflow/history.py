@@ -265,7 +265,7 @@ class History:
         return None if call is None else int(call.get("input_digest", 0))
 
     def find_unasked_before(self, position: int) -> Key | None:
-        """Finds a step or a wait before `position` that this run's code has not reached yet.
+        """Finds a step or a wait that earlier runs asked for before `position`, and that this run has not reached yet.
 
         The replay uses the result to hold back later results, so that they arrive in their recorded order. Returns None
         if the code has reached them all.

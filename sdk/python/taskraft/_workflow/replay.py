@@ -128,7 +128,7 @@ class Replay:
         self._arrivals = itertools.count()
         self._signals: dict[_Waiter, SignalWait] = {}
         self._blocked: dict[Key, _Waiter] = {}  # the waiters whose steps are not in the history yet, by the step's key
-        # The waiters that are blocked until this run has rejected every request that an earlier run rejected.
+        # The waiters that are blocked until this run has repeated the binding rejections of its pending requests.
         self._held: dict[_Waiter, None] = {}
         self._conditions: dict[_Waiter, Callable[[], bool]] = {}
         # The waiters that are about to run a failed step again, to reproduce its error (see reruns.py).
@@ -324,7 +324,7 @@ class Replay:
             self._reruns.pop(waiter, None)
 
     async def await_rejections(self) -> None:
-        """Waits until this run has rejected every pending request that an earlier run rejected."""
+        """Waits until this run has rejected every pending request for which the history has a binding rejection."""
         waiter = self._waiter()
         self._held[waiter] = None
         try:

@@ -1,7 +1,7 @@
 """Builds the errors for a replay that contradicts its history, for example by rejecting a request that was answered.
 
 The module also builds the errors for restarts and cancellations that would lose work. A `succeeded` argument lists the
-steps that failed in an earlier run, but have succeeded in this run (see reruns.py).
+steps that failed before a rejection in an earlier run, but have a result now (see reruns.py).
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def describe_owed(request: Json, succeeded: list[str]) -> Disagreement:
 
 
 def describe_signal(signal: Json, is_certain: bool) -> Disagreement:
-    """Returns the error for a restart that would deliver a signal a second time.
+    """Returns the error for a restart that would deliver a signal again, although steps have followed the signal.
 
     `is_certain` is false if the history only suggests that an earlier run has handled the signal.
     """

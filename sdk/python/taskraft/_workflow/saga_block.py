@@ -47,8 +47,8 @@ class Block:
         self.is_compensating = False  # whether this run has reached the point at which the saga compensates
         self.is_cancelled = False  # whether the block must not complete. Its inner sagas can still compensate.
         # Whether the block starts no new work, and only waits for the results of its steps. This flag is set just
-        # before the block is cancelled. It is also set while a permanent error leaves the event loop of a `def`
-        # handler.
+        # before the block is cancelled. It is also set while an error that fails the saga (see find_final_error)
+        # leaves the event loop of a `def` handler.
         self.is_draining = False
         # Whether the block is in an argument of `wait_any` that is being cancelled because another argument has won.
         self.has_lost_race = False

@@ -429,7 +429,7 @@ class Steps:
             await self.replay().await_rest()
 
     async def await_rejections(self, blocking: bool) -> None:
-        """Waits until this run has rejected every pending request that an earlier run rejected.
+        """Waits until this run has rejected every pending request for which the history has a binding rejection.
 
         Call this method before any new work that has an effect, so that a rejected request is never carried out. The
         attempt fails if the other branches cannot reach the rejection. Unchanged code needs no new steps to reach it,

@@ -59,7 +59,7 @@ class Suspension:
         self.allowance = allowance.Allowance(steps.attempt.assignment, steps.attempt.inline)
         self.since = 0.0  # The monotonic time of the latest suspension in which the handler stayed in memory.
         self._first_kept: float | None = None
-        self._until = 0.0  # the monotonic time at which the worker removes the suspended handler from memory
+        self._until = 0.0  # the monotonic time by which the worker removes the suspended handler from memory
         # What the suspended handler is waiting for apart from durable waits. It is None until that has been inspected.
         self._activity: Activity | None = None
         self._fence = 0  # the fencing token of the attempt that was suspended last

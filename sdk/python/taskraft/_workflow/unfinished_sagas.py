@@ -424,9 +424,10 @@ class UnfinishedSagas:
         return text
 
     def add_failed_compensations(self, error: BaseException) -> Permanent | None:
-        """Returns a copy of the handler's permanent error that also lists the failed compensations.
+        """Returns a Permanent with the text of the handler's final error, followed by the failed compensations.
 
-        Returns None if the error is not permanent, or already lists them all.
+        A final error is an error that a retry cannot fix (see find_final_error). Returns None if `error` contains no
+        final error, or if that error already lists all failed compensations.
         """
         final = find_final_error(error)
         missing = [failure for failure in list(self.failed_compensations.values()) if failure not in str(final)]

@@ -1,8 +1,9 @@
 """Delays submits until the database transactions of their thread have committed.
 
 Some atomic blocks are ignored, because they belong to surrounding code. These are the blocks of a TestCase, which never
-commit, and the blocks around a workflow step or an inline handler. For example, if a test calls a view that opens its
-own atomic block, the view's submits are sent when that inner block exits and releases its savepoint.
+commit, and the blocks around a workflow step or an inline handler. Inside such a block, a submit waits for the release
+of the outermost savepoint that was created within the block. For example, if a test calls a view that opens its own
+atomic block, the view's submits are sent when that inner block exits.
 """
 
 from __future__ import annotations

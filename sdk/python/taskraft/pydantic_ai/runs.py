@@ -27,8 +27,8 @@ from ..errors import Permanent
 from . import notes
 from .digests import Digests
 
-# In a replay, an agent run without an exact match in the history waits this many seconds before it takes a similar
-# recorded run. A concurrent run that matches exactly may start in the meantime.
+# In a replay, a concurrent agent run without an exact match in the history waits up to this many seconds before it
+# takes a similar recorded run. Another run that matches better may start in the meantime.
 CLAIM_TIME = 2.0
 
 _FIRST_REQUEST_PATTERN = re.compile(r"__model\.request\S* (.+) 1$")
@@ -130,7 +130,8 @@ class Runs:
     async def claim(self, run: Run, digests: Digests) -> None:
         """Matches an agent run to the recorded run with the same input, so that a replay gets the right responses.
 
-        The run takes over the recorded run's label, such as "reader-2". Without a match, the run gets an unused label.
+        The run takes over the recorded run's label, such as "reader-2". Without an exact match, the run may take a
+        recorded run that differs only in timestamps, or that has the same number. Otherwise it gets an unused label.
         This applies only to runs for which the application has passed no run_id.
         """
         while run.record is None:
@@ -152,7 +153,7 @@ class Runs:
             run.record = RecordedRun(label, run.branch[0], *digests)
 
     def _skip_overtaken_runs(self, run: Run, label: str) -> None:
-        """Keeps a replay from deadlocking when sequential agent runs start in a different order than the history has.
+        """Keeps a replay from stalling when sequential agent runs start in a different order than the history has.
 
         For example, the replay's first run may match the recorded run "reader-3". The replay would normally wait for
         the steps of "reader-1" and "reader-2". Those runs cannot start until the current run finishes, so the replay

@@ -45,9 +45,9 @@ class Collector[T, R]:
     A task is snoozed if its item is still waiting for a call when half of the task's remaining time has passed.
 
     A task that is stopped during its call waits for the function to return. If the task has timed out, its retry waits
-    too, for up to the queue's stop grace or an hour. An item that succeeds during that wait still completes its task.
-    When all tasks of a call are stopped, an `async def` function is cancelled, and the call no longer counts towards
-    `calls`.
+    too, for up to the queue's stop grace, or an hour if the queue sets none. An item that succeeds during that wait
+    still completes its task. When all tasks of a call are stopped, an `async def` function is cancelled, and the call
+    no longer counts towards `calls`.
 
     Args:
         function: The function that processes a list of items.

@@ -343,7 +343,7 @@ class _Process:
             when = "" if begun else " before the handler began"
             error = ProcessDied(f"the handler's process ended with code {self._process.exitcode}{when}")
             report = failed(attempt, str(error), **step_fields(attempt._oldest_step()))
-        # If the handler has ended normally, the observer middleware in the pool process has already seen the outcome.
+        # If the pool process has reported the handler's end, its own observer middleware has already seen the outcome.
         if not ended:
             contextvars.Context().run(observe_failure, task, attempt, error)
         if "error" in report.body:
