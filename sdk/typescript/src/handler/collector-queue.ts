@@ -210,8 +210,8 @@ export class CollectorQueue {
   }
 
   /**
-   * Gives up on a slow call whose tasks are on their last retry, so that those tasks do not become DEAD. The tasks are
-   * snoozed, and the call is aborted without waiting for the function, which may hang.
+   * Gives up on a slow call with several tasks that are on their last retry, so that those tasks do not become DEAD.
+   * The tasks are snoozed, and the call is aborted without waiting for the function, which may hang.
    *
    * This must happen before the tasks time out, because the masters count a timeout as a failure whatever the handler
    * reports afterwards.

@@ -50,8 +50,8 @@ export class InlineTask {
   snoozes = 0;
   lineage: Lineage;
   /**
-   * True if the task comes too late in a chain of tasks that submit each other. Its submit then does not run it, so
-   * that the chain ends.
+   * True if the task exceeds the length limit for a chain of tasks that each submit the next task. Its submit then does
+   * not run the task, because the chain may be endless. The task runs when its result is awaited.
    */
   isPostponed = false;
   /** True while the task has an open saga, and therefore has to compensate when it is cancelled. */
@@ -325,8 +325,8 @@ export class InlineTask {
   }
 
   /**
-   * Handles the handler's success, and marks the signals that the handler has not received. Returns false if an
-   * unreceived signal prevents the success, so that the handler has to run again.
+   * Handles the handler's success, and marks the signals that the handler has not received. If an unreceived signal
+   * prevents the success, the method marks nothing and returns false, and the handler has to run again.
    */
   complete(signals: Json[] = []): boolean {
     const read = new Map(signals.map((one) => [one.name, one]));

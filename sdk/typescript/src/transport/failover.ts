@@ -124,8 +124,8 @@ export class Search {
   }
 
   /**
-   * Returns an error if retrying is pointless, because a server other than a master rejects the request at every
-   * address. There are two such cases. If no master has ever responded, the addresses are wrong. If masters respond to
+   * Returns an error if a server other than a master rejects the request at every address, and an outage is not the
+   * cause. There are two such cases. If no master has ever responded, the addresses are wrong. If masters respond to
    * other requests, a proxy has a rule against this request.
    */
   #blocked(): Error | undefined {

@@ -195,7 +195,8 @@ export class Liveness {
   /**
    * Chooses the master for the next calls, after a response from master `at`. The leader is preferred, so that no
    * follower has to forward calls. There are two exceptions. The client avoids a leader that it has recently failed to
-   * reach. It also does not leave a proxy for an address that it has learned from the cluster.
+   * reach. If `at` is not a member's address, as with a proxy, the client also does not switch to an address that it
+   * has learned from the cluster.
    */
   prefer(at: number, leader: number): void {
     const answering = this.#masters[at]!;

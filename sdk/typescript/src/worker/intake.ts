@@ -16,8 +16,8 @@ import type { Table } from "./table.js";
 /** How long the worker retries while another process has the worker's id, or its token is no longer valid. */
 const REJECTION_TIMEOUT_SECONDS = 15;
 // The thresholds for detecting a clone of this process, such as a restored VM. A clone uses the same boot id, so the
-// masters keep replacing one process's poll with the other's. A single replacement can be a delayed copy of a request,
-// but CLONE_REPLACEMENTS within CLONE_WINDOW_SECONDS indicate a clone.
+// masters keep replacing one process's poll or stream with the other's. A single replacement can be a delayed copy of a
+// request, but CLONE_REPLACEMENTS within CLONE_WINDOW_SECONDS indicate a clone.
 const CLONE_REPLACEMENTS = 5;
 const CLONE_WINDOW_SECONDS = 30;
 /** The rejections that are not logged, because they are normal after a restart. */

@@ -55,8 +55,8 @@ export class KeptLimits {
   readonly #evictable = new HandlerGroup();
   readonly #secondRuns = new HandlerGroup();
   /**
-   * The attempts that hold their slot during a wait, so that their I/O can finish. Their handlers cannot stay in memory
-   * without a slot.
+   * The second runs (replays that give I/O more time) that hold their slot during a wait, because their handlers cannot
+   * stay in memory without a slot.
    */
   readonly slotHolders = new Set<Attempt>();
   /** The attempts that are in middleware, each with the time at which it entered, oldest first. */

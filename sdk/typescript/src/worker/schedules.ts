@@ -22,8 +22,8 @@ const START_TIMEOUT_SECONDS = 3;
 export class Declarer {
   /**
    * The schedules that the worker's sessions announce, which keeps those schedules active. A worker with an application
-   * name announces all of the application's schedules, even for tasks that it does not handle. Those schedules then
-   * keep firing while the application's other workers are scaled to zero.
+   * name announces all schedules that its process has declared, even for tasks that it does not handle. Those schedules
+   * then keep firing while the application's other workers are scaled to zero.
    */
   readonly announced: Json[];
   readonly #own: Declaration[];

@@ -85,8 +85,9 @@ export class Stream {
   }
 
   /**
-   * Reconnects if the leader's information about this worker is outdated. That happens if the cluster has reached a
-   * higher feature level since the stream was opened, or if the standby thread has reported the worker as blocked.
+   * Reconnects if the leader's information about this worker is outdated. That happens if the cluster has reached the
+   * feature level `SUPERVISION` since the stream was opened, or if the standby thread has reported the worker as
+   * blocked.
    */
   reattachIfOutdated(): void {
     const isOutdated = (): boolean => this.heart.isOutdated(this.intake.epoch) || (this.me.level < SUPERVISION && this.requests.allowsNow(SUPERVISION));

@@ -47,9 +47,9 @@ export class Suspensions {
   readonly #kept = new Map<number, KeptHandler>();
   readonly #unsettled = new ExpiringNotes<Unsettled>((task, note) => this.#settle(task, note));
   /**
-   * For each task, how many seconds its abandoned handler kept working after its wait began. The task's next run gets
-   * more time accordingly. The worker stores these delays itself, because the masters ignore a report that arrives
-   * after a wait has ended.
+   * For each task, the seconds from its abandoned handler's wait until the handler asked for another step or wait. The
+   * task's next run gets more time accordingly. The worker stores these delays itself, because the masters ignore such
+   * a late request if one of the task's waits has already ended.
    */
   readonly #delays = new ExpiringNotes<number>();
   /** The tasks whose replay is postponed until it can hold a slot during its I/O, each with its fence. */
@@ -276,8 +276,8 @@ export class Suspensions {
       return;
     }
     this.#reports.add(task, fence, { settled: true });
-    // The handler has finished its work outside steps, and is now discarded. Data that it has fetched, such as a token,
-    // may expire during a longer wait.
+    // The handler has requested nothing more within its time, so its work outside steps is presumed to be over. It is
+    // discarded, because data that it has fetched outside steps, such as a token, may expire during a longer wait.
     this.#kept.get(task)?.drop();
   }
 
@@ -319,8 +319,9 @@ export class Suspensions {
 }
 
 /**
- * Returns the fields that describe a handler in a suspension. The worker has `time` seconds, plus a grace period, to
- * report that the handler has no more work outside steps. Otherwise the masters replay the task.
+ * Returns the fields that describe a handler in a suspension. If the handler requests nothing more for `time` seconds,
+ * the worker reports that it has settled. The masters replay the task if that report is still missing after a further
+ * grace period.
  */
 function handlerFields(time: number, handler: Json): Json {
   return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };

@@ -97,8 +97,8 @@ export class Branches {
   }
 
   /**
-   * Describes the steps and sagas that the handler has probably forgotten to await. They have just been started, in
-   * async functions that nothing awaits.
+   * Describes the steps and sagas that the handler has probably forgotten to await. They were started since the handler
+   * last waited for anything, in async functions that nothing awaits.
    */
   forgottenWork(): string[] {
     const isForgotten = (promise: Durable<unknown>): boolean => this.#isInFloatingBranch(promise) && promise.awaited && !promise.lost;

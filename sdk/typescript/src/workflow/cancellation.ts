@@ -167,7 +167,7 @@ export class Cancellation {
 
   /**
    * Throws if a cancellation has come too late to undo a child task's last saga. It is too late if the saga had
-   * completed, and another step or child task had then finished as well.
+   * completed, and another step or child task had then finished before the cancellation.
    */
   #checkUnreportedSaga(): void {
     const { steps, cancelledAt } = this.session.history;

@@ -11,8 +11,8 @@ import type { Session } from "./session.js";
 import type { Signals } from "./signals.js";
 
 /**
- * @internal A snapshot of the part of the history that still lies ahead of the handler: the steps, waits and replies
- * that this run has not reached yet.
+ * @internal A snapshot of the part of the history that lay ahead of the handler when the snapshot was taken: the steps,
+ * waits and replies that this run had not reached by then.
  */
 export class Frontier {
   readonly #session: Session;

@@ -104,7 +104,7 @@ export class Markers {
 
   /**
    * Returns a name for each request that this replay still has to reject. An earlier SDK release used that name for the
-   * history entry that lists the steps that failed before the rejection. See reruns.ts.
+   * first history entry that lists the steps that failed before the rejection. See reruns.ts.
    */
   ofOwed(): string[] {
     return [...this.flow.session.requests.owed].map((request) => requestMarker(request, AFTER_ERRORS));

@@ -41,8 +41,8 @@ export function restartDisagreement(request: Json): Disagreement {
 }
 
 /**
- * Returns the error for a replay that tries to start a new step or wait, although it should first reject a request that
- * an earlier run has rejected.
+ * Returns the error for a replay that does not reject a request that an earlier run has rejected. Instead, the handler
+ * tries to continue, for example with a new step, a wait or a restart.
  */
 export function owedDisagreement(request: Json, succeeded: string[]): Disagreement {
   return describe(request, "was rejected, but this replay continues with it", remedyForRejection(succeeded));
@@ -54,8 +54,8 @@ export function signalDisagreement(signal: Json, isCertain: boolean): Disagreeme
 }
 
 /**
- * Returns the error for a cancelled task that cannot be fully undone. Its replay asks for an operation that is not in
- * the history, and so cannot reach the remaining compensations.
+ * Returns the error for a cancelled task whose replay does not reach the recorded step `step`. The replay may then have
+ * missed compensations, so the task's work may not be fully undone.
  */
 export function unreachedDisagreement(step: string): Disagreement {
   const problem = `the task was cancelled, but this replay does not get to "${step}", and may lack compensations`;

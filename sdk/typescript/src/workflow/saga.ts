@@ -448,7 +448,8 @@ export class Saga implements OpenSaga {
   }
 
   /**
-   * Whether an outer saga did more work after this saga's error, and the replay has not reached that work yet.
+   * Whether an outer saga may have done more work after this saga's error. That is the case if the history has results
+   * from before the outer saga's failure that the handler has not requested yet.
    *
    * For example, a compensation of this saga fails permanently, which is not recorded. The outer saga catches the
    * error, runs another step, and later fails too. The replay has to reach that step, because the outer saga needs the

@@ -60,8 +60,8 @@ export class Signals {
   readonly #received = new Map<string, { first: number; later: Set<number> }>();
   readonly #undecodable = new Set<Json>();
   /**
-   * The signal names for which `mayFinish` has returned true. If another signal with one of these names arrives, the
-   * masters do not let the task succeed.
+   * The signal names for which `mayFinish` has returned true. The masters do not let the task succeed while a signal
+   * with one of these names is pending.
    */
   readonly #nonePending = new Set<string>();
   /** For each signal name, how many indexes the waits have examined. The report of a replay uses these counts. */
@@ -177,9 +177,9 @@ export class Signals {
   }
 
   /**
-   * Reports whether a wait needs a new timer, because the open timer was left behind by a wait that has lost a race.
-   * The start time alone does not show this, because the race's winner may have arrived before the timer started. The
-   * durations are therefore compared too.
+   * Reports whether a wait needs a new timer, because the open timer was left behind by a wait that was cancelled or
+   * has lost a race. The start time alone does not show this, because the race's winner may have arrived before the
+   * timer started. The durations are therefore compared too.
    */
   #replacesTimer({ wait, park }: Match, timer: Json): boolean {
     const length = timer.until ? (Date.parse(timer.until) - Date.parse(timer.since)) / 1000 : 0;

@@ -202,8 +202,8 @@ export class Step {
   }
 
   /**
-   * Waits until the replay reaches the point where this step failed in an earlier run. Returns true if the step has to
-   * run now, because the handler may need the step's error to reject a request again.
+   * Waits until the replay reaches the history entry that lists this step as failed before a rejection (see reruns.ts).
+   * Returns true if the step has to run now, because the handler may need the step's error to reject a request again.
    */
   async #awaitRerun(marker: number): Promise<boolean> {
     const { replay } = this.flow;
@@ -481,8 +481,9 @@ export class Step {
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
       error = e;
-      // This step runs again only so that its saga can undo it, and the saga needs the step's result for that. A failed
-      // last try therefore fails only the attempt, and the next attempt runs the step again.
+      // In a cancelled task, an interrupted step runs again so that its saga can undo it, and the saga needs the step's
+      // result for that. If the last try of such a step fails, only the attempt fails, and the next attempt runs the
+      // step again.
       const isRetriedWithTask = !policy || (last && !(intention instanceof Permanent) && flow.cancellation.isRepeat(this.promise));
       if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
         flow.attempt.noteStepError({ name, began }, this.#outer, e);

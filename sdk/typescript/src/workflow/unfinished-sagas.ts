@@ -184,7 +184,10 @@ export class Sagas {
     [...this.#open].filter(mustCompensateFirst).forEach((saga) => saga.interrupt(LOST));
   }
 
-  /** Calls `confirm` on every saga, so that a cancellation no longer undoes the sagas that have completed. */
+  /**
+   * Calls `confirm` on every saga, so that a cancellation no longer undoes the sagas that have completed. A saga with
+   * `unreportedAt` stays open.
+   */
   confirmAll(): void {
     this.#open.forEach((saga) => saga.confirm());
   }

@@ -55,8 +55,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   /** The highest position whose result the handler had received when this promise's last race ended. */
   lostAt = -1;
   /**
-   * Whether the promise hooks were off when the operation's caller began. It is then unknown whether anything awaits
-   * that caller.
+   * Whether the promise hooks may have been off when the operation's caller began. It is then unknown whether anything
+   * awaits that caller.
    */
   isUntraced = false;
   /** Is called when the handler may have started to await this promise. */
