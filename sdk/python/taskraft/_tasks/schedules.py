@@ -31,8 +31,8 @@ def schedule_spec(
 ) -> dict[str, Any]:
     """Returns a schedule's definition in the API's JSON (a ScheduleSpec).
 
-    Unused options are omitted. Otherwise an SDK version that adds an option would change the digest of every schedule,
-    and each schedule would appear modified.
+    Unused options are omitted. Otherwise an SDK version that adds an option would change the revision of every
+    schedule, and each schedule would appear modified.
     """
     expression = to_cron(cron)
     spec = {

@@ -105,9 +105,10 @@ class Declarer:
         self._client = client
         self._app = app or ANY_APP
         self._queues = queues
-        # A schedule stops firing if no worker announces it. A worker with an application name therefore announces all
-        # of the application's schedules, even for tasks that it does not handle. Those schedules then keep firing while
-        # their own workers are scaled to zero.
+        # A schedule becomes dormant and stops firing if the application has workers on its queue, but none of them
+        # announces it. A worker with an application name therefore announces all schedules that its process has
+        # declared, even for tasks that it does not handle. Those schedules then keep firing while their own workers are
+        # scaled to zero.
         known = [_encoded(schedule) for schedule in declared.values() if app or schedule.kind in kinds]
         self.announced = [{"name": one.name, "queue": one.queue, "kind": one.kind, "revision": one.revision} for one in known]
         self._declarations = [one for one in known if one.kind in kinds]
