@@ -81,7 +81,8 @@ export class Execution {
     attempt.running = this;
     this.#handler = task.handler;
     if (handlersWithWaits.has(task.handler)) {
-      this.expectWaits(); // the hooks then also see the branch that starts the first wait
+      // Turn the promise hooks on now, so that they see every async function that leads to the handler's first wait.
+      this.expectWaits();
     }
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();

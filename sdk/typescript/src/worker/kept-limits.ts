@@ -23,8 +23,8 @@ export interface Claim {
   /** Whether the handler occupies its own thread or process. */
   readonly isolated: boolean;
   /**
-   * The time from which this handler may be discarded to free a lock. That happens if middleware delays another
-   * handler, which may be waiting for the lock.
+   * The time from which this handler may be discarded because another task is stuck in middleware. That middleware
+   * may be waiting for a lock which the middleware around this handler still holds.
    */
   readonly yieldsAt: number;
 }

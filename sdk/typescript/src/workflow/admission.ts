@@ -91,9 +91,9 @@ export class Admission {
   }
 
   /**
-   * Reports whether the calling code has to skip publishing a value or sending a reply, because its work is going to be
-   * undone. The code still continues to its next step or wait. On the way it may add a compensation, or reach a step
-   * that an earlier attempt left unfinished.
+   * Reports whether the calling code has to skip publishing a value or sending a reply, because its saga is going to
+   * compensate. The call is skipped instead of blocked, so that the code after the call still runs. That code may add a
+   * compensation, or reach a step that an earlier attempt left unfinished.
    *
    * `isNew` is true if no earlier run has got past this call.
    */

@@ -35,8 +35,8 @@ export class Branches {
   #hasAdvanced = false;
 
   /**
-   * Creates the promise for a new operation of the handler, and records the async functions that start with the
-   * operation.
+   * Creates the promise for a new operation of the handler, and records the async functions that have just been called
+   * and have awaited nothing yet. Each of those functions may be a branch.
    */
   begin(): Durable<unknown> {
     const entered = enteredFunctions();

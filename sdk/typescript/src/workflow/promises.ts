@@ -70,7 +70,10 @@ function settled(promise: object): void {
   }
 }
 
-/** Attributes everything that happens until the microtask queue is empty to a step or a wait, and not to I/O. */
+/**
+ * Records that a step or a wait is delivering its result. A promise that settles before the microtask queue is empty then
+ * counts as settled by that result, which a replay repeats, and not by I/O or a timer.
+ */
 export function noteDurableTurn(): void {
   if (areHooksOn && !isDurableTurn) {
     isDurableTurn = true;

@@ -339,7 +339,7 @@ export class Replay {
       return false;
     }
     if (this.#rejectionWaiters.length === 0 && !(this.idle && this.suspender.awaited(matches))) {
-      return false; // no new operation is held back, so a suspension is harmless
+      return false; // no branch is blocked until the rejection is sent, so the task can be suspended
     }
     const patience = running.io?.busy ? TIMES.firstRun : TIMES.stall;
     if (this.idle || this.stalled(Math.min(patience, (deadline - began) / 2))) {

@@ -64,8 +64,8 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   /** Is called when a combinator that depends on this promise has settled. `Trace.onSettled` explains the argument. */
   raceEnded = (_isReplayable: boolean): void => undefined;
   /**
-   * The groups and derived promises that depend on this promise, newest last. In a loop of races, only the newest is
-   * undecided.
+   * The groups and derived promises that depend on this promise, newest last. If a loop passes this promise to one race
+   * after another, all of those races but the newest have already ended.
    */
   readonly #followers: (Group | Durable<unknown>)[] = [];
   #awaited = false;

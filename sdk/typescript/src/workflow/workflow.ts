@@ -558,7 +558,8 @@ export class Workflow {
       const key = keyOf({ kind: other, name });
       const unasked = (): boolean => session.history.has(key) && !session.history.asked.has(key);
       if (unasked() && this.attempt.running) {
-        // The handler may use the name for both a step and a child call, so it gets time to request the recorded entry.
+        // A correct handler may use one name for both a step and a child call. Wait a while for another branch to ask for
+        // the recorded one, before concluding that the code has changed.
         await replay.until(({ quiet }) => !unasked() || (quiet && replay.idle) || replay.stalled(TIMES.stall / 2));
         if (unasked()) {
           const advice = "restore the old code for this task, or use another name to do it again";
