@@ -53,7 +53,8 @@ func TestKindStatisticsSurviveFailover(t *testing.T) {
 	checkSame("on the next leader", after)
 	checkSame("after a replay of the log", restartAndRead())
 
-	_, err = cl.Compact(ctx, old.GRPC)
+	// The connection of cl to the killed master may still be in its backoff, and would be refused.
+	_, err = newClient(t, c.Addrs()).Compact(ctx, old.GRPC)
 	must(t, err)
 	must(t, old.Kill())
 	restarted := restartAndRead()
