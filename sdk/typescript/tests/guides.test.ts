@@ -71,7 +71,9 @@ test("each block of the guides and of the pages on workers and the client, as a 
   const directory = await compile("guides", { ...blocks, "tasks.mts": TASKS, "main.mts": main.join("\n") });
   const cwd = mkdtempSync(join(tmpdir(), "taskraft-guides-"));
   await run(TASKRAFT, ["key", "sealing", "sealing.json"], { cwd });
-  const { stderr } = await run(process.execPath, [join(directory, "out", "main.mjs")], { cwd, env: await environment(t), timeout: 60_000 });
+  const env = await environment(t);
+  const { stdout, stderr } = await run(process.execPath, [join(directory, "out", "main.mjs")], { cwd, env, timeout: 60_000 });
+  assert.match(stdout, /^1 15 undefined$/m, "the batch of batches.md prints the place and the result of its second task");
   assert.doesNotMatch(stderr, /TaskraftWarning/);
 });
 

@@ -51,7 +51,7 @@ test("the code of the page", async (t) => {
   t.after(() => master.close());
   const env = { ...process.env, TASKRAFT_HTTP: master.http, TASKRAFT_BINARY: TASKRAFT };
   const { stdout, stderr } = await run(process.execPath, [join(directory, "out", "page.js")], { env, timeout: 60_000 });
-  for (const line of ["a mail to ada@example.org", "15", "2 15 undefined"]) {
+  for (const line of ["a mail to ada@example.org", "15"]) {
     assert.ok(stdout.split("\n").includes(line), `${line}: not in\n${stdout}`);
   }
   assert.match(stdout, /^resized \d+$/m);
