@@ -9,6 +9,9 @@ import pytest
 from places import ROOT
 
 import taskraft
+from taskraft._worker.processes.pool import START_SHARE
+
+WORKER_TIME_LIMIT = 120  # seconds
 
 JOBS = """
 import contextlib, os, sys, time, sentry_mock, sentry_sdk, taskraft.otel
@@ -66,13 +69,16 @@ def later(): raise taskraft.RetryAfter(0)  # only its second and last attempt is
 def test_each_failure_is_one_event(with_logging, tmp_path, taskraft_master):
     (tmp_path / "reported.py").write_text(JOBS)
     kinds = ("on_thread", "on_loop", "in_process", "in_step", "dies", "exits", "too_large", "overruns", "unprintable", "later")
-    calls = [taskraft.call(kind, queue="reported", max_attempts=1, timeout=0.1 if kind == "overruns" else 300) for kind in kinds]
+    # An attempt is released if its pool process needs more than START_SHARE of the timeout to start. With this timeout,
+    # no start within the worker's time limit is that slow.
+    timeout = WORKER_TIME_LIMIT / START_SHARE
+    calls = [taskraft.call(kind, queue="reported", max_attempts=1, timeout=0.1 if kind == "overruns" else timeout) for kind in kinds]
     calls[-1] = taskraft.call("later", queue="reported", max_attempts=2)
     ids = {kind: task.id for kind, task in zip(kinds, taskraft_master.client.submit_many_sync(calls), strict=True)}
     env = {"TASKRAFT_HTTP": taskraft_master.http, "PYTHONPATH": f"{ROOT}:{ROOT}/tests", "SENTRY_EVENTS": str(tmp_path / "events")}
     env["SENTRY_LOGGING"] = with_logging
     command = [sys.executable, "-B", "-m", "taskraft", "reported", "--queue", "reported", "--exit-when-done"]
-    subprocess.run(command, cwd=tmp_path, env=os.environ | env, check=True, timeout=120)
+    subprocess.run(command, cwd=tmp_path, env=os.environ | env, check=True, timeout=WORKER_TIME_LIMIT)
 
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     others = {"dies": "ProcessDied", "exits": "SystemExit", "too_large": "Permanent", "overruns": "Stopped"}
