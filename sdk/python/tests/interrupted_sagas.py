@@ -120,6 +120,22 @@ async def open_saga(ledger: Ledger) -> None:
         await ledger.step("ship")
 
 
+async def beside_a_wait(ledger: Ledger) -> None:
+    """Has a branch that is still waiting while the handler cleans up after a stop."""
+    waiting = asyncio.create_task(taskraft.wait_signal("never"))
+    try:
+        await open_saga(ledger)
+    finally:
+        await asyncio.wait([waiting])
+
+
+async def before_a_wait_in_cleanup(ledger: Ledger) -> None:
+    try:
+        await open_saga(ledger)
+    finally:
+        await taskraft.sleep("cool down", 3600)
+
+
 async def swallowed_error(ledger: Ledger) -> None:
     async with taskraft.Saga() as saga:
         await taskraft.step("reserve", asyncio.sleep, 0)
@@ -385,3 +401,30 @@ def run_on_threads(ledger: Ledger, form: str) -> None:
     with taskraft.Saga() as saga, ThreadPoolExecutor() as pool:
         for future in [pool.submit(contextvars.copy_context().run, branch) for branch in (rival, pay)]:
             future.result()
+
+
+@taskraft.task(queue=QUEUE, backoff=(0.01, 0.01))
+def stop_in_a_def(ledger: Ledger, form: str) -> None:
+    """Has a step that obeys a stop after its effect, and a wait on another thread or in cleanup code."""
+
+    def pay() -> None:
+        ledger._write("charge")
+        while ledger._is_held("charge"):
+            taskraft.attempt().check()
+            time.sleep(0.01)
+
+    def wait() -> None:
+        asyncio.run(ledger.await_effect("charge"))
+        taskraft.sleep_sync("cool down", 3600)
+
+    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as cleanup:
+        if form == "beside_a_wait":
+            cleanup.callback(pool.submit(contextvars.copy_context().run, wait).result)
+        else:
+            cleanup.callback(wait)
+        with taskraft.Saga() as saga:
+            taskraft.step_sync("reserve", time.sleep, 0)
+            saga.on_failure("release", ledger.do, "release")
+            taskraft.step_sync("charge", pay)
+            saga.on_failure("refund", ledger.do, "refund")
+            taskraft.wait_signal_sync("approve")

@@ -14,6 +14,7 @@ from interrupted_sagas import (
     run_in_a_pool,
     run_on_threads,
     run_sync,
+    stop_in_a_def,
 )
 from taskraft import testing
 from taskraft._client.client import use
@@ -38,7 +39,11 @@ class Worker:
         self.start()
 
     def start(self):
-        self._process = self._workers.start("--id", "only", "--queue", QUEUE)
+        self._process = self._workers.start("--id", "only", "--queue", QUEUE, "--drain-timeout", "0")
+
+    def shut_down(self):
+        self._process.terminate()
+        self._process.wait(60)
 
     def kill(self):
         self._process.kill()
@@ -312,6 +317,21 @@ def test_a_step_that_a_timeout_has_interrupted_runs_again(worker, ledger):
     until(lambda: task.record_sync().state == "SCHEDULED", "the timeout")
     ledger.release("charge")
     task.cancel_sync()
+    assert outcome(task, ledger) == ("CANCELLED", ["charge", "charge", "refund", "release"])
+
+
+@pytest.mark.parametrize("handler", [interrupted_form, stop_in_a_def], ids=["async", "def"])
+@pytest.mark.parametrize("form", ["beside_a_wait", "before_a_wait_in_cleanup"])
+@pytest.mark.parametrize("stop", ["shutdown", "timeout"])
+def test_a_wait_does_not_hide_that_a_stop_has_interrupted_a_step(worker, ledger, handler, form, stop):
+    task = start_charging(handler.using(timeout=2 if stop == "timeout" else 300, backoff=(600, 600)), ledger, form)
+    if stop == "shutdown":
+        worker.shut_down()
+    until(lambda: task.record_sync().state in ("READY", "SCHEDULED"), "the end of the attempt")
+    ledger.release("charge")
+    task.cancel_sync()
+    if stop == "shutdown":
+        worker.start()
     assert outcome(task, ledger) == ("CANCELLED", ["charge", "charge", "refund", "release"])
 
 

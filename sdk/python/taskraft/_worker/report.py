@@ -83,7 +83,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
     plain = intention is error
     if isinstance(intention, Permanent):
         return failed(attempt, describe(error, plain), permanent=True)
-    if attempt.steps.failure:
+    if attempt.steps.failure and not attempt.steps.must_release:
         return parked(attempt)
     if attempt._stopping in ("draining", "lost"):  # it did not fail by itself
         return released(attempt)

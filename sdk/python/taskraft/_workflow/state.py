@@ -96,6 +96,9 @@ class Steps:
     # Whether the SDK has cancelled the handler's main asyncio task, and has to call `uncancel` on it.
     cancelled_root = False
     has_compensated = False  # whether the task was cancelled, and this run has finished its compensations
+    # Whether a shutdown has interrupted a step. The attempt must then end in a release, because a suspension would tell
+    # the masters that no step was cut off (see cut_off.py).
+    must_release = False
     returned = False  # whether an async handler has returned successfully
     _warned_of_disagreement = False
     # Collects the names of the calls that the handler has never awaited. It is None unless _check_calls is running.

@@ -421,7 +421,12 @@ class _Step:
             except BaseException:
                 steps.history.count -= 1
                 raise
-            tried = await self._try(index, earlier)
+            try:
+                tried = await self._try(index, earlier)
+            except BaseException:
+                if steps.attempt._stopping == "draining":
+                    steps.must_release, steps.keepable = True, False
+                raise
         finally:
             if self._defers_cancellation:
                 steps.saga_steps.end()
