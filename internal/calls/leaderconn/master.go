@@ -291,10 +291,14 @@ func (m *master) Invoke(ctx context.Context, method string, args, reply any, opt
 	m.beginCall()
 	defer m.pendingCalls.Add(-1)
 	var p peer.Peer
-	err := m.conn.Load().Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&p))...)
+	conn := m.conn.Load()
+	err := conn.Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&p))...)
 	if err == nil {
 		m.recordActivity()
 		return nil
+	}
+	if p.Addr == nil && m.wasReplaced(ctx, conn) {
+		return m.Invoke(ctx, method, args, reply, opts...)
 	}
 	if p.Addr == nil {
 		return &unsentError{err}
@@ -305,10 +309,16 @@ func (m *master) Invoke(ctx context.Context, method string, args, reply any, opt
 	return err
 }
 
+// wasReplaced reports whether redial has closed conn while a call with ctx was waiting for that connection.
+func (m *master) wasReplaced(ctx context.Context, conn *grpc.ClientConn) bool {
+	return ctx.Err() == nil && m.conn.Load() != conn
+}
+
 // NewStream opens a stream, which counts as a pending call until its first RecvMsg returns. The
 // caller must therefore receive from the stream, and must monitor its liveness after the first
 // message.
 func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	mainConn := m.conn.Load()
 	conn, err := m.connFor(method)
 	if err != nil {
 		return nil, err
@@ -317,6 +327,9 @@ func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	s, err := conn.NewStream(ctx, desc, method, opts...)
 	if err != nil {
 		m.pendingCalls.Add(-1)
+		if m.wasReplaced(ctx, mainConn) {
+			return m.NewStream(ctx, desc, method, opts...)
+		}
 		return nil, err
 	}
 	return &trackedStream{ClientStream: s, m: m}, nil
