@@ -191,11 +191,12 @@ func TestPlainApplicationIsRightWithDefaults(t *testing.T) {
 	must(t, leader.Kill())
 	awaitSuccesses()
 
-	// Without workers, the schedules stay awake, and their runs do not pile up.
+	// Without workers, the schedules stay awake, and their runs do not pile up. A run that the stopping worker has
+	// handed back stays beside the latest run.
 	stopThird()
 	sleepFor(t, 4*time.Second)
 	for _, name := range []string{"report", "cleanup"} {
-		if s := schedule(name); s.GetDormantSince() != nil || s.GetActiveCount() != 1 {
+		if s := schedule(name); s.GetDormantSince() != nil || s.GetActiveCount() < 1 || s.GetActiveCount() > 2 {
 			t.Errorf("schedule %s without workers: %d waiting runs, dormant since %v", name, s.GetActiveCount(), s.GetDormantSince())
 		}
 	}
