@@ -66,6 +66,7 @@ func (m *Machine) resumeChildren(caller *Task) {
 	for _, w := range caller.Steps().Calls {
 		m.childTasks.enqueueChildReconciliation(w.Task, caller.ID)
 	}
+	m.resumeCompensationsBelow(caller)
 }
 
 // updateOrderingExemptionInSubtree recomputes TaskExtras.Nested for t, and queues the same for all
@@ -132,6 +133,7 @@ func (m *Machine) reconcileChildBeforeStart(t *Task) bool {
 //     exemption from the order of its concurrency key is recomputed.
 //   - A finished child of a retried workflow is retried, or its outcome is delivered to the
 //     workflow. A child that is being cancelled is handled in that way once it has stopped.
+//   - A failed child that a retried workflow has continued without only finishes its compensations.
 //   - A workflow that is about to compensate stops or spares its children, and waits for their outcomes.
 func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	retryingCallerID, planned := m.childTasks.childrenToReconcile.Delete(id)
@@ -146,6 +148,9 @@ func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	} else if !ok || t.State.Terminal() || t.Cancelling() {
 		switch caller, w := m.findWaitingCaller(retryingCallerID, id); {
 		case w == nil:
+			if ok && retryingCallerID != 0 {
+				m.resumeCompensations(t)
+			}
 		case hasCancelledCall(caller, w):
 			if !ok || (!m.reviveStoppedChild(t) && t.State.Terminal()) {
 				m.deliverChildOutcome(caller, w, t)

@@ -153,9 +153,6 @@ func (m *Machine) cancelStoppedSaga(t *Task, reason string) bool {
 	if t.Saga == NoSaga || !hasStopped || m.retryOne(t, retryOptions{ignoreDependencies: true}) != Accepted {
 		return false
 	}
-	retried, _ := m.tasks.Get(t.ID)
-	if !retried.Cancelling() {
-		m.cancelTask(m.queueStates[t.Queue], retried, reason)
-	}
+	m.cancelRetriedSaga(t.ID, reason)
 	return true
 }

@@ -18,6 +18,9 @@ const (
 	Released                  // the task stops waiting for a parent that need not succeed
 	Callback                  // the task is submitted, because a task dies or a batch finishes
 	Awaited                   // the task is a child that goes on, and its saga compensates afterwards
+
+	// failedChild is a child whose failure stays in the history of a retried workflow. It is reported as a Child.
+	failedChild
 )
 
 // Effect is what an operation would do to one task.
@@ -113,6 +116,9 @@ func (m *Machine) forecastTask(f *Forecast, t *Task, relation Relation, report f
 		o = m.forecastUpdate(f, t)
 	case SweepRetry:
 		o = m.forecastRetry(f, t, relation)
+		if relation == failedChild {
+			relation = Child
+		}
 	default:
 		if m.isAwaitedAfterCancellation(f, t, relation) {
 			relation = Awaited
@@ -135,8 +141,12 @@ func (m *Machine) findRelatedTasks(f *Forecast, id uint64) {
 		add(target.ID, Child)
 	}
 	if SweepAction(f.Operation.GetAction()) == SweepRetry {
-		for _, w := range m.callsAfterRetry(t, f.Redo) {
+		resumed, failed := m.childrenAfterRetry(f, t)
+		for _, w := range resumed {
 			add(w.Task, Child)
+		}
+		for _, id := range failed {
+			add(id, failedChild)
 		}
 		f.Redo = Redo{} // it applies only to the selected task, which comes first
 		if f.Operation.GetDependents() && f.retried.Has(id) {

@@ -14,7 +14,10 @@ func (m *Machine) forecastRetry(f *Forecast, t *Task, relation Relation) Outcome
 	switch {
 	case t.State != Dead && t.State != Cancelled:
 		return NotTerminal
-	case relation == Child, relation == Matched && !f.ByID && f.resumesWithCaller(m, t):
+	case relation == failedChild && !hasDiedInSaga(t):
+		f.spreading.Add(t.ID) // one of its own children may have died in a saga
+		return Abandoned
+	case relation == Child, relation == failedChild, relation == Matched && !f.ByID && f.resumesWithCaller(m, t):
 		f.spread(m, t) // its workflow retries it, and waits for capacity if necessary
 		return Accepted
 	case relation == Dependent:
@@ -46,14 +49,18 @@ func (f *Forecast) resumesWithCaller(m *Machine, t *Task) bool {
 	return false
 }
 
-// callsAfterRetry returns the waits for child tasks that t has after a retry.
-func (m *Machine) callsAfterRetry(t *Task, redo Redo) []*Wait {
+// childrenAfterRetry returns the waits for child tasks that t has after a retry, and the children that may only run
+// again to compensate.
+func (m *Machine) childrenAfterRetry(f *Forecast, t *Task) (resumed []*Wait, failed []uint64) {
 	if t.Steps().Len() == 0 {
-		return nil
+		return nil, nil
 	}
 	retried := *t
-	_, calls := m.withoutUnhandledFailures(retried.ReplaceSteps(redo.Kept(t.Steps())))
-	return calls
+	steps := retried.ReplaceSteps(f.Redo.Kept(t.Steps()))
+	if !m.isAbandonedWith(&f.entries.childFailures, t, nil) {
+		_, resumed = m.withoutUnhandledFailures(steps)
+	}
+	return resumed, m.failedChildren(&retried)
 }
 
 // plannedEntries tracks the tasks that a dry run would retry or move, which take unique keys and capacity
@@ -87,7 +94,7 @@ func (p *plannedEntries) planBulkRetry(m *Machine, t *Task, opts retryOptions, r
 func (p *plannedEntries) planRetry(m *Machine, t *Task, opts retryOptions, retried *index.IDSet) Outcome {
 	hasFailed := func(parent Parent) bool { return m.hasFailed(parent.Task) && !retried.Has(parent.Task) }
 	switch {
-	case !t.MustCompensate() && m.isAbandonedWith(&p.childFailures, t, nil):
+	case !mayRetryOnlyToCompensate(t, opts.redo) && m.isAbandonedWith(&p.childFailures, t, nil):
 		return Abandoned
 	case slices.ContainsFunc(m.parentsToCheckBeforeRetry(t), hasFailed):
 		return ParentFailed

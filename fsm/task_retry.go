@@ -83,12 +83,14 @@ func (m *Machine) retryByID(id uint64, opts retryOptions) (_ Outcome, cause uint
 // retryOne retries a task if that is allowed. Every retry that a client requests passes through it:
 // by id, by filter, of dead letters and of dependents.
 func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
-	switch {
-	case t.State != Dead && t.State != Cancelled:
+	if t.State != Dead && t.State != Cancelled {
 		return NotTerminal
+	}
+	isAbandoned := !opts.ignoreDependencies && m.isAbandoned(t, opts.archivedAncestorsByID)
+	switch {
 	case opts.redo.From != "" && !t.Steps().Has(opts.redo.From):
 		return NoStep
-	case !opts.ignoreDependencies && m.isTooLateToRetry(t, opts.archivedAncestorsByID):
+	case isAbandoned && !mayRetryOnlyToCompensate(t, opts.redo):
 		return Abandoned
 	case !opts.ignoreDependencies && m.parentBlockingRetry(t) != 0:
 		return ParentFailed
@@ -109,6 +111,9 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	if opts.change != nil {
 		retried, _ := m.tasks.Get(t.ID)
 		m.applyChange(retried, m.resolveKeepStartOption(opts.change, t))
+	}
+	if isAbandoned {
+		m.cancelRetriedSaga(t.ID, ReasonCaller)
 	}
 	if opts.retryDependents {
 		m.dependencies.planRetry(t.ID)

@@ -65,12 +65,13 @@ func (m *Machine) keepsOutdatedSteps(t *Task, opts retryOptions) bool {
 //
 // A failure counts as handled if the handler has started an operation with a side effect after it,
 // such as a refund or a fallback. Such a failure is kept, because otherwise both that operation and
-// the retried one would take effect.
+// the retried one would take effect. The failure of a compensation is never handled.
 func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait) {
 	calls = slices.Clone(s.Calls)
 	effects, tries := findLatestEffects(s), failingSteps(s)
+	ofCompensations := m.stepsOfFailedCompensations(s, tries)
 	for name, last := range tries { // order-free: each name is decided independently
-		if effects.anyStartedAfterStep(s, last) {
+		if effects.anyStartedAfterStep(s, last) && !ofCompensations[name] {
 			delete(tries, name)
 		}
 	}
@@ -94,11 +95,6 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 	slices.SortFunc(calls, func(a, b *Wait) int { return cmp.Compare(a.Task, b.Task) })
 	unifyChildConcurrencyLimits(nil, calls)
 	return done, calls
-}
-
-// isTooLateToRetry reports whether t is an abandoned child task that has more to do than to compensate.
-func (m *Machine) isTooLateToRetry(t *Task, archived map[uint64]*Task) bool {
-	return !t.MustCompensate() && m.isAbandoned(t, archived)
 }
 
 // isAbandoned reports whether t is a child task whose calling workflow has continued without it, or

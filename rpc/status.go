@@ -241,7 +241,7 @@ var outcomeStatuses = map[fsm.Outcome]outcomeStatus{
 	fsm.TokenExists:       {codes.AlreadyExists, reason.TokenExists, "another token has this name or secret, or the token was changed concurrently: check it and try again"},
 	fsm.StepsFull:         {codes.ResourceExhausted, reason.StepsFull, "the task has reached its limit on the number or size of steps"},
 	fsm.NoStep:            {codes.NotFound, reason.StepNotFound, "the task has no recorded step with this name: a step that failed without being recorded runs again in an ordinary retry"},
-	fsm.Abandoned:         {codes.FailedPrecondition, reason.Abandoned, "the workflow that called this task has gone on without it, so its effect would add to whatever the workflow did instead: retry the workflow, or retry this task with at_once"},
+	fsm.Abandoned:         {codes.FailedPrecondition, reason.Abandoned, "the workflow that called this task has gone on without it, so its effect would add to whatever the workflow did instead: retry the workflow from the step that has called this task, or retry this task with at_once"},
 	fsm.Outdated:          {codes.FailedPrecondition, reason.Outdated, "a newer task with the same unique key has replaced this task, so a retry would run an outdated payload: retry the newer task, or submit again"},
 	fsm.NotChangeable:     {codes.FailedPrecondition, reason.NotChangeable, "the task cannot be changed now: only SCHEDULED or READY tasks can be updated"},
 	fsm.OrderedPerKey:     {codes.FailedPrecondition, reason.OrderedPerKey, "an ordered queue runs one task of each key at a time: max_running_per_key must be 1 or unset"},

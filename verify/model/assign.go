@@ -242,6 +242,9 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 			m.scheduleReconcile(w.task, t.ID)
 		}
 	}
+	if t.Attempts == 1 {
+		m.revisitFailedChildren(t)
+	}
 }
 
 // followQueuePolicy gives a starting task the current retry settings of its queue, where the task has none

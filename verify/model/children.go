@@ -92,6 +92,8 @@ func (m *Machine) reconcileChild(id uint64) bool {
 		}
 	case active:
 		m.updateNestingRecursively(t)
+	case w == nil && resumedBy != 0 && t != nil:
+		m.finishUndoing(t)
 	case w == nil:
 	case m.tasks[resumedBy].precedesCancellation(w) && t != nil && !t.Terminal():
 		m.cancelKilledAttempt(t, "caller")

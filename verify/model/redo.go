@@ -66,7 +66,10 @@ func (t *Task) wasHandled(failure int) bool {
 }
 
 // mayRunAgain reports whether a retry of t would add no effect that its parent has done without.
-func (m *Machine) mayRunAgain(t *Task) bool { return t.onlyCompensates() || m.isWantedByParent(t) }
+// A child that its parent has done without may only undo its work.
+func (m *Machine) mayRunAgain(t *Task) bool {
+	return t.onlyCompensates() || t.diedInSaga() || m.isWantedByParent(t)
+}
 
 // isWantedByParent reports whether t's parent workflow waits for t, or would after a retry. It is true for
 // a task that is not a child.
@@ -186,7 +189,7 @@ func (m *Machine) retrySteps(t *Task) {
 		child := m.tasks[s.task]
 		switch {
 		case m.level < 4 && s.error != "":
-		case (s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay) && t.hasUnhandledFailure(s.name):
+		case (s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay) && (t.hasUnhandledFailure(s.name) || (m.level >= 8 && t.blocksCompensation(s.name))):
 		case s.kind == stepKindSignal && s.error != "" && !t.wasHandled(i):
 		case s.kind == stepKindCall && s.error != "" && s.fence == 0 && child != nil && !t.wasHandled(i):
 			if s.wait == nil {

@@ -113,12 +113,13 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 // retryByID retries one task of a command. cause is the task that a rejection names, or 0.
 func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
 	t := m.ensureTaskRecord(id)
+	rewinds := c.GetFromStep() != "" || (c.KeepSteps != nil && !c.GetKeepSteps())
 	switch {
 	case t == nil:
 		return m.missingTaskOutcome(id), 0
 	case c.GetFromStep() != "" && (t.State == Dead || t.State == Cancelled) && !t.hasStep(c.GetFromStep()):
 		return "NO_STEP", 0
-	case (t.State == Dead || t.State == Cancelled) && !m.mayRunAgain(t) && !c.GetAtOnce():
+	case (t.State == Dead || t.State == Cancelled) && (!m.mayRunAgain(t) || (rewinds && !m.isWantedByParent(t))) && !c.GetAtOnce():
 		return "ABANDONED", 0
 	case m.unsuccessfulParent(t) != 0 && !c.GetAtOnce():
 		return "PARENT_FAILED", m.unsuccessfulParent(t)

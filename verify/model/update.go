@@ -121,10 +121,14 @@ func (m *Machine) fitsAfterChange(t *Task, c *fsmpb.Change) bool {
 func (m *Machine) retryWith(t *Task, immediately bool, c *fsmpb.Change) {
 	due := t.Eligible
 	keepStart := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
+	onlyUndoes := !immediately && !m.isWantedByParent(t)
 	m.retryTaskWithTimes(t, immediately, c == nil || (c.Delay == nil && c.RunAt == 0))
 	m.applyChange(t, c)
 	if keepStart {
 		m.applyChange(t, &fsmpb.Change{RunAt: due})
+	}
+	if onlyUndoes {
+		m.cancelOne(t.ID, "caller")
 	}
 }
 

@@ -436,7 +436,7 @@ func (m *Machine) runPendingActions() {
 		m.pendingActions = m.pendingActions[1:]
 		switch t := m.tasks[c.task]; {
 		case c.verb == "review spared":
-			if t != nil && !t.Terminal() && !t.isCancelling() {
+			if t != nil && t.Spared && !t.Terminal() && !t.isCancelling() { // a retry since then has cleared Spared
 				m.pendingReconciles[t.ID] = 0
 				m.pendingActions = slices.Insert(m.pendingActions, 0, pendingAction{"review", t.ID})
 			}

@@ -219,7 +219,7 @@ var mustReach = []string{
 	"ran at its creation", "first run left out", "fired at its start", "schedule reached its end",
 	"succeeded after its timeout", "taken from a blocked worker", "key held in two scopes", "successor submitted", "signal KEY_AMBIGUOUS",
 	"compensation started", "compensation started after the deadline", "compensation waits for children", "saga killed", "child stopped by a kill",
-	"compensation repeats a step", "child repeated for a cancelled saga", "child cancelled after its spared attempt", "child workflow spared", "child succeeded after its saga gave it up",
+	"compensation repeats a step", "child repeated for a cancelled saga", "child cancelled after its spared attempt", "child workflow spared", "dead child retried to compensate", "child succeeded after its saga gave it up",
 	"signal passed on", "retry STEPS_RECORDED",
 	"retry kept its start", "update NEVER_RUNS", "run took a later fire time", "run killed by the next",
 	"schedule stored under a longer name", "declared schedule edited", "set_schedule SCHEDULE_DECLARED",

@@ -61,7 +61,7 @@ func (run *cascadeRun) disturbSaga() {
 	case n < 4 && t.Attempts > 0:
 		run.apply(env.stopSaga(t))
 	case t.State.Terminal():
-		if n == 4 {
+		if n < 8 {
 			run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{t.ID}}}})
 		}
 	case t.IsHeldBySession():
@@ -70,6 +70,7 @@ func (run *cascadeRun) disturbSaga() {
 	for t := range m.TasksBefore(0) {
 		if parent := run.parentOf(t); parent != nil {
 			env.coverIf("child repeated for a cancelled saga", t.State == fsm.Running && t.CutOff && parent.IsCompensating())
+			env.coverIf("dead child retried to compensate", t.Generation > 1 && t.IsCompensating() && parent.Steps().FindCall(t.ID) == nil)
 			env.coverIf("child workflow spared", t.State == fsm.Running && t.Spared && t.IsWorkflow())
 			env.coverIf("child cancelled after its spared attempt", t.State == fsm.Cancelled && t.Spared)
 		}
@@ -104,6 +105,9 @@ func (run *cascadeRun) reportInSaga(t *fsm.Task) {
 		return
 	case n == 6 && t.IsChild():
 		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: append(sagaWait(), &fsmpb.Park{Kind: uint32(fsm.StepSignal), Name: "go"})}}
+	case n == 7 && t.IsChild():
+		step := &fsmpb.StepDone{Task: t.ID, Fence: t.Fence, Start: sagaWait()}
+		run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: "w", Boot: "b", Items: []*fsmpb.StepDone{step}}}})
 	case n == 4 && t.IsChild():
 		failure = &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Restart: new(fsmpb.Restart)}
 	case t.IsChild() || t.MustCompensate():

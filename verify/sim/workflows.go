@@ -132,7 +132,11 @@ func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 		}
 		concurrentFailures := uint32(j.fence % 3) // failures of other branches
 		if env.chance(0.25) {
-			w.checkpoint(j, &fsmpb.StepDone{Name: name, Index: tries, Error: "no", ConcurrentFailures: concurrentFailures}, func() { env.cover["step failed"]++ })
+			failure := &fsmpb.StepDone{Name: name, Index: tries, Error: "no", ConcurrentFailures: concurrentFailures}
+			if j.fence%4 == 0 { // the step is a compensation, and has failed through the step before it
+				failure.Result = fmt.Append(nil, "compensation\x00e", n-1)
+			}
+			w.checkpoint(j, failure, func() { env.cover["step failed"]++ })
 			return
 		}
 		w.checkpoint(j, &fsmpb.StepDone{Name: name, Result: fmt.Append(nil, j.fence), ConcurrentFailures: concurrentFailures}, func() { env.effects[effect] = j.fence })

@@ -1,0 +1,96 @@
+package fsm
+
+import (
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+)
+
+// A manual retry runs the compensations again that have failed. Two kinds need help from the masters:
+//
+//   - A compensation may have failed through the recorded failure of a step inside it. The other compensations
+//     have run since, so that failure looks handled. The worker therefore names the step.
+//   - The compensation may belong to a child task, and its workflow has continued without that child. The child
+//     must do no new work, so it is retried and cancelled at once.
+
+// failedCompensationTag starts the result of a StepFailure that records the permanent failure of a compensation. The
+// names of the failed steps inside the compensation follow, each after a zero byte.
+const failedCompensationTag = "compensation"
+
+// stepsOfFailedCompensations returns the names of the compensations that have yet to succeed, and of the steps that
+// have made them fail. lastFailures is the result of failingSteps.
+func (m *Machine) stepsOfFailedCompensations(s *Steps, lastFailures map[string]int) map[string]bool {
+	if !m.atLevel(feature.Compensations) {
+		return nil
+	}
+	names := make(map[string]bool)
+	for i := range s.Done {
+		d := &s.Done[i]
+		if _, isFailing := lastFailures[d.Name]; !isFailing || d.Kind != StepFailure {
+			continue
+		}
+		if fields := strings.Split(string(d.Result), "\x00"); fields[0] == failedCompensationTag {
+			names[d.Name] = true
+			for _, inner := range fields[1:] {
+				names[inner] = true
+			}
+		}
+	}
+	return names
+}
+
+// hasDiedInSaga reports whether t is a Dead workflow that may have work to undo, and was not killed.
+func hasDiedInSaga(t *Task) bool {
+	return t.State == Dead && t.Saga != NoSaga && t.AfterKill == 0
+}
+
+// mayRetryOnlyToCompensate reports whether a child task can be retried although its workflow has continued without it.
+func mayRetryOnlyToCompensate(t *Task, redo Redo) bool {
+	return !redo.IsSet() && (t.MustCompensate() || hasDiedInSaga(t))
+}
+
+// cancelRetriedSaga makes a workflow that has just been retried run only its compensations.
+func (m *Machine) cancelRetriedSaga(id uint64, reason string) {
+	if t, _ := m.tasks.Get(id); !t.Cancelling() {
+		m.cancelTask(m.queueStates[t.Queue], t, reason)
+	}
+}
+
+// failedChildren returns the IDs of t's child tasks that have finished, and whose failures are in t's history. If t has
+// finished too, the result includes the finished children for which t was still waiting.
+func (m *Machine) failedChildren(t *Task) (ids []uint64) {
+	s := t.Steps()
+	for i := range s.Done {
+		if d := &s.Done[i]; d.Kind == StepCall && d.Error != "" && m.searchIndex.HasFinished(d.Task) {
+			ids = append(ids, d.Task)
+		}
+	}
+	for _, w := range s.Calls {
+		if !t.Unfinished() && m.searchIndex.HasFinished(w.Task) {
+			ids = append(ids, w.Task)
+		}
+	}
+	return ids
+}
+
+// resumeCompensationsBelow plans a call of resumeCompensations for each failed child of t.
+func (m *Machine) resumeCompensationsBelow(t *Task) {
+	if !m.atLevel(feature.Compensations) {
+		return
+	}
+	m.spendBudget(t.Steps().Len() / itemsScannedPerBudgetUnit)
+	for _, id := range m.failedChildren(t) {
+		m.childTasks.enqueueChildReconciliation(id, t.ID)
+	}
+}
+
+// resumeCompensations handles a child task that a retried workflow has continued without. If the child has died inside a
+// saga, it runs again to compensate. Otherwise one of its own children may have to.
+func (m *Machine) resumeCompensations(child *Task) {
+	switch {
+	case hasDiedInSaga(child):
+		m.cancelStoppedSaga(child, ReasonCaller)
+	case child.State == Dead || child.State == Cancelled:
+		m.resumeCompensationsBelow(child)
+	}
+}
