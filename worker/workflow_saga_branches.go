@@ -1,12 +1,6 @@
 package worker
 
-import (
-	"context"
-	"errors"
-	"slices"
-
-	"github.com/taskraft/taskraft/rpc/taskraftv1"
-)
+import "context"
 
 // Each compensation has one runner. A saga that has begun to compensate runs all its compensations,
 // and the sagas around it wait for that. An inner saga that has not begun when an outer saga stops
@@ -117,68 +111,4 @@ func (s *Saga) detachFromOuter(ctx context.Context) context.Context {
 		return ctx
 	}
 	return context.WithValue(ctx, sagaKey{}, &Saga{workflow: s.workflow})
-}
-
-// runCompensation runs u as a step of the branch, which may be nil.
-//
-// The permanent error of a compensation is not recorded, so that a manual retry runs the compensation
-// again. Every replay then does so too, and a late success is recorded behind the handler's later work.
-// That record must not move the cursor. The marker "NAME (runs again)" therefore holds the position at
-// which the branch has got the error, and a replay keeps the turn there.
-func (b *branch) runCompensation(ctx context.Context, u *compensation) error {
-	if b == nil {
-		return u.runAsStep(ctx)
-	}
-	s, wf := b.scheduler, b.scheduler.workflow
-	markerID := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(u.name, "runs again")}
-	wf.mu.Lock()
-	marker, position := wf.history.find(markerID)
-	isLate := marker == nil && s.hasGoneOnWithout(ctx, u)
-	wf.mu.Unlock()
-	runAgain := func(ctx context.Context) error {
-		ctx, release := s.stepContext(ctx)
-		defer release()
-		return wf.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
-	}
-	switch {
-	case marker != nil:
-		return b.replayStep(ctx, position, runAgain)
-	case isLate:
-		return b.keepTurn(ctx, runAgain)
-	}
-	err := u.runAsStep(ctx)
-	// A manual retry removes the recorded failure of a step only if no marker follows it.
-	if _, isRecorded := errors.AsType[*StepError](err); isRecorded || !IsPermanent(err) {
-		return err
-	}
-	wf.mu.Lock()
-	// If there is only one branch, a failure without a marker after it belongs to the compensation.
-	hidesRecordedFailure := len(s.branches) == 1 && wf.failuresSinceSuccess > wf.failuresBeforeMarker
-	needsMarker := !s.isClosing && !hidesRecordedFailure
-	if needsMarker {
-		wf.stepCount++
-	}
-	wf.mu.Unlock()
-	if !needsMarker {
-		return err
-	}
-	if markerErr := b.keepTurn(ctx, func(ctx context.Context) (err error) {
-		position, err = wf.recordStep(ctx, &taskraftv1.StepDone{Name: markerID.name})
-		return err
-	}); markerErr != nil {
-		return errors.Join(err, markerErr)
-	}
-	b.yield(position, nil)
-	return err
-}
-
-// hasGoneOnWithout reports whether an earlier run of the only branch has recorded a later step while u had
-// no outcome. It recognizes a failed compensation that has no marker. The caller must hold workflowRun.mu.
-func (s *scheduler) hasGoneOnWithout(ctx context.Context, u *compensation) bool {
-	wf := s.workflow
-	end := min(wf.outcomePosition(u.name), len(wf.history.steps))
-	return len(s.branches) == 1 && slices.ContainsFunc(wf.history.steps[min(s.cursor, end):end], func(step *taskraftv1.Step) bool {
-		// Waits do not count, because the history does not show whether they were inside the compensation.
-		return step.GetKind() == taskraftv1.StepKind_STEP_RUN && wf.isUnused(step.GetKind(), step.GetName()) && !isNestedStep(step, sealerFrom(ctx))
-	})
 }

@@ -23,7 +23,6 @@ var cancellationID = stepID{kind: taskraftv1.StepKind_STEP_SIGNAL, name: "saga (
 var (
 	errSagaCancelled = errors.New("the task was cancelled inside the saga")
 	errLostRace      = fmt.Errorf("the saga has lost a race: %w", context.Canceled)
-	errNotUndone     = errors.New("the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation")
 	// errOuterSagaFailed keeps a branch from adding a compensation for an inner saga that is undone anyway.
 	errOuterSagaFailed = fmt.Errorf("the saga is undone by an outer saga: %w", context.Canceled)
 	// errCompensated is the result of a cancelled task's run that has nothing left to compensate.
@@ -45,6 +44,8 @@ type sagaState struct {
 	compensating int
 	// failedCompensations holds the permanent errors of this run's compensations.
 	failedCompensations []error
+	// stepsNotUndone holds the names of the running steps inside which a compensation has failed permanently.
+	stepsNotUndone map[string]bool
 }
 
 // completedSaga is a saga that has succeeded when the scheduler had this cursor.
@@ -118,23 +119,6 @@ func (wf *workflowRun) removeOpenSaga(s *Saga) {
 	})
 }
 
-// noteFailedCompensation stores the permanent error of a compensation, which the handler may drop.
-func (wf *workflowRun) noteFailedCompensation(err error) {
-	wf.mu.Lock()
-	defer wf.mu.Unlock()
-	wf.failedCompensations = append(wf.failedCompensations, err)
-}
-
-// withFailedCompensations returns the error with which a run ends: err, which may be nil, and the errors of
-// failed compensations that err lacks. The caller must hold wf.mu.
-func (wf *workflowRun) withFailedCompensations(err error) error {
-	missing := slices.DeleteFunc(slices.Clone(wf.failedCompensations), func(failure error) bool { return errors.Is(err, failure) })
-	if len(missing) == 0 {
-		return err
-	}
-	return Permanent(errors.Join(append(missing, cmp.Or(err, errNotUndone))...))
-}
-
 // queueSagaWait tells the masters of an open saga before the next step, or with the next suspension.
 func (wf *workflowRun) queueSagaWait() {
 	wf.mu.Lock()
@@ -157,11 +141,11 @@ func (wf *workflowRun) cancelSagaWaitIfClosed() {
 	}
 }
 
-// hasSpareSagaWait reports whether the masters believe a saga to be open, although none is. The caller must
-// hold wf.mu.
+// hasSpareSagaWait reports whether the masters believe a saga to be open, although none is. A saga with a
+// failed compensation stays open, so that a cancellation cannot hide that failure. The caller must hold wf.mu.
 func (wf *workflowRun) hasSpareSagaWait() bool {
 	_, isOpen := wf.openWaits[cancellationID]
-	return isOpen && len(wf.openSagas) == 0 && wf.scheduler != nil
+	return isOpen && len(wf.openSagas)+len(wf.failedCompensations) == 0 && wf.scheduler != nil
 }
 
 // repeatedStepKey is the context key for the name of a step that runs again because it may have been cut off.

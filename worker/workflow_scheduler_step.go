@@ -133,7 +133,7 @@ func (b *branch) settleStep(ctx context.Context, name string, err error) error {
 	s, wf := b.scheduler, b.scheduler.workflow
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
-	_, resultLost := errors.AsType[*encodeError](err)
+	_, resultLost := errors.AsType[*unrecordedOutcomeError](err)
 	switch {
 	case err == nil:
 	case isParked(err) && sagaFrom(ctx).isStopped(): // the saga has ended the step's backoff
@@ -154,7 +154,7 @@ func (b *branch) settleStep(ctx context.Context, name string, err error) error {
 // recordPermanentError records the permanent error of a step without a policy, because the handler
 // may react to it. It returns the error that a replay will get, or any other err unchanged.
 func (wf *workflowRun) recordPermanentError(ctx context.Context, name string, err error) error {
-	if _, resultLost := errors.AsType[*encodeError](err); err == nil || resultLost {
+	if _, resultLost := errors.AsType[*unrecordedOutcomeError](err); err == nil || resultLost {
 		return err
 	}
 	wf.mu.Lock()
@@ -192,6 +192,7 @@ func (s *scheduler) assignPosition(step *taskraftv1.StepDone, position int) {
 func (s *scheduler) stepContext(ctx context.Context) (context.Context, func()) {
 	out, expire := withDeadlineOnly(ctx)
 	out, cancel := context.WithCancelCause(out)
+	operationFrom(ctx).cancelStep = cancel
 	isInSaga := sagaFrom(ctx) != nil
 	stop := context.AfterFunc(s.outerCtx, func() {
 		if cause := context.Cause(s.outerCtx); !isInSaga || cause != ErrCancelled {

@@ -43,7 +43,9 @@ func (wf *workflowRun) callStep(ctx context.Context, name string, fn func(contex
 		timedOut := startedInTime && context.Cause(handlerCtx) == ErrTimedOut
 		wf.mu.Lock()
 		defer wf.mu.Unlock()
+		try.err = wf.keepSuspension(ctx, name, try.err)
 		wf.finishTry(try, timedOut)
+		err = wf.checkUndoneInStep(ctx, try)
 	}()
 	try.err = fn(context.WithValue(ctx, stepNameKey{}, name))
 	return try.err

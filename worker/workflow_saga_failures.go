@@ -1,0 +1,204 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// A compensation that has failed permanently is never settled. Every replay calls it again, a manual retry
+// repeats the steps inside it, and its task ends DEAD until it has succeeded.
+
+const (
+	// failedCompensationTag starts the result of the failed try that records a compensation's permanent failure.
+	// The names of the failed steps inside the compensation follow, each after a zero byte. A manual retry drops
+	// the failures of these steps. All SDKs use the same format.
+	failedCompensationTag = "compensation"
+	maxListedSteps        = 256
+)
+
+var errNotUndone = errors.New("the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation")
+
+// compensationCall is one call of a compensation. It is guarded by workflowRun.mu.
+type compensationCall struct {
+	name string
+	// failedSteps lists the steps inside the compensation that have returned their recorded failures since
+	// the compensation last called a step.
+	failedSteps []string
+}
+
+type compensationCallKey struct{}
+
+// compensationCallFrom returns the innermost compensation that ctx belongs to, or nil.
+func compensationCallFrom(ctx context.Context) *compensationCall {
+	call, _ := ctx.Value(compensationCallKey{}).(*compensationCall)
+	return call
+}
+
+// beginStep is called before a step inside the compensation, which thereby handles the earlier failures.
+func (c *compensationCall) beginStep(wf *workflowRun) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	c.failedSteps = nil
+}
+
+// endStep is called when the named step inside the compensation returns err.
+func (c *compensationCall) endStep(wf *workflowRun, name string, err error) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	if failed, ok := errors.AsType[*StepError](err); ok && failed.Step == name && len(c.failedSteps) < maxListedSteps {
+		c.failedSteps = append(c.failedSteps, name)
+	}
+}
+
+// runCompensation runs u as a step of the branch, which may be nil. If u fails permanently, it notes and
+// records that failure, and returns a permanent error that names u.
+func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compensation) error {
+	call := &compensationCall{name: u.name}
+	err := b.callInOrder(context.WithValue(ctx, compensationCallKey{}, call), u)
+	if !IsPermanent(err) {
+		return err
+	}
+	recordErr := b.keepTurn(ctx, func(ctx context.Context) error { return wf.recordFailedCompensation(ctx, call, err) })
+	if recordErr != nil && !IsPermanent(recordErr) { // a full history must not stop the other compensations
+		return recordErr
+	}
+	failure := fmt.Errorf("compensation %q failed: %w", u.name, err)
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	delete(wf.permanentErrors, u.name)
+	wf.failedCompensations = append(wf.failedCompensations, failure)
+	if step, isInStep := ctx.Value(stepNameKey{}).(string); isInStep {
+		mapPut(&wf.stepsNotUndone, step, true)
+	}
+	return failure
+}
+
+// recordFailedCompensation tells the masters which steps a manual retry has to run again for a compensation,
+// unless an earlier attempt has done so.
+func (wf *workflowRun) recordFailedCompensation(ctx context.Context, call *compensationCall, err error) error {
+	if !recorderFrom(ctx).hadFeatureLevel(feature.Compensations) {
+		return nil
+	}
+	wf.mu.Lock()
+	entry := &taskraftv1.StepDone{
+		Name: call.name, Error: cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error"),
+		Result:      []byte(strings.Join(append([]string{failedCompensationTag}, call.failedSteps...), "\x00")),
+		ContentType: nestedStepContentType, // so that a replay skips the entry
+	}
+	isNeeded := true
+	for ; ; entry.Index++ {
+		earlier, _ := wf.history.find(stepID{taskraftv1.StepKind_STEP_FAILURE, call.name, entry.Index})
+		if earlier == nil {
+			break
+		}
+		isNeeded = string(earlier.GetResult()) != string(entry.Result)
+	}
+	if isNeeded {
+		wf.stepCount++
+	}
+	wf.mu.Unlock()
+	if !isNeeded {
+		return nil
+	}
+	_, err = wf.recordStep(ctx, entry)
+	return err
+}
+
+// callInOrder calls u as a step of the branch, which may be nil.
+//
+// A compensation that has failed may succeed in a replay, and is then recorded behind the handler's later
+// work. That record must not move the cursor. The marker "NAME (runs again)" therefore holds the position
+// at which the branch has got the error, and a replay keeps the turn there.
+func (b *branch) callInOrder(ctx context.Context, u *compensation) error {
+	if b == nil {
+		return u.runAsStep(ctx)
+	}
+	s, wf := b.scheduler, b.scheduler.workflow
+	markerID := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(u.name, "runs again")}
+	wf.mu.Lock()
+	marker, position := wf.history.find(markerID)
+	isLate := marker == nil && s.hasGoneOnWithout(ctx, u)
+	wf.mu.Unlock()
+	runAgain := func(ctx context.Context) error {
+		ctx, release := s.stepContext(ctx)
+		defer release()
+		return wf.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
+	}
+	switch {
+	case marker != nil:
+		return b.replayStep(ctx, position, runAgain)
+	case isLate:
+		return b.keepTurn(ctx, runAgain)
+	}
+	err := u.runAsStep(ctx)
+	if !IsPermanent(err) {
+		return err
+	}
+	_, isRecorded := errors.AsType[*StepError](err)
+	wf.mu.Lock()
+	// Below feature level 8, a manual retry drops the failure of a step only if no marker follows it. If there
+	// is only one branch, a failure without a marker after it belongs to the compensation.
+	isRecorded = isRecorded || (len(s.branches) == 1 && wf.failuresSinceSuccess > wf.failuresBeforeMarker)
+	needsMarker := !s.isClosing && (wf.reportsSagas || !isRecorded)
+	if needsMarker {
+		wf.stepCount++
+	}
+	wf.mu.Unlock()
+	if !needsMarker {
+		return err
+	}
+	if markerErr := b.keepTurn(ctx, func(ctx context.Context) (err error) {
+		position, err = wf.recordStep(ctx, &taskraftv1.StepDone{Name: markerID.name})
+		return err
+	}); markerErr != nil {
+		return errors.Join(err, markerErr)
+	}
+	b.yield(position, nil)
+	return err
+}
+
+// hasGoneOnWithout reports whether an earlier run of the only branch has recorded a later step while u had
+// no outcome. It recognizes a failed compensation in an older history, without a marker. The caller must hold workflowRun.mu.
+func (s *scheduler) hasGoneOnWithout(ctx context.Context, u *compensation) bool {
+	wf := s.workflow
+	end := min(wf.outcomePosition(u.name), len(wf.history.steps))
+	return len(s.branches) == 1 && slices.ContainsFunc(wf.history.steps[min(s.cursor, end):end], func(step *taskraftv1.Step) bool {
+		// Waits do not count, because the history does not show whether they were inside the compensation.
+		return step.GetKind() == taskraftv1.StepKind_STEP_RUN && wf.isUnused(step.GetKind(), step.GetName()) && !isNestedStep(step, sealerFrom(ctx))
+	})
+}
+
+// checkUndoneInStep filters the result of a step's function. If a compensation has failed inside the step, the
+// step must have no recorded outcome, because no replay would reach that compensation again. The caller
+// must hold wf.mu.
+func (wf *workflowRun) checkUndoneInStep(ctx context.Context, try stepTry) error {
+	if !wf.stepsNotUndone[try.name] || isParked(try.err) {
+		return try.err
+	}
+	delete(wf.stepsNotUndone, try.name)
+	if try.outer != "" {
+		wf.stepsNotUndone[try.outer] = true
+	}
+	err := Permanent(wf.withFailedCompensations(try.err))
+	if call := compensationCallFrom(ctx); call != nil && call.name == try.name {
+		return Permanent(errors.New(err.Error())) // fails only this compensation, even if err would stop the run
+	}
+	return Permanent(&unrecordedOutcomeError{err})
+}
+
+// withFailedCompensations returns the error with which a run ends: err, which may be nil, and the errors of
+// failed compensations that err lacks. The caller must hold wf.mu.
+func (wf *workflowRun) withFailedCompensations(err error) error {
+	missing := slices.DeleteFunc(slices.Clone(wf.failedCompensations), func(failure error) bool { return errors.Is(err, failure) })
+	if len(missing) == 0 {
+		return err
+	}
+	return Permanent(errors.Join(append(missing, cmp.Or(err, errNotUndone))...))
+}
