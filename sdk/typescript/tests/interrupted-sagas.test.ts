@@ -232,7 +232,7 @@ test("a saga that has continued after an inner saga's failed compensation undoes
       onFailure("undo ship", () => shop.undo("ship"));
       await soldOut();
     });
-  const order = flow(handler, { ...RETRIED, timeout: 6 }); // the replay waits half of the timeout before it repeats the refund
+  const order = flow(handler, RETRIED);
   serve(t, [order]);
   await assert.rejects(order.run(undefined, PATIENCE), /sold out/);
   assert.deepEqual(shop.effects, ["ship", "undo ship", "undo reserve"]);
@@ -305,7 +305,7 @@ for (const [where, pay] of Object.entries(fallbacks)) {
           onFailure("undo ship", () => shop.undo("ship"));
           await (action === "retry" && soldOut());
         });
-      const order = flow(handler, { timeout: 4 }); // the replay waits half of the timeout before it repeats the refund
+      const order = flow(handler);
       serve(t, [order]);
       const sent = await order.submit();
       await assert.rejects(sent.result(PATIENCE), TaskDead);
@@ -320,7 +320,7 @@ for (const [where, pay] of Object.entries(fallbacks)) {
 for (const isCaught of [false, true]) {
   test(`a task's error names the ${isCaught ? "caught " : ""}failure of an inner saga's compensation until a retry cures it`, async (t) => {
     const shop = new Shop();
-    const order = flow((a) => shop.saga(a, "reserve", () => (isCaught ? declinedCard(a, shop).catch(soldOut) : declinedCard(a, shop))), { timeout: 2 });
+    const order = flow((a) => shop.saga(a, "reserve", () => (isCaught ? declinedCard(a, shop).catch(soldOut) : declinedCard(a, shop))));
     serve(t, [order]);
     const sent = await order.submit();
     const countFailures = async (): Promise<number> => {
@@ -401,7 +401,7 @@ for (const ending of ["return", "restart", "cancel"]) {
         await shop.saga(a, "book", () => a.waitSignal("approve"));
       }
     };
-    const order = flow(handler, { timeout: 4 }); // the replay waits half of the timeout before it repeats the refund
+    const order = flow(handler);
     serve(t, [order]);
     const sent = await order.submit();
     if (ending === "cancel") {

@@ -12,8 +12,9 @@
 
 import { Permanent, Stopped } from "../core/errors.js";
 import { permanentIn } from "../core/intentions.js";
+import type { Json } from "../core/values.js";
 import { isFinal } from "./failure.js";
-import { isMarker, isSignal } from "./history.js";
+import { isMarker, isSignal, NESTED } from "./history.js";
 import type { Replay } from "./replay.js";
 import { unreachedDisagreement } from "./replay-errors.js";
 import type { Session } from "./session.js";
@@ -170,9 +171,11 @@ export class Cancellation {
    * completed, and another step or child task had then finished before the cancellation.
    */
   #checkUnreportedSaga(): void {
-    const { steps, cancelledAt } = this.session.history;
+    const { history: { steps, cancelledAt }, compensations, mayCompensateLate } = this.session;
     const end = this.sagas.unreported?.unreportedAt ?? Infinity;
-    const later = steps.slice(end + 1, cancelledAt).find(({ kind, name }) => (kind === "STEP_RUN" || kind === "STEP_CALL") && !isMarker(name));
+    const isLate = ({ name, content_type }: Json): boolean => mayCompensateLate && (compensations.has(name) || content_type === NESTED);
+    const later = steps.slice(end + 1, cancelledAt)
+      .find((step) => (step.kind === "STEP_RUN" || step.kind === "STEP_CALL") && !isMarker(step.name) && !isLate(step));
     if (later) {
       const problem = `the child task was cancelled after its saga had completed and "${later.name}" had ended, so nothing has undone its work`;
       throw new Permanent(`${problem}: check its steps, and undo them by hand`);

@@ -2,9 +2,19 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import type { CompensationCall } from "./compensation.js";
 import type { Block } from "./saga-block.js";
 
-const scopes = new AsyncLocalStorage<{ step?: string; block?: Block | undefined }>();
+/** @internal A step, as the code inside its function sees it. */
+export interface StepScope {
+  readonly name: string;
+  /** The innermost compensation that contains the step, or that the step runs. */
+  readonly call?: CompensationCall | undefined;
+  /** The error texts of the compensations that have failed permanently inside the step. */
+  failedCompensations?: string[] | undefined;
+}
+
+const scopes = new AsyncLocalStorage<{ step?: StepScope; block?: Block | undefined }>();
 
 /**
  * Runs a handler outside any step or saga. This matters in inline mode, where a step of another task may be the caller.
@@ -13,8 +23,8 @@ export function insideHandler<T>(handler: () => T): T {
   return scopes.getStore() ? scopes.run({}, handler) : handler();
 }
 
-/** Runs `act` as the function of the named step. */
-export async function insideStep(step: string, act: () => unknown): Promise<unknown> {
+/** @internal Runs `act` as the function of a step. */
+export async function insideStep(step: StepScope, act: () => unknown): Promise<unknown> {
   return await scopes.run({ step }, act);
 }
 
@@ -33,5 +43,10 @@ export function runningBlock(): Block | undefined {
 
 /** Returns the name of the step that contains the calling code, or undefined outside steps. */
 export function runningStep(): string | undefined {
+  return scopes.getStore()?.step?.name;
+}
+
+/** @internal Returns the step that contains the calling code, or undefined outside steps. */
+export function enclosingStep(): StepScope | undefined {
   return scopes.getStore()?.step;
 }

@@ -19,11 +19,17 @@ export const FINAL = Buffer.from('{"final":true}').toString("base64");
  * The content type that marks a nested step. A replay skips a nested step, because it skips the outer step's function.
  */
 export const NESTED = "application/json; nested=1";
+/** The first word in the `result` of the entry for a failed compensation. See compensation.ts. */
+export const FAILED_COMPENSATION = "compensation";
+/** The word has 12 bytes, so its base64 form is a prefix of every such `result`. */
+const FAILED_COMPENSATION_PREFIX = Buffer.from(FAILED_COMPENSATION).toString("base64");
 /**
  * The text that identifies a rerun marker by its name. A rerun marker is a history entry from an earlier SDK release.
  * It lists the steps that had failed before the handler rejected a request. See reruns.ts.
  */
 export const AFTER_ERRORS = "rejected after errors";
+/** The text that identifies, by its name, the marker with which a saga begins to compensate. */
+const COMPENSATING = " (compensating";
 const NOTES = `started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|${AFTER_ERRORS}`;
 /** Matches the name of a marker, which is a step that the SDK adds by itself. See markers.ts. */
 const MARKER = new RegExp(` \\((${NOTES})( \\d+)?\\)$`);
@@ -62,11 +68,12 @@ export function keyOf(step: Json): string {
 
 /**
  * Reports whether a manual retry may have left history entries that even unchanged code reaches late, or never. A
- * manual retry drops steps, but keeps the signals after those steps and the sleeps after a failure. The result is
- * therefore true if the task was retried manually and has a finished wait.
+ * manual retry drops steps, but keeps the signals after those steps, the sleeps after a failure, and the work after a
+ * failed compensation. The result is therefore true if the task was retried manually, and has a finished wait or a saga
+ * that has begun to compensate.
  */
 export function mayHaveRetryGaps({ retried, steps = [] }: Json): boolean {
-  return Boolean(retried) && steps.some(({ since }: Json) => since !== undefined);
+  return Boolean(retried) && steps.some(({ since, name = "" }: Json) => since !== undefined || name.includes(COMPENSATING));
 }
 
 /**
@@ -94,8 +101,11 @@ export interface Moment {
   readonly own?: string;
 }
 
-/** The origin of a result: a step or a wait of the handler itself, a compensation, or a step inside another step. */
-export type ResultSource = "handler" | "compensation" | "nested step";
+/**
+ * The origin of a result: a step or a wait of the handler itself, a compensation, or a step inside another step. The
+ * results of a late compensation (see compensation.ts) and of the steps inside it are "late".
+ */
+export type ResultSource = "handler" | "compensation" | "nested step" | "late";
 
 /** The steps and open waits of earlier attempts, and the changes that this attempt makes. */
 export class History {
@@ -125,7 +135,7 @@ export class History {
   readonly cancels: Json[] = [];
   /**
    * The highest position whose result the handler has received. The value is Infinity once this run has recorded a step
-   * itself.
+   * itself. Late results do not count.
    */
   deliveredPosition = -1;
   /**
@@ -145,6 +155,8 @@ export class History {
   failures = 0;
   /** Whether a saga may have begun to compensate in an earlier attempt. */
   compensates = false;
+  /** Whether an earlier attempt has recorded that a compensation has failed permanently. */
+  hasFailedCompensation = false;
   /**
    * Whether a saga is open, so that the task needs `SAGA_WAIT`. The value is undefined until the first saga starts, and
    * in a cluster below the feature level `COMPENSATIONS`.
@@ -194,7 +206,9 @@ export class History {
     }
     if (kind === "STEP_RUN" && !this.positions.has(keyOf({ kind: "STEP_FAILURE", name }))) {
       this.#lastFirstTrySuccess = step.since ? this.#lastFirstTrySuccess : position; // a step with `since` started before a failure
-      this.compensates ||= name.includes(" (compensating");
+      this.compensates ||= name.includes(COMPENSATING);
+    } else if (kind === "STEP_FAILURE") {
+      this.hasFailedCompensation ||= step.result?.startsWith(FAILED_COMPENSATION_PREFIX) === true;
     } else if (isSagaWait(step)) {
       this.cancelledAt = position;
     } else if (isSignal(step) && !step.error) {
@@ -256,6 +270,9 @@ export class History {
 
   /** Records the position of a result that the handler receives. */
   advance(position: number, source: ResultSource): void {
+    if (source === "late") {
+      return;
+    }
     this.deliveredPosition = Math.max(this.deliveredPosition, position);
     if (source === "compensation") {
       this.#latestCompensation = position;
@@ -273,7 +290,7 @@ export class History {
     if (error && position > this.#lastFirstTrySuccess) {
       this.failures++;
     }
-    if (sortable(time) > this.seen.time) {
+    if (source !== "late" && sortable(time) > this.seen.time) {
       this.seen = { ...this.seen, time: sortable(time) };
     }
   }

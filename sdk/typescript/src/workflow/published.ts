@@ -134,7 +134,7 @@ export class Publisher {
    */
   async #runValidator(signal: Json, check: () => unknown): Promise<boolean> {
     if (runningBlock() !== undefined && this.#shouldSkip(true)) {
-      return ((await this.flow.replay.running(async () => insideStep(VALIDATOR, check))) ?? undefined) === undefined;
+      return ((await this.flow.replay.running(async () => insideStep({ name: VALIDATOR }, check))) ?? undefined) === undefined;
     }
     await this.#admitReply(signal.name);
     return this.#runHoldingResults(signal.name, () => this.#decide(signal, check));
@@ -146,7 +146,7 @@ export class Publisher {
    * follow days later.
    */
   async #decide(signal: Json, check: () => unknown): Promise<boolean> {
-    const reason = (await insideStep(VALIDATOR, check)) ?? undefined;
+    const reason = (await insideStep({ name: VALIDATOR }, check)) ?? undefined;
     if (reason !== undefined && typeof reason !== "string") {
       throw new TypeError(`${VALIDATOR} returned a ${typeof reason}, want a reason for rejecting, or undefined`);
     }

@@ -6,6 +6,9 @@
  *
  * A gap is an earlier result that the handler has not requested. Only changed code or a manual retry leaves a gap open
  * permanently. The replay therefore passes a gap after a bounded wait, or as soon as the handler is known to be idle.
+ *
+ * A late compensation (see compensation.ts) leaves a gap too, because the handler requests its later results only after
+ * the compensation. Such a compensation gets its turn at the gap, and no other branch continues until it has finished.
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
@@ -24,6 +27,13 @@ import { TIMES } from "./times.js";
 interface Result {
   position: number;
   deliver(): void;
+}
+
+/** The turn of a compensation that may be late. */
+interface CompensationTurn extends Result {
+  /** Reports whether a recorded result is known to follow the compensation. */
+  precedes(step: Json): boolean;
+  deliverAtGap(): void;
 }
 
 /**
@@ -67,6 +77,12 @@ export class Replay {
   readonly suspender: Suspender;
   /** The available results that the handler has requested, sorted so that the earliest is last. */
   readonly #readyResults: Result[] = [];
+  /** The requested results inside late compensations, sorted like `#readyResults`. They do not wait for gaps. */
+  #lateResults: Result[] | undefined;
+  /** The members of `#readyResults` that belong to compensations that may be late. */
+  #compensationTurns: Set<CompensationTurn> | undefined;
+  /** The running late compensation for which all other branches are held back. */
+  #holder: Promise<unknown> | undefined;
   readonly #catchUpWaiters: (() => void)[] = [];
   readonly #conditions = new Map<Condition, () => void>();
   /** Resumes the branches that wait in `rejectionsRepeated`. Each entry resolves the promise of one branch. */
@@ -113,20 +129,57 @@ export class Replay {
       || this.#findGap(length, matches) !== undefined;
   }
 
-  /** Resolves when the result at `position` is next in order, so that the handler may receive it. */
-  turn(position: number): Promise<void> {
+  /**
+   * Resolves when the result at `position` is next in order, so that the handler may receive it. A late result is
+   * ordered only among other late results.
+   */
+  turn(position: number, isLate = false): Promise<void> {
     if (this.#isBehindBarrier(position) && runningStep()) {
       this.barriers.clear(); // a rerun that holds a barrier may be waiting for this nested step
     }
     return new Promise((deliver) => {
-      let low = 0;
-      for (let high = this.#readyResults.length; low < high; ) {
-        const middle = (low + high) >> 1;
-        [low, high] = this.#readyResults[middle]!.position > position ? [middle + 1, high] : [low, middle];
-      }
-      this.#readyResults.splice(low, 0, { position, deliver });
+      insertSorted(isLate ? (this.#lateResults ??= []) : this.#readyResults, { position, deliver });
       this.noteActivity();
     });
+  }
+
+  /**
+   * Waits for the turn of a compensation that may be late. The turn comes at `position`, or at an earlier gap that the
+   * handler cannot close without the compensation. Returns the position of that gap, if there is one.
+   */
+  compensationTurn(position: number, precedes: (step: Json) => boolean): Promise<number | undefined> {
+    const turns = (this.#compensationTurns ??= new Set());
+    return new Promise((resolve) => {
+      const end = (gap?: number): void => {
+        turns.delete(turn);
+        resolve(gap);
+      };
+      const deliverAtGap = (): void => {
+        this.#readyResults.splice(this.#readyResults.indexOf(turn), 1);
+        end(this.#gapFreeUpTo);
+      };
+      const turn: CompensationTurn = { position, precedes, deliver: end, deliverAtGap };
+      turns.add(turn);
+      insertSorted(this.#readyResults, turn);
+      this.noteActivity();
+    });
+  }
+
+  /**
+   * Awaits a late compensation, and delivers only late results meanwhile. Other branches would otherwise overtake the
+   * compensation, and could win a race that they had lost. They are released if the compensation stalls, because it may
+   * be waiting for one of them, as behind a concurrency limiter.
+   */
+  async holdOthers<T>(compensation: Promise<T>): Promise<T> {
+    this.#holder = compensation;
+    try {
+      return await compensation;
+    } finally {
+      if (this.#holder === compensation) {
+        this.#holder = undefined;
+      }
+      this.noteActivity();
+    }
   }
 
   /** Resolves when the task is not suspended, and the handler has received the results of all earlier attempts. */
@@ -206,13 +259,17 @@ export class Replay {
     if (this.idle || this.#codeChanged) {
       return true;
     }
-    const { began, deadline } = this.session.attempt;
-    this.#codeChanged = this.stalled(Math.min(TIMES.stall, (deadline - began) / 2));
+    this.#codeChanged = this.#hasStalled();
     if (this.#codeChanged) {
       // The worker then tracks the I/O of later replays, so that they need not wait as long.
       this.session.ask({ ask: "watch" }).catch(() => undefined);
     }
     return this.#codeChanged;
+  }
+
+  #hasStalled(): boolean {
+    const { began, deadline } = this.session.attempt;
+    return this.stalled(Math.min(TIMES.stall, (deadline - began) / 2));
   }
 
   /**
@@ -288,6 +345,13 @@ export class Replay {
     if (this.#preparing > 0) {
       return false;
     }
+    if (this.#lateResults?.length) {
+      return this.#deliverLate(this.#lateResults);
+    }
+    if (this.#holder && !this.#hasStalled()) {
+      return false;
+    }
+    this.#holder = undefined;
     const next = this.#earliestResult(matches);
     const pending = next !== undefined || this.#catchUpWaiters.length + this.#conditions.size > 0;
     if (suspender.suspended) {
@@ -313,6 +377,28 @@ export class Replay {
       session.flush()?.catch((e) => this.#failAfterSteps(e)); // timers and child tasks can start before the suspension
     }
     return false;
+  }
+
+  /** Delivers the earliest late result, unless an earlier step is still being recorded. */
+  #deliverLate(results: Result[]): boolean {
+    const [firstUnconfirmed = Infinity] = this.unconfirmed;
+    if (results.at(-1)!.position >= firstUnconfirmed) {
+      return false;
+    }
+    results.pop()!.deliver();
+    this.progress();
+    return true;
+  }
+
+  /**
+   * Gives a compensation its turn at a gap, and returns false if no compensation is known to be due. If the gap does
+   * not show which compensation is late, the compensation with the highest position is the most likely one.
+   */
+  #resumeCompensation(gap: Json, turns: CompensationTurn[]): boolean {
+    const due = turns.find((turn) => turn.precedes(gap))
+      ?? (this.passesGaps() ? turns.reduce((a, b) => (b.position > a.position ? b : a)) : undefined);
+    due?.deliverAtGap();
+    return due !== undefined;
   }
 
   /**
@@ -361,6 +447,10 @@ export class Replay {
     const { length } = this.session.history.steps;
     const position = next?.position ?? Infinity;
     const gap = this.#findGap(Math.min(position, length), matches);
+    if (gap && this.#compensationTurns?.size && this.#resumeCompensation(gap, [...this.#compensationTurns])) {
+      this.progress();
+      return true;
+    }
     const quiet = !next && this.#running + this.#catchUpWaiters.length === 0;
     if (gap || !next) {
       for (const [condition, resolve] of this.#conditions) {
@@ -411,4 +501,14 @@ export class Replay {
     }
     return best;
   }
+}
+
+/** Adds a result to a list in which the earliest result is last. */
+function insertSorted(results: Result[], result: Result): void {
+  let low = 0;
+  for (let high = results.length; low < high; ) {
+    const middle = (low + high) >> 1;
+    [low, high] = results[middle]!.position > result.position ? [middle + 1, high] : [low, middle];
+  }
+  results.splice(low, 0, result);
 }

@@ -11,7 +11,8 @@ import { Permanent, Stopped, type StopReason } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { permanentIn } from "../core/intentions.js";
 import { CONTENT_TYPE, encode } from "../core/values.js";
-import { insideBlock, runningBlock, runningStep } from "./context.js";
+import { CompensationCall } from "./compensation.js";
+import { enclosingStep, insideBlock, runningBlock } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { keyOf } from "./history.js";
@@ -43,7 +44,7 @@ export interface SagaHost extends StepHost {
   hasSaga: boolean;
   applyCancels(name: string): Promise<unknown>;
   claimCompensation(name: string): number;
-  step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation?: boolean): Durable<any>;
+  step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation?: CompensationCall): Durable<any>;
 }
 
 type Body = (onFailure: OnFailure) => unknown;
@@ -51,7 +52,8 @@ type Body = (onFailure: OnFailure) => unknown;
 /** @internal One call of `saga`. `OpenSaga` documents the members that this class implements. */
 export class Saga implements OpenSaga {
   readonly block = new Block(runningBlock());
-  readonly isNested = runningStep() !== undefined;
+  readonly #enclosingStep = enclosingStep();
+  readonly isNested = this.#enclosingStep !== undefined;
   /** The reason why the SDK has made the saga compensate, such as a cancellation or a lost race. */
   #interruption: string | undefined;
   #wake = (): void => undefined;
@@ -352,6 +354,9 @@ export class Saga implements OpenSaga {
       // A step may have been interrupted, and has to run again first.
       return this.#leaveToNextAttempt(flow.attempt.stopping);
     }
+    if (block.unfinishedStepError) {
+      return block.unfinishedStepError;
+    }
     await this.#recordFailure(own ?? "");
     if (block.undos.size === 0 && flow.cancelling && !this.isNested) {
       // If a child task has succeeded in the meantime, the replay adds its compensation.
@@ -378,6 +383,9 @@ export class Saga implements OpenSaga {
         }
         texts.push(`compensation "${name}" failed: ${permanent.message}`);
         flow.sagas.failedCompensations.set(name, texts.at(-1)!);
+        if (this.#enclosingStep) {
+          (this.#enclosingStep.failedCompensations ??= []).push(texts.at(-1)!);
+        }
         failed.push(name);
         block.undos.delete(name);
       }
@@ -442,7 +450,8 @@ export class Saga implements OpenSaga {
       if (this.block.outwards[1]?.closed && !this.#isRecorded(name) && !this.#hasOuterSagaContinued) {
         return never();
       }
-      started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, true)));
+      const call = new CompensationCall(this.block, this.#enclosingStep?.call);
+      started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, call)));
     }
     return started.get(name)!;
   }
@@ -451,7 +460,7 @@ export class Saga implements OpenSaga {
    * Whether an outer saga may have done more work after this saga's error. That is the case if the history has results
    * from before the outer saga's failure that the handler has not requested yet.
    *
-   * For example, a compensation of this saga fails permanently, which is not recorded. The outer saga catches the
+   * For example, a compensation of this saga fails permanently, and so has no result. The outer saga catches the
    * error, runs another step, and later fails too. The replay has to reach that step, because the outer saga needs the
    * step's compensation.
    */
@@ -475,13 +484,32 @@ export class Saga implements OpenSaga {
       return replay.turn(this.#markerPosition);
     }
     const patience = Math.min(TIMES.stall, (attempt.deadline - attempt.began) / 2);
-    return replay.until(({ gap, quiet }) => {
+    const isBlockIdle = (): boolean => !attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(patience);
+    let isPastMarker = false;
+    const added = replay.until(({ gap, quiet }) => {
+      if (isPastMarker) {
+        return (this.block.isCompensating && !again) || isBlockIdle();
+      }
       const passedBefore = gap && (undos.size > 0 ? undos.has(gap.name) : !session.history.compensates);
       if ((this.block.isCompensating && !again) || passedBefore) {
         return true;
       }
-      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(patience));
+      if (this.isNested) {
+        return replay.stalled(patience); // the replay is never quiet while the enclosing step runs
+      }
+      return quiet && (!gap || replay.passesGaps()) && isBlockIdle();
     });
+    const { recordedAt } = this.block;
+    if (recordedAt === undefined || this.isNested || !session.mayCompensateLate) {
+      return added;
+    }
+    // A failed compensation leaves no gap that would show where the saga has begun to compensate, so the marker does.
+    const reachMarker = async (): Promise<void> => {
+      await replay.turn(recordedAt);
+      isPastMarker = true;
+      await (isBlockIdle() || added);
+    };
+    return Promise.race([added, reachMarker()]);
   }
 
   /** Stops the block, waits for its running steps, and cancels its waits. */

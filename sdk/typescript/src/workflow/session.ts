@@ -174,6 +174,14 @@ export class Session {
     history.count += count;
   }
 
+  /**
+   * Whether the replay may reach a late compensation (see compensation.ts). A manual retry drops the entries that would
+   * prove it.
+   */
+  get mayCompensateLate(): boolean {
+    return this.history.hasFailedCompensation || this.attempt.assignment.retried === true;
+  }
+
   get sagaSteps(): SagaSteps {
     return (this.#sagaSteps ??= new SagaSteps(this.attempt));
   }

@@ -10,6 +10,7 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
+import { COMPENSATIONS } from "../core/feature.js";
 import { intentionIn, permanentIn } from "../core/intentions.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
@@ -17,7 +18,8 @@ import { decodedSize, largest } from "../core/size-limits.js";
 import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import type { Admission } from "./admission.js";
 import type { Cancellation } from "./cancellation.js";
-import { insideStep, runningStep } from "./context.js";
+import type { CompensationCall } from "./compensation.js";
+import { enclosingStep, insideStep, runningStep, type StepScope } from "./context.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED, type ResultSource } from "./history.js";
@@ -87,9 +89,10 @@ export interface StepHost {
   wait(promise: Durable<any>, name: string, parks: Json[], checked?: Promise<void>): Promise<Json[]>;
 }
 
-/** @internal One call of `step`, with all its tries. */
-export class Step {
-  readonly #outer = runningStep();
+/** @internal One call of `step`, with all its tries. `StepScope` documents the members that this class implements. */
+export class Step implements StepScope {
+  failedCompensations: string[] | undefined;
+  readonly #outer = enclosingStep();
   readonly #nested = this.#outer !== undefined;
   /** The content type to record for the step's result, or undefined for plain JSON. */
   #contentType: string | undefined = this.#nested ? NESTED : undefined;
@@ -121,8 +124,12 @@ export class Step {
     readonly name: string,
     readonly act: Act<unknown>,
     readonly policy: StepPolicy | undefined,
-    readonly compensation: boolean,
+    readonly compensation: CompensationCall | undefined,
   ) {}
+
+  get call(): CompensationCall | undefined {
+    return this.compensation ?? this.#outer?.call;
+  }
 
   /** Returns the step's recorded result. If the history has no result, the step's function runs first. */
   async run(): Promise<unknown> {
@@ -140,10 +147,17 @@ export class Step {
   }
 
   get #source(): ResultSource {
+    if (this.#isLate) {
+      return "late";
+    }
     if (this.#nested) {
       return "nested step";
     }
     return this.compensation ? "compensation" : "handler";
+  }
+
+  get #isLate(): boolean {
+    return this.call?.isLate === true;
   }
 
   /** Replays the step's recorded tries, and makes new tries if the history has no final outcome. */
@@ -151,7 +165,9 @@ export class Step {
     const { flow, name, policy } = this;
     const { positions, steps, asked } = flow.session.history;
     this.#calledAfterStop = flow.attempt.stopping !== undefined;
-    if (!this.#nested) {
+    if (this.#nested) {
+      this.#outer!.call?.noteStep();
+    } else {
       flow.cancellation.noteStep(this.promise);
     }
     const first = flow.tries.get(name) ?? 0;
@@ -161,7 +177,9 @@ export class Step {
         asked.add(keyOf(steps[at]!));
         this.#throwFailure(await flow.deliver(at, this.#source));
       }
-      this.#retried.push(steps[at]!);
+      if (!this.compensation) {
+        this.#retried.push(steps[at]!);
+      }
     }
     const key = keyOf({ kind: "STEP_RUN", name });
     const recorded = positions.get(key);
@@ -170,6 +188,9 @@ export class Step {
     const from = Math.min(flow.markers.failedAt(name) ?? Infinity, this.#rerunMarker ?? Infinity);
     if (from < Infinity && !(this.promise.block && flow.session.history.compensates)) {
       flow.replay.detours.set(name, { from, to: recorded ?? Infinity });
+    }
+    if (this.compensation && !this.#nested && flow.session.mayCompensateLate) {
+      return this.#replayCompensation(this.compensation, recorded, index, first);
     }
     if (recorded !== undefined) {
       this.#releaseRejection(steps[recorded]!);
@@ -184,6 +205,39 @@ export class Step {
       await this.#backOff(index - 1, delay(policy, index - 1 - first));
     }
     return this.#runTries(index, first);
+  }
+
+  /**
+   * Replays or runs a compensation that may be late (see compensation.ts). A late compensation takes its turn at its
+   * first recorded failure. If a manual retry has dropped that entry, only a gap shows that the compensation is late.
+   */
+  async #replayCompensation(call: CompensationCall, recorded: number | undefined, index: number, first: number): Promise<void> {
+    const { flow, name } = this;
+    const { replay } = flow;
+    const { history } = flow.session;
+    const failedAt = history.positions.get(keyOf({ kind: "STEP_FAILURE", name, index: first }));
+    if (recorded === undefined) {
+      await flow.checkType("STEP_RUN", [name]);
+    }
+    const gap = await replay.compensationTurn(failedAt ?? recorded ?? history.steps.length, (step) => call.block.undos.has(step.name));
+    const place = gap === undefined ? failedAt : gap - 1;
+    // A late compensation cannot suspend the task, which a cancelled child task and a replay test both need.
+    if (recorded === undefined && (place === undefined || flow.cancelling || flow.attempt.host.skipsStep)) {
+      await this.#runTries(index, first);
+      return;
+    }
+    if (place !== undefined) {
+      call.markLate();
+    }
+    if (recorded === undefined) {
+      await replay.holdOthers(this.#runTries(index, first));
+    } else {
+      history.see(history.steps[recorded]!, this.#source);
+      this.#read(history.steps[recorded]!);
+    }
+    if (place !== undefined) {
+      history.advance(place, "compensation");
+    }
   }
 
   /**
@@ -328,7 +382,7 @@ export class Step {
     const { policy } = this;
     const { session, replay, admission } = this.flow;
     const isDue = this.#rerunMarker !== undefined && (await this.#awaitRerun(this.#rerunMarker));
-    while (!isDue && !this.#canStartNow()) {
+    while (!isDue && !this.#canStartNow() && !(this.#isLate && !this.#nested)) {
       await this.#waitUntilWanted();
       if (replay.owesRejection ? this.#rerunMarker !== undefined : this.#isOwedToSaga) {
         break;
@@ -370,7 +424,7 @@ export class Step {
     const { step, turn, error } = tried;
     await turn;
     session.history.advance(Infinity, this.#source);
-    if (!this.#nested && (!step.error || step.result === FINAL)) {
+    if (!this.#nested && (!step.error || step.result === FINAL) && !this.#isLate) {
       session.history.seen = { time: session.history.seen.time, own: keyOfOwn(step) };
     }
     if (!step.error) {
@@ -443,7 +497,7 @@ export class Step {
       await new Promise((resolve) => setImmediate(resolve));
     }
     if (!this.#nested && session.history.hasSagaWait) {
-      this.#defersCancellation = this.compensation || this.promise.block !== undefined;
+      this.#defersCancellation = this.compensation !== undefined || this.promise.block !== undefined;
       const held = session.sagaSteps.admit(this.#defersCancellation);
       if (held) {
         await held;
@@ -473,10 +527,19 @@ export class Step {
     const began = now();
     flow.attempt.noteStep(name, true);
     try {
-      const value = await (policy ? this.#callWithTimeout(policy.timeout) : insideStep(name, this.act as () => unknown));
+      const value = await (policy ? this.#callWithTimeout(policy.timeout) : insideStep(this, this.act as () => unknown));
+      if (this.failedCompensations) {
+        throw new Permanent("the function has caught the error of a failed compensation");
+      }
       returned = true;
       step = this.#encode(value);
-    } catch (e) {
+    } catch (thrown) {
+      const e = this.failedCompensations ? new Permanent(this.failedCompensations.join("\n")) : thrown;
+      if (this.failedCompensations && !this.compensation) {
+        flow.attempt.noteStepError({ name, began }, this.#outer?.name, e);
+        this.#leaveUnfinished(e as Permanent);
+        throw e;
+      }
       const intention = intentionIn(e);
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
@@ -486,13 +549,16 @@ export class Step {
       // step again.
       const isRetriedWithTask = !policy || (last && !(intention instanceof Permanent) && flow.cancellation.isRepeat(this.promise));
       if (isRetriedWithTask || returned || session.attempt.stopping || [Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
-        flow.attempt.noteStepError({ name, began }, this.#outer, e);
+        flow.attempt.noteStepError({ name, began }, this.#outer?.name, e);
         const isHandlerStep = !this.#nested && !this.compensation;
         if (returned || !isHandlerStep || !this.#recordsError(e)) {
           if (isHandlerStep && !this.#replaysOldError) {
             await this.#otherBranchesCaughtUp();
           }
           this.#leaveUnrecorded(step, e, isHandlerStep ? new Frontier(session, flow.replay.signals) : undefined);
+          if (this.compensation && intention instanceof Permanent) {
+            await this.#recordFailedCompensation(this.compensation.toEntry(step), flow.failed - failed);
+          }
           throw e;
         }
       } else {
@@ -504,7 +570,46 @@ export class Step {
     flow.admission.unrecorded.delete(name);
     step.elapsed = duration(now() - began);
     step.concurrent_failures = flow.failed - failed || undefined;
-    return { step, error, ...(await record(flow, step, () => this.#endDeferral())) };
+    return { step, error, ...(await record(flow, step, () => this.#endDeferral(), this.#isLate)) };
+  }
+
+  /**
+   * Records that this compensation has failed permanently, unless an earlier run has recorded the same failure.
+   * `concurrentFailures` is the number of failed tries that were recorded while the compensation ran.
+   */
+  async #recordFailedCompensation(entry: Json, concurrentFailures: number): Promise<void> {
+    const { session } = this.flow;
+    const { history } = session;
+    const latest = history.positions.get(keyOf({ kind: "STEP_FAILURE", name: this.name, index: entry.index - 1 }));
+    if (!session.knows(COMPENSATIONS) || history.steps[latest ?? -1]?.result === entry.result) {
+      return;
+    }
+    history.count++;
+    try {
+      entry.concurrent_failures = concurrentFailures || undefined;
+      const { turn } = await record(this.flow, entry, () => this.#endDeferral(), this.#isLate);
+      await turn;
+    } catch (e) {
+      if (!permanentIn(e)) {
+        throw e; // a full history, in contrast, must not keep the other compensations from running
+      }
+    }
+  }
+
+  /**
+   * Leaves this step without an outcome, because a compensation has failed permanently inside it. A manual retry then
+   * runs the step and the compensation again. The failure passes to the enclosing step, or else fails the attempt.
+   */
+  #leaveUnfinished(error: Permanent): void {
+    const { session, sagas, replay } = this.flow;
+    session.history.count--;
+    this.promise.block?.outwards.forEach((block) => (block.unfinishedStepError ??= error));
+    if (this.#outer) {
+      (this.#outer.failedCompensations ??= []).push(error.message);
+    } else {
+      sagas.failure = { error };
+      replay.suspender.mustReplay = true; // the next wait fails the attempt
+    }
   }
 
   /**
@@ -555,7 +660,8 @@ export class Step {
     if (!this.policy) {
       flow.replay.detours.delete(name);
     }
-    if (permanentIn(error) && !this.compensation) {
+    // A saga outside the enclosing compensation must not record the error, because a retry has to run the step again.
+    if (permanentIn(error) && !this.compensation && (!this.call || promise.block)) {
       flow.permanent.set(name, failure);
     }
     if (frontier && promise.block && flow.attempt.stopReason) {
@@ -591,7 +697,7 @@ export class Step {
       stop();
     }
     try {
-      return await Promise.race([insideStep(this.name, () => this.act({ signal: controller.signal })), late]);
+      return await Promise.race([insideStep(this, () => this.act({ signal: controller.signal })), late]);
     } finally {
       clearTimeout(timer);
       stopped.removeEventListener("abort", stop);
@@ -616,6 +722,7 @@ export class Step {
   #throwFailure({ index = 0, error }: Json, cause?: unknown): never {
     this.#lacksRecord = false;
     this.flow.tries.set(this.name, index + 1);
+    this.#outer?.call?.noteFailure(this.name);
     this.#countUsage(error, 0);
     if (!this.policy) {
       throw cause ?? new Permanent(textOfTry(error));
@@ -663,13 +770,13 @@ export class Step {
 
 /**
  * @internal Sends a step to the masters to be recorded. The returned `turn` resolves when the handler may see the
- * step's outcome.
+ * step's outcome. `isLate` is true for a late compensation and the steps inside it.
  *
  * The masters record the step of a cancelled task, but respond as if the attempt were lost. That response must not stop
  * the running steps of sagas, so this function first waits for those steps. It calls `endDeferral` beforehand, so that
  * the calling step does not wait for itself.
  */
-export async function record(flow: StepHost, step: Json, endDeferral?: () => void): Promise<{ turn: Promise<void> }> {
+export async function record(flow: StepHost, step: Json, endDeferral?: () => void, isLate = false): Promise<{ turn: Promise<void> }> {
   const { session, replay } = flow;
   const announcing = replay.over ? undefined : session.announceSaga();
   if (announcing) {
@@ -688,14 +795,14 @@ export async function record(flow: StepHost, step: Json, endDeferral?: () => voi
     const outcome = await attempt.request(history.countNewStep(sealed));
     if (session.sagaSteps.mayBeCancellation(outcome)) {
       if (runningStep()) {
-        return { turn: replay.turn(position) }; // the enclosing step has to run to its end
+        return { turn: replay.turn(position, isLate) }; // the enclosing step has to run to its end
       }
       endDeferral?.();
       replay.unconfirmed.delete(position); // the nested steps inside other running steps must still get their results
       await session.sagaSteps.outlast();
     }
     session.confirm(step.name, outcome);
-    return { turn: replay.turn(position) };
+    return { turn: replay.turn(position, isLate) };
   } finally {
     replay.unconfirmed.delete(position);
   }

@@ -147,10 +147,14 @@ export class Sagas {
     return [...this.#open].filter((saga) => saga.block !== block && saga.block.outwards.includes(block));
   }
 
-  /** Updates `History.inSaga`, which decides whether the task tells the masters of an open saga. */
+  /**
+   * Updates `History.inSaga`, which decides whether the task tells the masters of an open saga. A saga stays open for
+   * the masters after a compensation has failed permanently, so that a cancellation cannot hide the failure.
+   */
   noteWhetherOpen(): void {
     if (this.session.knows(COMPENSATIONS)) {
-      this.session.history.inSaga = this.#some((saga) => !saga.isNested);
+      const { history } = this.session;
+      history.inSaga = (history.inSaga === true && this.failedCompensations.size > 0) || this.#some((saga) => !saga.isNested);
     }
   }
 

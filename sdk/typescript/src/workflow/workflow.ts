@@ -19,6 +19,7 @@ import { Call, type Definition } from "../tasks/call.js";
 import { Admission } from "./admission.js";
 import { Branches } from "./branches.js";
 import { Cancellation } from "./cancellation.js";
+import type { CompensationCall } from "./compensation.js";
 import { runningBlock, runningStep } from "./context.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL, type ResultSource } from "./history.js";
@@ -188,7 +189,7 @@ export class Workflow {
     this.publisher = new Publisher(this);
   }
 
-  step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation = false): Durable<any> {
+  step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation?: CompensationCall): Durable<any> {
     const step = this.#startTracked("step", name, async (promise) => {
       const key = this.#claimName("STEP_RUN", name);
       try {
@@ -642,7 +643,7 @@ export class Workflow {
   /** Waits until the step at `position` is next in the recorded order, and returns that step. */
   async deliver(position: number, source?: ResultSource): Promise<Json> {
     const { history } = this.session;
-    await this.replay.turn(position);
+    await this.replay.turn(position, source === "late");
     history.see(history.steps[position]!, source);
     return history.steps[position]!;
   }

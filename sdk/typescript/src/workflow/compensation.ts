@@ -1,0 +1,57 @@
+/**
+ * This module describes one call of a compensation, and builds the history entry for the call's permanent failure.
+ *
+ * That entry is a failed try that no replay delivers. It tells the masters which steps inside the compensation a manual
+ * retry has to run again. All SDKs write the same entry.
+ *
+ * A compensation is late if a replay reaches it after an earlier run has continued without its result. The result and
+ * the steps of a late compensation are recorded behind the handler's later work, so their positions say nothing about
+ * the handler's progress.
+ */
+
+import type { Json } from "../core/values.js";
+import { FAILED_COMPENSATION, NESTED } from "./history.js";
+import type { Block } from "./saga-block.js";
+
+/** The maximum number of steps that the entry for a failed compensation lists. */
+const MAX_LISTED_STEPS = 256;
+
+/** @internal One call of a compensation. */
+export class CompensationCall {
+  #isLate = false;
+  /** The steps inside the compensation that have thrown their recorded failures since the last call of a step. */
+  readonly #failedSteps: string[] = [];
+
+  /** `outer` is set if the compensation's saga runs inside another compensation. */
+  constructor(
+    readonly block: Block,
+    readonly outer: CompensationCall | undefined,
+  ) {}
+
+  /** Whether this compensation or an enclosing compensation is late. */
+  get isLate(): boolean {
+    return this.#isLate || this.outer?.isLate === true;
+  }
+
+  markLate(): void {
+    this.#isLate = true;
+  }
+
+  /** Notes that a step is called. The compensation has then handled earlier failures, as with a fallback. */
+  noteStep(): void {
+    this.#failedSteps.length = 0;
+    this.outer?.noteStep();
+  }
+
+  /** Notes that a step throws its recorded failure. */
+  noteFailure(step: string): void {
+    this.#failedSteps.push(step);
+    this.outer?.noteFailure(step);
+  }
+
+  /** Converts the compensation's failed try to the entry that records a permanent failure. */
+  toEntry(failure: Json): Json {
+    const result = [FAILED_COMPENSATION, ...this.#failedSteps.slice(0, MAX_LISTED_STEPS)].join("\0");
+    return { ...failure, result: Buffer.from(result).toString("base64"), content_type: NESTED };
+  }
+}

@@ -1,0 +1,316 @@
+/** A compensation that has failed permanently is recorded, cannot be hidden, and runs again after a manual retry. */
+
+import assert from "node:assert/strict";
+import { describe, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { type Attempt, Permanent, type Submitted, TaskCancelled, TaskDead, type Wait } from "taskraft";
+import { inline, replay } from "taskraft/testing";
+import { TIMES } from "../dist/workflow/times.js";
+import { flow, handMade, newKeys, PATIENCE, serve, useMaster } from "./flows.js";
+import { until } from "./mocks.js";
+
+useMaster();
+
+TIMES.stall = 3600; // a replay that waits for a stall never finishes
+
+const POLICY = { maxAttempts: 2, backoff: { base: 0.001 } };
+const ignore = (): undefined => undefined;
+
+/** The effects of one workflow. Its desks are closed until the test opens them. */
+class Hotel {
+  readonly effects: string[] = [];
+  isOpen = false;
+
+  step({ step }: Attempt, name: string): Promise<number> {
+    return step(name, () => this.effects.push(name));
+  }
+
+  desk(name: string, type: new (message: string) => Error = Permanent): void {
+    if (!this.isOpen) {
+      throw new type("the desk is closed");
+    }
+    this.effects.push(name);
+  }
+
+  /** Calls a desk in a step with a policy. */
+  call({ step }: Attempt, name: string): Promise<void> {
+    return step(name, () => this.desk(name, Error), POLICY);
+  }
+
+  /** Starts a saga that adds the compensations in their order, and fails. */
+  soldOut({ saga }: Attempt, undos: Record<string, () => unknown>): Wait<unknown> {
+    return saga((onFailure) => {
+      Object.entries(undos).forEach(([name, undo]) => onFailure(name, undo));
+      throw new Permanent("sold out");
+    });
+  }
+
+  /** Starts a saga whose compensation `release` runs before a refund. */
+  book(attempt: Attempt, release: () => unknown = () => this.call(attempt, "call")): Wait<unknown> {
+    return this.soldOut(attempt, { refund: () => this.effects.push("refund"), release });
+  }
+}
+
+type Handler = (attempt: Attempt, hotel: Hotel) => Promise<unknown>;
+
+async function start(t: TestContext, handler: Handler, options = {}, worker = {}): Promise<[Submitted<unknown>, Hotel]> {
+  const hotel = new Hotel();
+  const booking = flow((attempt) => handler(attempt, hotel), { timeout: "2h", ...options });
+  serve(t, [booking], worker);
+  return [await booking.submit(), hotel];
+}
+
+const dies = (sent: Submitted<unknown>, error: RegExp): Promise<void> =>
+  assert.rejects(sent.result(PATIENCE), (e) => e instanceof TaskDead && (assert.match(e.error, error), true));
+
+/** Waits until a compensation has failed, opens the desks, and retries the task. */
+async function heal(sent: Submitted<unknown>, hotel: Hotel): Promise<void> {
+  await dies(sent, /compensation "\w+" failed: .*the desk is closed/);
+  hotel.isOpen = true;
+  await sent.retry();
+}
+
+function waitsFor(sent: Submitted<unknown>, name: string): Promise<void> {
+  const isWaiting = async (): Promise<boolean> => {
+    const { state, waits } = await sent.get();
+    return state === "SCHEDULED" && waits.some((wait) => wait.name === name);
+  };
+  return until(isWaiting, `the wait for ${name}`);
+}
+
+/** Returns each entry for a failed compensation as the compensation's name, followed by the steps that it lists. */
+async function entriesOf(sent: Submitted<unknown>): Promise<string[][]> {
+  const steps: { kind: string; name: string; result?: string }[] = (await sent.record()).steps;
+  return steps.flatMap(({ kind, name, result = "" }) => {
+    const [word, ...listed] = Buffer.from(result, "base64").toString().split("\0");
+    return kind === "STEP_FAILURE" && word === "compensation" ? [[name, ...listed]] : [];
+  });
+}
+
+/** Sagas that fail, with the entries of their failed compensations, and their effects after a retry. */
+const sagas: Record<string, [Handler, string[][], string[]]> = {
+  "without steps": [(a, hotel) => hotel.book(a, () => hotel.desk("release")), [["release"]], ["refund", "release"]],
+  "with a policy": [(a, hotel) => hotel.book(a), [["release", "call"]], ["refund", "call"]],
+  "with a fallback": [
+    (a, hotel) => hotel.book(a, () => hotel.call(a, "call").catch(() => hotel.call(a, "write"))),
+    [["release", "write"]],
+    ["refund", "write"],
+  ],
+  "with a step that has succeeded": [
+    (a, hotel) => hotel.book(a, () => hotel.step(a, "look up").then(() => hotel.call(a, "call"))),
+    [["release", "call"]],
+    ["look up", "refund", "call"],
+  ],
+  "with nested policies": [
+    (a, hotel) => hotel.book(a, () => a.step("contact", () => hotel.call(a, "call"), POLICY)),
+    [["release", "call", "contact"]],
+    ["refund", "call"],
+  ],
+  "beside another one": [
+    (a, hotel) => hotel.soldOut(a, { unlock: () => hotel.call(a, "write"), release: () => hotel.call(a, "call") }),
+    [["release", "call"], ["unlock", "write"]],
+    ["call", "write"],
+  ],
+  "with a step without a policy, in an inner saga": [
+    (a, hotel) =>
+      a.saga((onFailure) => {
+        onFailure("refund", () => hotel.effects.push("refund"));
+        return hotel.soldOut(a, { release: () => a.step("call", () => hotel.desk("call")) });
+      }),
+    [["release"]],
+    ["refund", "call"],
+  ],
+  "inside a compensation that catches its error": [
+    (a, hotel) => hotel.book(a, () => hotel.soldOut(a, { unlock: () => hotel.call(a, "call") }).catch(ignore)),
+    [["unlock", "call"], ["release", "call"]],
+    ["refund", "call"],
+  ],
+};
+
+for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 } })) {
+  describe(mode, () => {
+    for (const [what, [saga, entries, effects]] of Object.entries(sagas)) {
+      test(`a retry repeats a failed compensation ${what}`, async (t) => {
+        const [sent, hotel] = await start(t, saga, {}, worker);
+        await dies(sent, /the desk is closed/);
+        assert.deepEqual(await entriesOf(sent), entries);
+        await sent.retry();
+        await heal(sent, hotel);
+        await dies(sent, /^sold out(?![^]*desk)/);
+        assert.deepEqual(hotel.effects, effects);
+      });
+
+      test(`a retry repeats a failed compensation ${what}, before the handler's later work`, async (t) => {
+        const handler: Handler = async (a, hotel) => {
+          await saga(a, hotel).catch(ignore);
+          await hotel.step(a, "apologize");
+          await a.sleep("before", 0);
+          await (hotel.isOpen && a.sleep("after", 0));
+        };
+        const [sent, hotel] = await start(t, handler, {}, worker);
+        await heal(sent, hotel);
+        await sent.result(PATIENCE);
+        assert.deepEqual(hotel.effects.toSorted(), [...effects, "apologize"].toSorted());
+      });
+    }
+
+    test("a cancellation does not hide a failed compensation, and a replay does not record it again", async (t) => {
+      const [sent, hotel] = await start(t, (a, h) => h.book(a).catch(() => h.step(a, "apologize")).then(() => a.waitSignal("finish")), {}, worker);
+      await waitsFor(sent, "finish");
+      await sent.cancel();
+      await dies(sent, /the desk is closed/);
+      assert.deepEqual(await entriesOf(sent), [["release", "call"]]);
+      await heal(sent, hotel);
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(hotel.effects, ["refund", "apologize", "call"]);
+    });
+
+    test("a late compensation keeps the winner of a race with a parallel branch", async (t) => {
+      const winners = new Set<unknown>();
+      const handler: Handler = async (a, hotel) => {
+        const booking = hotel.soldOut(a, { release: () => hotel.call(a, "call") }).catch(() => hotel.step(a, "apologize"));
+        const signalled = a.waitSignal("go");
+        winners.add(await Promise.race([booking.then(() => "saga"), signalled.then(() => "signal")]));
+        await signalled;
+        await (hotel.isOpen && a.sleep("after", 0));
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await waitsFor(sent, "go");
+      await sent.signal("go", null);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual([[...winners], hotel.effects], [["saga"], ["apologize", "call"]]);
+    });
+
+    test("a late compensation does not overtake a branch that I/O delays", async (t) => {
+      const winners = new Set<unknown>();
+      const handler: Handler = async (a, hotel) => {
+        const rival = setTimeout(20).then(() => hotel.step(a, "rival"));
+        const release = (): Promise<void> => until(() => winners.size > 0, "the race").then(() => hotel.desk("release"));
+        const booking = (async () => [await hotel.soldOut(a, { release }).catch(ignore)])();
+        winners.add(await Promise.race([booking.then(() => "saga"), rival.then(() => "rival")]));
+        await booking;
+        await hotel.step(a, "apologize");
+        await a.sleep("after", 0);
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual([[...winners], hotel.effects], [["rival"], ["rival", "apologize", "release"]]);
+    });
+
+    test("a late compensation precedes the next compensation, although the handler may be waiting for I/O", async (t) => {
+      const [sent, hotel] = await start(t, (a, h) => handMade(h.book(a).catch(ignore)), {}, worker);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual(hotel.effects, ["refund", "call"]);
+    });
+
+    test("a retry repeats a failed compensation that is added after I/O", async (t) => {
+      const handler: Handler = (a, hotel) =>
+        a.saga(async (onFailure) => {
+          onFailure("refund", () => hotel.effects.push("refund"));
+          await setTimeout(20);
+          onFailure("release", () => hotel.call(a, "call"));
+          throw new Permanent("sold out");
+        });
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await heal(sent, hotel);
+      await dies(sent, /^sold out$/);
+      assert.deepEqual(hotel.effects, ["refund", "call"]);
+    });
+
+    test("a late compensation precedes the rejection of a request", async (t) => {
+      const handler: Handler = async (a, hotel) => {
+        const request = await a.nextRequest("book");
+        await hotel.book(a).catch(() => request.reject("sold out"));
+        await a.sleep("after", 0);
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await assert.rejects(sent.ask("book", null, PATIENCE), /sold out/);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual(hotel.effects, ["refund", "call"]);
+    });
+
+    test("a cancellation does not undo a saga that has completed before a late compensation", async (t) => {
+      const handler: Handler = async (a, hotel) => {
+        await hotel.book(a).catch(ignore);
+        await a.saga((onFailure) => hotel.step(a, "hostel").then(() => onFailure("leave", () => hotel.effects.push("leave"))));
+        await a.waitSignal("finish");
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await waitsFor(sent, "finish");
+      await sent.cancel();
+      await heal(sent, hotel);
+      await assert.rejects(sent.result(PATIENCE), TaskCancelled);
+      assert.deepEqual(hotel.effects, ["refund", "hostel", "call"]);
+    });
+  });
+}
+
+/** Handlers with a saga inside a step. They apologize once that step has an outcome. */
+const enclosed: Record<string, Handler> = {
+  "a step": (a, hotel) => a.step("book", () => hotel.book(a)),
+  "a step with a policy": (a, hotel) => a.step("book", () => hotel.book(a), POLICY),
+  "a step that catches the error": (a, hotel) => a.step("book", () => hotel.book(a).catch(ignore)),
+  "two steps that catch the error": (a, hotel) => a.step("trip", () => a.step("book", () => hotel.book(a).catch(ignore)).catch(ignore)),
+  "a step of a saga": (a, hotel) => a.saga((onFailure) => (onFailure("close", ignore), a.step("book", () => hotel.book(a)))),
+  "a step of a saga in a step": (a, hotel) =>
+    a.step("trip", () => a.saga((onFailure) => (onFailure("close", ignore), a.step("book", () => hotel.book(a))))),
+};
+
+for (const [where, book] of Object.entries(enclosed)) {
+  test(`a failed compensation inside ${where} stops the task until a retry repeats it`, async (t) => {
+    const [sent, hotel] = await start(t, (a, h) => book(a, h).catch(ignore).then(() => h.step(a, "apologize")), { maxAttempts: 3 });
+    await heal(sent, hotel);
+    await sent.result(PATIENCE);
+    assert.deepEqual(hotel.effects, ["refund", "call", "apologize"]);
+  });
+}
+
+test("a saga inside a step compensates after a retry, although the cause of its failure has gone away", async (t) => {
+  const book: Handler = (a, hotel) =>
+    a.saga(async (onFailure) => {
+      onFailure("release", () => hotel.desk("release"));
+      await (hotel.isOpen ? hotel.step(a, "confirm") : Promise.reject(new Permanent("sold out")));
+    });
+  const [sent, hotel] = await start(t, (a, h) => a.step("book", () => book(a, h)));
+  await dies(sent, /the desk is closed/);
+  t.mock.property(TIMES, "stall", 0.01);
+  await heal(sent, hotel);
+  await dies(sent, /^sold out/);
+  assert.deepEqual(hotel.effects, ["release"]);
+});
+
+test("the entry of an encrypted task's failed compensation is not encrypted", async (t) => {
+  const [sent, hotel] = await start(t, (a, h) => h.book(a).catch(() => h.step(a, "apologize")), { keys: newKeys() });
+  await dies(sent, /./);
+  assert.deepEqual(await entriesOf(sent), [["release", "call"]]);
+  hotel.isOpen = true;
+  await sent.retry();
+  await sent.result(PATIENCE);
+  assert.deepEqual(hotel.effects, ["refund", "apologize", "call"]);
+});
+
+test("a replay test follows a history with a late compensation", async (t) => {
+  const hotel = new Hotel();
+  const booking = flow((a) => hotel.book(a).catch(() => hotel.step(a, "apologize")).then(() => hotel.isOpen && a.waitSignal("finish")));
+  serve(t, [booking]);
+  const sent = await booking.submit();
+  await heal(sent, hotel);
+  await waitsFor(sent, "finish");
+  const { outcome, unused, wouldRun } = await replay(booking, await sent.record());
+  assert.deepEqual([outcome, unused, wouldRun], ["pending", [], []]);
+});
+
+test("inline mode does not hide a failed compensation behind a cancellation", async (t) => {
+  const hotel = new Hotel();
+  const booking = flow((a) => hotel.book(a).catch(() => hotel.step(a, "apologize")).then(() => a.waitSignal("finish")));
+  t.after(inline([booking]).close);
+  const sent = await booking.submit();
+  await sent.cancel();
+  await dies(sent, /the desk is closed/);
+  assert.deepEqual(hotel.effects, ["refund", "apologize"]);
+});
