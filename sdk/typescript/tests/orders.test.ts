@@ -15,7 +15,7 @@ import { client, type Task, TaskFailed } from "taskraft";
 import { inline } from "taskraft/testing";
 import { endProcess } from "../dist/testing.js";
 import { PATIENCE, serve, useMaster } from "./flows.js";
-import { defineOrders, type Entry, fileLedger, generate, type Ledger, type Order } from "./orders.js";
+import { defineOrders, type Entry, fileLedger, generate, type Ledger, type Order, OUTAGE } from "./orders.js";
 import { MASTER } from "./places.js";
 
 useMaster();
@@ -55,10 +55,22 @@ function findViolations(entries: Entry[], crashes: boolean): string[] {
   return violations;
 }
 
-/** Waits for a task, and cancels it if it has stopped with an explanation. That makes its open sagas compensate. */
-async function finish(id: number): Promise<string> {
+/**
+ * Waits for a task, and cancels it if it has stopped with an explanation. That makes its open sagas compensate. If the
+ * task has died of an outage, `heal` is called, and the task is retried.
+ */
+async function finish(id: number, heal?: () => void): Promise<string> {
   const sent = client().task(id);
-  const settle = (): Promise<unknown> => sent.result(PATIENCE).catch((e: unknown) => assert.ok(e instanceof TaskFailed, e as Error));
+  const wait = (): Promise<unknown> => sent.result(PATIENCE).catch((e: unknown) => assert.ok(e instanceof TaskFailed, e as Error));
+  const settle = async (): Promise<void> => {
+    await wait();
+    const record = heal && (await sent.get());
+    if (record?.state === "DEAD" && record.error.includes(OUTAGE)) {
+      heal!();
+      await sent.retry();
+      await wait();
+    }
+  };
   await settle();
   const { state, error, reason } = await sent.get();
   if (state === "DEAD") {
@@ -76,13 +88,16 @@ async function finish(id: number): Promise<string> {
 /** Runs one task, checks its ledger, and returns the positions that it has passed. */
 async function runTrial(definition: Task<Order, unknown>, ledger: Ledger, order: Order): Promise<string[]> {
   const { id } = await definition.submit(order);
-  const state = await finish(id);
+  const state = await finish(id, order.hasOutage ? () => ledger.write({ trial: order.trial, word: "healed", name: "desk" }) : undefined);
   const named = (word: Entry["word"]): string[] => [...new Set(ledger.read(order.trial).filter((entry) => entry.word === word).map(({ name }) => name))];
   for (const child of named("task").map(Number)) {
     await (child !== id && finish(child));
   }
   const entries = ledger.read(order.trial);
   const violations = findViolations(entries, order.crashes);
+  if (named("outage").length > 0 && named("healed").length === 0) {
+    violations.push("a failed compensation was hidden");
+  }
   if (state === "SUCCEEDED") {
     const undone = named("completed").filter((saga) => named("undo").includes(`${saga} first`));
     violations.push(...undone.map((saga) => `saga ${saga} has won a race, and is undone`));
@@ -93,8 +108,9 @@ async function runTrial(definition: Task<Order, unknown>, ledger: Ledger, order:
 }
 
 /** Runs the handler of a seed undisturbed, and then cancels it at each of its positions. */
-async function cancelEverywhere(definition: Task<Order, unknown>, ledger: Ledger, seed: number, crashes = false): Promise<void> {
-  const run = (cancelAt: string): Promise<string[]> => runTrial(definition, ledger, { seed, cancelAt, crashes, trial: `seed ${seed}, cancelled ${cancelAt}` });
+async function cancelEverywhere(definition: Task<Order, unknown>, ledger: Ledger, seed: number, faults: Partial<Order> = {}): Promise<void> {
+  const run = (cancelAt: string): Promise<string[]> =>
+    runTrial(definition, ledger, { seed, cancelAt, crashes: false, ...faults, trial: `seed ${seed}, cancelled ${cancelAt}` });
   const positions = await run("nowhere");
   assert.ok(positions.length > 0);
   await Promise.all(positions.map(run));
@@ -112,6 +128,19 @@ for (const mode of ["inline", "kept", "replayed"]) {
           serve(t, [definition], { slots: 64, ...(mode === "replayed" && { maxKept: 0 }) });
         }
         await cancelEverywhere(definition, ledger, seed);
+      });
+    }
+  });
+}
+
+for (const mode of ["kept", "replayed"]) {
+  describe(`${mode}, with compensations that fail until a retry`, () => {
+    for (const seed of SEEDS) {
+      test(`seed ${seed}: ${generate(seed)[1]}`, async (t) => {
+        const ledger = memoryLedger();
+        const definition = defineOrders(`outage-${mode}-${seed}`, ledger);
+        serve(t, [definition], { slots: 64, ...(mode === "replayed" && { maxKept: 0 }) });
+        await cancelEverywhere(definition, ledger, seed, { hasOutage: true });
       });
     }
   });
@@ -141,7 +170,7 @@ test("with workers that are killed", async (t) => {
   const ledger = fileLedger(file);
   const definition = defineOrders("crashing", ledger);
   for (const seed of SEEDS.filter((one) => one % 4 === 0 || SEEDS.length === 1)) {
-    await cancelEverywhere(definition, ledger, seed, true);
+    await cancelEverywhere(definition, ledger, seed, { crashes: true });
   }
   assert.ok(kills > 0);
 });

@@ -18,11 +18,16 @@ export interface Order {
   cancelAt: string;
   /** Whether workers are killed. Each compensation is then added before its step, which may never be recorded. */
   crashes: boolean;
+  /** Whether some compensations fail, directly or through a step with a policy, until the ledger has "healed". */
+  hasOutage?: boolean;
   /** For a child task: the task that is cancelled, and the name of the child's part. */
   parent?: { root: number; name: string };
   /** The rounds of its entity that a task has finished. */
   round?: number;
 }
+
+/** The error of a compensation during an outage. */
+export const OUTAGE = "the desk is closed";
 
 /** A line of the ledger. */
 export interface Entry {
@@ -30,8 +35,9 @@ export interface Entry {
   /**
    * "do" and "undo" are effects. "repeat" is an effect whose step was recorded before. "saga" names the effects that a saga
    * consists of. "completed" and "lost" are what a handler has learnt of a saga. "position" and "task" say what exists.
+   * "outage" is a failed try inside a compensation, and "healed" ends such failures.
    */
-  word: "do" | "undo" | "repeat" | "saga" | "completed" | "lost" | "position" | "task";
+  word: "do" | "undo" | "repeat" | "saga" | "completed" | "lost" | "position" | "task" | "outage" | "healed";
   name: string;
   effects?: string[];
   /** The step that has had an effect. */
@@ -92,9 +98,28 @@ class Run {
     return this.attempt.step(name, () => this.act("do", name));
   }
 
+  /** Is the compensation that undoes an effect. An outage affects half of the compensations outside child tasks. */
+  undo(name: string, step = `undo ${name}`): Promise<void> {
+    const { hasOutage, parent, seed, trial } = this.order;
+    const dice = createHash("sha256").update(`${seed} ${step}`).digest().readUInt8() % 6;
+    if (!hasOutage || parent || dice < 3) {
+      return this.act("undo", name, step);
+    }
+    const hasPolicy = dice > 3;
+    const callDesk = async (): Promise<void> => {
+      if (!this.ledger.read(trial).some(({ word }) => word === "healed")) {
+        this.note("outage", step);
+        await this.position(`outage in ${step}`);
+        throw new (hasPolicy ? Error : Permanent)(OUTAGE);
+      }
+      await this.act("undo", name, step);
+    };
+    return hasPolicy ? this.attempt.step(`desk for ${step}`, callDesk, { maxAttempts: 2, backoff: { base: 0.001 } }) : callDesk();
+  }
+
   /** Has an effect that a saga undoes. */
   async undoable(name: string, onFailure: OnFailure): Promise<void> {
-    const addUndo = (): void => onFailure(`undo ${name}`, () => this.act("undo", name));
+    const addUndo = (): void => onFailure(`undo ${name}`, () => this.undo(name));
     if (this.order.crashes) {
       addUndo();
     }
@@ -120,7 +145,7 @@ class Run {
   async innerSaga(name: string, middle: () => Promise<unknown>, onOuterFailure: OnFailure): Promise<void> {
     await this.saga(name, middle);
     for (const effect of [`${name} first`, `${name} last`]) {
-      onOuterFailure(`outer undo ${effect}`, () => this.act("undo", effect, `outer undo ${effect}`));
+      onOuterFailure(`outer undo ${effect}`, () => this.undo(effect, `outer undo ${effect}`));
     }
   }
 
