@@ -23,6 +23,8 @@ from taskraft.testing.history import History
 
 Part = Callable[[], Awaitable[Any]]
 
+BROKEN = "the desk is closed"  # the error of a compensation in a trial that is not healed yet
+
 define = taskraft.task(queue="generated", backoff=(0.01, 0.01), max_attempts=5)
 cancelling = threading.Lock()  # is held from the loss of an inline attempt until its task is cancelled
 
@@ -39,6 +41,8 @@ class Trial:
     has_kills: bool = False  # this or another task may kill the worker
     is_inline: bool = True  # then no child task is running when its call is cancelled
     is_long: bool = False  # its history is so long that workers keep its handler
+    has_broken_undos: bool = False  # whether some compensations fail permanently until the ledger has the line "healed"
+    heal_at: int = -1  # the position at which that line is written
 
     def lines(self) -> list[str]:
         return Path(self.ledger).read_text().splitlines()
@@ -57,6 +61,8 @@ class Trial:
                 if _lose_attempt(task):
                     self.write("cut off")
                     _cancel(task)
+        if position == self.heal_at:
+            self.write("healed")
         if position == self.cancel_at:
             _cancel(task)
         if position == self.kill_at:
@@ -153,16 +159,24 @@ class Program:
         def undo(name: str) -> None:
             trial.effect(taskraft.attempt().task, f"undo {name}", undo_fails)
 
+        def add_undo(saga: taskraft.Saga, step: str, name: str) -> None:
+            # A separate generator keeps the rest of the program the same for each seed.
+            form = random.Random(f"{trial.seed} {step}").choice(["sound", "plain", "policy", "nested", "fallback"])
+            if trial.has_broken_undos and form != "sound":
+                saga.on_failure(step, _undo_once_healed, trial, step, name, form)
+            else:
+                saga.on_failure(step, undo, name)
+
         async def do(saga: taskraft.Saga, i: int) -> None:
             if between[i] is not None and isinstance(inner := await between[i](), Completed):
                 for name in inner.names:
-                    saga.on_failure(f"undo {name} for {names[0]}", undo, name)
+                    add_undo(saga, f"undo {name} for {names[0]}", name)
             adds_first = names[i] in self.running_children
             if adds_first:
-                saga.on_failure(f"undo {names[i]}", undo, names[i])
+                add_undo(saga, f"undo {names[i]}", names[i])
             await steps[i]()
             if not adds_first:
-                saga.on_failure(f"undo {names[i]}", undo, names[i])
+                add_undo(saga, f"undo {names[i]}", names[i])
 
         async def run() -> Completed | None:
             with contextlib.suppress(taskraft.Permanent):
@@ -247,6 +261,28 @@ class Program:
                 task.result()
 
         return run
+
+
+async def _undo_once_healed(trial: Trial, step: str, name: str, form: str) -> None:
+    """Undoes the effect `name` in the compensation `step`, or fails permanently if the trial is not healed yet."""
+    policy = taskraft.StepPolicy(max_attempts=2, backoff=(0, 0))
+
+    def undo() -> None:
+        if "healed" not in trial.lines():
+            raise (taskraft.Permanent if form == "plain" else ConnectionError)(BROKEN)
+        trial.effect(taskraft.attempt().task, f"undo {name}")
+
+    if form == "plain":
+        await taskraft.step(f"{step} inside", undo)
+    elif form == "policy":
+        await policy.step(f"{step} inside", undo)
+    elif form == "nested":
+        await policy.step(f"{step} outside", _undo_once_healed, trial, step, name, "policy")
+    else:
+        try:
+            await policy.step(f"{step} first", undo)
+        except taskraft.StepFailed:
+            await policy.step(f"{step} fallback", undo)
 
 
 async def _in_turn(parts: list[Part]) -> None:

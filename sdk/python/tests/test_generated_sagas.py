@@ -10,7 +10,7 @@ import pytest
 
 import taskraft
 from invariants import invariant
-from saga_programs import Trial, cancelling, check_ledger, generated_on_loop, generated_on_thread
+from saga_programs import BROKEN, Trial, cancelling, check_ledger, generated_on_loop, generated_on_thread
 from taskraft import testing
 from taskraft._client.client import use
 from taskraft.testing.history import History
@@ -116,3 +116,44 @@ def test_cancellations_and_killed_workers_under_a_real_master(tmp_path, has_kill
         finally:
             use(before)
     assert bool(deaths) == has_kills
+
+
+def run_with_retries(seeds: range, directory: Path) -> int:
+    """Runs trials with broken compensations on the current cluster, checks them, and returns the number of retries.
+
+    Some trials are retried once before they are healed. The first retry after the healing has to undo everything.
+    """
+    running, retries, end = {}, 0, time.monotonic() + 600
+    for seed in seeds:
+        rng = random.Random(seed)
+        positions = {"cancel_at": rng.randrange(-6, 16), "heal_at": rng.randrange(-30, 16)}
+        trial = new_trial(directory, seed, is_inline=False, is_long=rng.random() < 0.3, has_broken_undos=True, **positions)
+        running[rng.choice([generated_on_loop, generated_on_thread]).submit_sync(trial).id] = trial
+    while running:
+        for task_id, trial in list(running.items()):
+            task = taskraft.client().task(task_id)
+            record, lines = task.record_sync(), trial.lines()
+            assert time.monotonic() < end, f"{trial} does not finish: {record}"
+            if record.state == "DEAD" and BROKEN in record.error and "last retry" not in lines:
+                trial.write("healed\nlast retry" if trial.seed % 3 or "early retry" in lines else "early retry")
+                task.retry_sync()
+                retries += 1
+            elif record.state in FINISHED:
+                del running[task_id]
+                with invariant("S58"):
+                    check_ledger(trial, record)
+            elif record.state == "SCHEDULED":
+                send_awaited_signal(trial, task, record)
+        time.sleep(0.02)
+    return retries
+
+
+def test_a_retry_finishes_the_compensations_that_have_failed(tmp_path):
+    (tmp_path / "jobs.py").write_text("import saga_programs\n")
+    with testing.Master(flags=["--raft-timing", "lan"]) as master, Workers([master.http], tmp_path) as workers:
+        before = use(master.client)
+        try:
+            workers.start()
+            assert run_with_retries(range(300 if IS_FULL else 30), tmp_path) > 0
+        finally:
+            use(before)

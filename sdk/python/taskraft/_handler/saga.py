@@ -22,7 +22,7 @@ from .._core.convert import to_function, to_step_name, to_text
 from .._core.feature import COMPENSATIONS
 from .._core.sync_bridge import finish
 from .._transport.background import may_block
-from .._values.tracebacks import MAX_ERROR, cut, find_final_error, find_permanent, headline, is_permanent
+from .._values.tracebacks import MAX_ERROR, cut, find_final_error, headline
 from .._workflow import idle, step_runner, waits
 from .._workflow.context import inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
@@ -48,7 +48,7 @@ class Saga:
 
     If a compensation fails, the attempt fails even if the handler catches the error, and the next attempt continues
     with that compensation. If a compensation fails permanently, the other compensations still run, and the task becomes
-    `DEAD` even if the handler catches the error.
+    `DEAD` even if the handler catches the error. A manual retry then runs the failed compensation again.
 
     Before the first compensation runs, the block's running steps and child tasks finish, and its other waits are
     cancelled. From then on, the block starts no other step or wait, even after a manual retry.
@@ -197,6 +197,10 @@ class Saga:
         except Permanent:
             self._note_finished(steps)
             raise
+        except asyncio.CancelledError:
+            if block.is_compensating and not steps.park and not steps.attempt.stopping:
+                steps.sagas.note_finished(block)  # an enclosing saga would wait forever for this block to exit
+            raise
         self._note_finished(steps)
 
     async def _check_timeouts(self, steps: Steps, blocking: bool) -> None:
@@ -342,25 +346,19 @@ class Saga:
 
         Returns an error message for each compensation that has failed permanently, by name.
         """
-        failures, history, started = {}, steps.history, steps.sagas.started_compensations
+        failures, started = {}, steps.sagas.started_compensations
         for name, undo in reversed(list(self._block.undos.items())):
             if name in started:  # an outer or inner saga has already started this compensation
                 self._block.forget(name)
                 continue
             started.add(name)
-            with steps.lock:
-                history.note_compensation(name, steps.is_sealed_nested)
             try:
-                await step_runner.run(name, undo, None, blocking, discard=True)
-            except Exception as e:
-                if not is_permanent(e):
-                    started.discard(name)
-                    steps.undo_error = e
-                    raise
-                history.permanent.pop(name, None)  # no saga may record this failure, because a manual retry has to run the step again
-                failures[name] = steps.sagas.failed_compensations[name] = f"compensation {name!r} failed: {find_permanent(e)}"
-            except BaseException:
+                if (failure := await step_runner.compensate(steps, name, undo, blocking)) is not None:
+                    failures[name] = failure
+            except BaseException as e:
                 started.discard(name)
+                if isinstance(e, Exception):
+                    steps.undo_error = e
                 raise
             self._block.forget(name)
         return failures

@@ -42,7 +42,8 @@ PLAIN_PERMANENT = "application/json; permanent=1"
 # Earlier SDK releases recorded an extra step that lists the steps that failed before a request was rejected. This text
 # is part of that step's name (see reruns.py).
 AFTER_ERRORS = "rejected after errors"
-_NOTES = f"started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|{AFTER_ERRORS}"
+RUNS_AGAIN = "runs again"  # the note of the marker that follows a compensation's permanent failure
+_NOTES = f"started|compensating|after cancelling|checking waits|{RUNS_AGAIN}|validator accepted|validator refused|{AFTER_ERRORS}"
 _MARKER = re.compile(rf" \(({_NOTES})( \d+)?\)$")
 
 Json = dict[str, Any]
@@ -194,8 +195,9 @@ class History:
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # the handler has asked for, or skipped, all steps before this position
         # The names of the compensations that are recorded out of order, because they failed permanently and ran again
-        # later. Receiving their results must not advance the replay, which has yet to reach the steps in between.
-        self._late_compensations: set[str] = set()
+        # later, and of the steps inside them. Receiving their results must not advance the replay, which has yet to
+        # reach the steps in between.
+        self.late_steps: set[str] = set()
         # The highest position that the handler has received. It is infinite once the handler has received a new step.
         self._last_delivered: float = -1
         # The position of the signal that records the task's cancellation, or None if the history has no such signal.
@@ -320,9 +322,12 @@ class History:
 
     def see(self, step: Json) -> None:
         """Notes that the handler receives a step, which advances the progress of the replay."""
-        if step["name"] in self._late_compensations:
+        is_new = "kind" not in step  # a step without a kind was recorded by this attempt
+        if step.get("error") and not is_new and self.positions[key_of(step)] > self._last_reaction:
+            self.failures += 1
+        if step["name"] in self.late_steps and (is_new or step["kind"] in (RUN, FAILURE, BACKOFF)):
             return
-        if "kind" not in step:  # a step without a kind was recorded by this attempt
+        if is_new:
             self._last_delivered = math.inf
             own = {"kind": FAILURE if "error" in step else RUN, **step}
             if is_replayed(own):
@@ -331,8 +336,6 @@ class History:
         self._last_delivered = max(self._last_delivered, self.positions[key_of(step)])
         if is_replayed(step):
             self.seen = max(self.seen[0], _sortable(step.get("time", ""))), self.seen[1]
-        if step.get("error") and self.positions[key_of(step)] > self._last_reaction:
-            self.failures += 1
 
     def count_publish(self, name: str, nested: bool) -> int:
         """Counts a call of `publish`, and returns the call's number among the calls with this name.
@@ -378,17 +381,23 @@ class History:
         was_asked_for = key[0] != SIGNAL or "since" in step or "answered" in step
         return key if was_asked_for and key not in self.asked and is_replayed({**step, "kind": key[0]}) else None
 
-    def note_compensation(self, name: str, is_skipped: Callable[[Json], bool]) -> None:
-        """Notes that a compensation starts, and checks whether its result is recorded out of order.
+    def note_compensation(self, name: str, is_skipped: Callable[[Json], bool]) -> bool:
+        """Notes that a compensation starts, and reports whether it is late: its result is recorded out of order.
 
-        The result is out of order if the history has a step before it that this run has not reached. Receiving such a
-        result does not advance the replay. Steps for which `is_skipped` returns True are ignored.
+        That is the case if an earlier run has marked the compensation's failure, or if the history has a step before
+        the result that this run has not reached. Steps for which `is_skipped` returns True are ignored.
         """
         if self._last_delivered == math.inf:
-            return
+            return False
         between = itertools.islice(self.steps, int(self._last_delivered) + 1, self.positions.get((RUN, name, 0)))
-        if any(self._unasked(step) and not is_skipped(step) and step["name"] != name for step in between):
-            self._late_compensations.add(name)
+        has_failed = (RUN, marker_name(name, RUNS_AGAIN), 0) in self.positions
+        if has_failed or any(self._unasked(step) and not is_skipped(step) and step["name"] != name for step in between):
+            self.late_steps.add(name)
+        return name in self.late_steps
+
+    def count_failures(self, name: str) -> int:
+        """Returns the number of failed tries that earlier attempts have recorded for a step."""
+        return next(index for index in itertools.count() if (FAILURE, name, index) not in self.positions)
 
     def find_next_recorded(self, is_skipped: Callable[[Json], bool]) -> Key | None:
         """Returns the step or wait that an earlier run did next, from this run's current point in the history.

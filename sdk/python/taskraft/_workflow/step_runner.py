@@ -21,6 +21,7 @@ from typing import Any, NoReturn, ParamSpec, TypeVar, overload
 from .. import _values as values
 from .._core.convert import to_function, to_number, to_step_name
 from .._core.durations import Duration, backoff_seconds, duration, to_seconds
+from .._core.feature import COMPENSATIONS
 from .._core.io_waits import settle
 from .._core.sync_bridge import finish
 from .._transport.background import OnCancel, Threads, in_background, may_block
@@ -29,9 +30,10 @@ from .._values.intentions import intention_in
 from .._values.tracebacks import MAX_ERROR, cut, describe, find_permanent, is_permanent, text_of
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from . import admission, cut_off, idle, resources, waits
+from .compensations import Compensation, compensation_of
 from .context import inside
 from .failed_steps import Try
-from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
+from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, RUNS_AGAIN, Json, marker_name, park_of
 from .postponement import postpone_cancellation
 from .reruns import RERUN
 from .saga_block import Compensating, awaiting_result, block_of
@@ -229,6 +231,68 @@ async def run(
     return step.read(done)
 
 
+async def compensate(steps: Steps, name: str, undo: functools.partial[Any], blocking: bool) -> str | None:
+    """Runs a compensation as a step. Returns the description of its permanent failure, or None if it has succeeded."""
+    outer, marker = compensation_of.get(), marker_name(name, RUNS_AGAIN)
+    with steps.lock:
+        is_late = steps.history.note_compensation(name, steps.is_sealed_nested) or (outer is not None and outer.is_late)
+    place = steps.history.positions.get((RUN, marker, 0))
+    compensation = Compensation(outer, block_of.get(), is_late, has_place=place is not None)
+    before = compensation_of.set(compensation)
+    try:
+        if place is not None and not blocking:
+            await steps.replay().await_turn(place)
+            if not steps.attempt._dry:  # a replay test skips the compensation, and lets the other branches continue
+                with steps.lock:
+                    steps.unconfirmed[marker] = place  # holds back all later results
+        await run(name, undo, None, blocking, discard=True)
+    except Exception as e:
+        if not is_permanent(e):
+            raise
+        failure = steps.sagas.note_failed_compensation(name, e)
+        with contextlib.suppress(Permanent):  # the other compensations have to run even if the history is full
+            steps.check_name(name)
+            if not (steps.attempt._dry or steps.park) and await steps.has_level(COMPENSATIONS, blocking):
+                await _record_failed_compensation(steps, name, _text(e), compensation.encode_failure(), blocking)
+                if place is None and not inside.get():
+                    await _mark_place(steps, marker, blocking)
+        return failure
+    finally:
+        compensation_of.reset(before)
+        if place is not None:
+            with steps.lock:
+                steps.unconfirmed.pop(marker, None)
+            steps.notify()
+    return None
+
+
+async def _record_failed_compensation(steps: Steps, name: str, error: str, result: str, blocking: bool) -> None:
+    """Records the failed try that tells a manual retry which steps to run again (see compensations.py).
+
+    The try is marked as nested, so that every replay skips it.
+    """
+    index = steps.history.count_failures(name)
+    latest = steps.history.find((FAILURE, name, index - 1))
+    if latest is None or latest.get("result") != result:
+        failure = {"name": name, "index": index, "error": error, "result": result}
+        await _record_extra(steps, failure | {"content_type": values.CONTENT_TYPE + NESTED}, blocking)
+
+
+async def _mark_place(steps: Steps, marker: str, blocking: bool) -> None:
+    """Records the point at which the handler receives a compensation's failure, and waits until that point."""
+    done = await _record_extra(steps, {"name": marker, "result": ""}, blocking)
+    if not blocking:
+        await steps.replay().await_turn(done["position"])
+
+
+async def _record_extra(steps: Steps, step: Json, blocking: bool) -> Json:
+    """Records an entry for which no space is reserved in the history."""
+    with steps.lock:
+        steps.history.count += 1
+    with steps.running_step(step["name"]):
+        return await record(steps, step, blocking)
+
+
 class _OpenWrite(BaseException):
     """Prevents the recording of a step that has an uncommitted database write, because a rollback could undo the write."""
 
@@ -246,6 +310,10 @@ class _Step:
     _repeat: cut_off.Repeat | None = None  # set if the step runs only so that its saga can compensate it
     # Whether the task is cancelled, and a crash may have interrupted this step before the cancellation.
     _precedes_cancellation = False
+    _compensation: Compensation | None = None  # the innermost compensation that this step is, or is inside
+    # Whether this step is a compensation that is repeated at the point of its earlier failure (see compensations.py).
+    # The step's turn has then come already, both to start and to deliver its outcome.
+    _is_in_place = False
     _is_spared = False  # whether the step has continued although its branch was cancelled
     _running = False  # whether the step's function is running
     _defers_cancellation = False  # whether a cancellation of the task has to wait for the running try
@@ -266,6 +334,12 @@ class _Step:
         self._outer = inside.get()
         self._nested = NESTED if self._outer else ""
         self._retried: list[Json] = []  # the failed tries that were followed by another try
+        if (discard or self._outer) and (compensation := compensation_of.get()) is not None:
+            self._compensation, self._is_in_place = compensation, discard and compensation.has_place
+            compensation.note_call()
+            if compensation.is_late:
+                with steps.lock:
+                    steps.history.late_steps.add(name)
         if steps.history.rerun_markers:
             with steps.lock:
                 self._marker = steps.reruns.marker_of(name, lambda marker: open_result(steps, marker)[0])
@@ -276,12 +350,16 @@ class _Step:
         first = index = history.tries.get(name, 0)
         while failure := history.find((FAILURE, name, index)):
             if failure.get("result") == FINAL:
+                if self._compensation is not None and not self._blocking:
+                    await asyncio.sleep(0)  # concurrent steps must be called first, or they would count as fallbacks
                 await self._deliver(failure, history.positions[FAILURE, name, index])
                 self._raise_final_failure(failure)
             self._retried.append(failure)
             index += 1
         if done := history.find((RUN, name, 0)):
             self._release_rejection(done)
+            if self._is_in_place:
+                return done
             with awaiting_result():
                 return await waits.deliver(self._steps, done, history.positions[RUN, name, 0], self._blocking)
         if history.cancellation is not None and not self._discard and self._marker is None:
@@ -289,7 +367,8 @@ class _Step:
         if policy is not None:
             if index > first and not self._precedes_cancellation:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
-        await waits.check_kind_unchanged(self._steps, (RUN, name, 0), self._blocking)
+        if not self._is_in_place:
+            await waits.check_kind_unchanged(self._steps, (RUN, name, 0), self._blocking)
         try:
             if self._precedes_cancellation:
                 await self._await_start()
@@ -299,6 +378,9 @@ class _Step:
                 while (done := await self._run(index, first)) is None:
                     index += 1
         except Exception as e:
+            if name in self._steps.sagas.unrecordable_steps and not (self._outer or self._discard):
+                await self._steps.come_to_rest(self._blocking)  # a retry would repeat the interrupted steps
+                await self._steps.fail(e, self._blocking)
             if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
                 raise asyncio.CancelledError from e
             raise
@@ -354,7 +436,7 @@ class _Step:
         """
         history, name, policy = self._steps.history, self._name, self._policy
         is_due = await self._await_rerun()
-        if not is_due and not self._precedes_cancellation:
+        if not is_due and not self._precedes_cancellation and not self._is_in_place:
             await self._await_start()
         # A replay test runs no new step. Wait forever instead, so that the other branches get as far as they can.
         if self._steps.attempt._dry:
@@ -416,7 +498,8 @@ class _Step:
                     await steps.suspension.flush(self._blocking)
                 if steps.sagas.would_compensate and not self._outer:
                     self._defers_cancellation = await steps.saga_steps.admit(self._discard or block_of.get() is not None, self._blocking)
-                if self._repeat is None or steps.is_interrupted:
+                # A repeated step or compensation has started before, so it runs even if its saga has stopped since.
+                if (self._repeat is None and not self._is_in_place) or steps.is_interrupted:
                     check_branch(steps, self._blocking)
             except BaseException:
                 steps.history.count -= 1
@@ -440,7 +523,7 @@ class _Step:
 
         Returns True if the step has to run now, because the replay may need its error to repeat a rejection.
         """
-        if self._marker is None or self._outer or self._blocking:
+        if self._marker is None or self._outer or self._blocking or self._is_in_place:
             return False
         await self._steps.replay().await_rerun_turn(self._marker)
         check_branch(self._steps, self._blocking)
@@ -522,7 +605,7 @@ class _Step:
         await mark(steps, {"name": name, "result": ""}, self._blocking)
 
     async def _deliver(self, step: Json, position: int) -> Json:
-        if not self._blocking:
+        if not self._blocking and not self._is_in_place:
             await self._steps.replay().await_turn(position)
         self._steps.history.see(step)
         return step
@@ -531,6 +614,8 @@ class _Step:
         """Raises the error of a step whose last try has failed: StepFailed, or Permanent for a step without a policy."""
         self.lacks_record = False
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
+        if self._compensation is not None:
+            self._compensation.note_failure(self._name)
         is_plain = failure.get("content_type") == PLAIN_PERMANENT
         # Count the failure towards the history's limits only if every run receives it here. A saga may record the
         # failure of a step without a policy afterwards, and only a replay receives that record.
@@ -589,6 +674,10 @@ class _Step:
             await steps.fail(resources.describe_open_write(self._name), self._blocking)
         except Exception as e:
             self._note_running(False)
+            if self._name in steps.sagas.unrecordable_steps:
+                with steps.lock:
+                    steps.history.count -= 1
+                raise self._describe_unrecordable() from e
             last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
             failure = {"name": self._name, "index": index, "error": _text(e), "result": FINAL * last}
             if self._nested:
@@ -607,7 +696,8 @@ class _Step:
                     steps.history.count -= 1
                     if self._error_blocks_handler:
                         steps.unrecorded.add(self._name, e, block_of.get(), failure | {"result": FINAL})
-                if is_permanent(e):
+                # No saga outside a compensation may record its failures, because a manual retry has to run it again.
+                if is_permanent(e) and (self._compensation is None or self._compensation.block is not block_of.get()):
                     steps.history.permanent[self._name] = failure
                 raise
             self._log_failure(e, earlier + 1, last)
@@ -615,6 +705,27 @@ class _Step:
         finally:
             inside.reset(before)
             self._note_running(False)
+            if self._name in steps.sagas.unrecordable_steps:
+                self._pass_on_failed_compensation()
+
+    def _describe_unrecordable(self) -> Permanent:
+        """Returns the error of a step inside which a compensation has failed permanently."""
+        sagas = self._steps.sagas
+        if self._outer or self._discard:
+            return Permanent(sagas.unrecordable_steps[self._name])
+        advice = f"step {self._name!r} is not recorded, because its work is not undone: retry the task"
+        return Permanent("\n".join([*sagas.failed_compensations.values(), advice]))
+
+    def _pass_on_failed_compensation(self) -> None:
+        """Keeps the enclosing step from being recorded too. An outermost step fails the attempt instead.
+
+        The failure of an outermost compensation is left to its saga.
+        """
+        steps, unrecordable = self._steps, self._steps.sagas.unrecordable_steps
+        if self._outer:
+            unrecordable.setdefault(self._outer, unrecordable[self._name])
+        elif not self._discard:
+            steps.undo_error = steps.undo_error or self._describe_unrecordable()
 
     @property
     def _error_blocks_handler(self) -> bool:
@@ -768,6 +879,8 @@ class _Step:
         self._note_running(False)
         if self._find_open_write is not None and self._find_open_write():
             raise _OpenWrite
+        if self._name in self._steps.sagas.unrecordable_steps:
+            raise self._describe_unrecordable()
         if self._discard:
             value = None
         name, attempt, keys = self._name, self._steps.attempt, self._steps.keys

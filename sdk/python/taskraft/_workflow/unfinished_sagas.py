@@ -20,11 +20,11 @@ import time
 from collections.abc import Callable, Container, Coroutine, Iterator
 from typing import Any, NoReturn, Protocol
 
-from .._values.tracebacks import find_final_error
+from .._values.tracebacks import find_final_error, find_permanent
 from ..errors import Parked, Permanent, Stopped
 from . import idle, replay_errors
 from .context import inside
-from .history import History, Json, Key
+from .history import RUN, History, Json, Key
 from .protocols import HandlerRun
 from .saga_block import Block, Compensating, Undos, block_of
 
@@ -99,6 +99,9 @@ class UnfinishedSagas:
         self.has_got_cancelled_child = False
         # The descriptions of the compensations that have failed permanently, by name.
         self.failed_compensations: dict[str, str] = {}
+        # The steps inside which a compensation has failed permanently, by name, with the description of that failure.
+        # Their outcomes are not recorded, because a retry has to reach the compensation again.
+        self.unrecordable_steps: dict[str, str] = {}
         self.started_compensations: set[str] = set()  # the names of the compensations that are running or have finished
         # The names of the steps that are running again, or are in a backoff, because a crash may have interrupted them.
         self.repeats: set[str] = set()
@@ -164,8 +167,18 @@ class UnfinishedSagas:
         """
         if self.awaits_cancellation and block.outer is None and not block.stopped:
             self._completed.append((block, dict(block.undos), self._steps.history.progress))
-            if self._steps.attempt.assignment.get("is_child") and [*self._entered, *self._cancelled, *self._interrupted] == [block]:
+            is_alone = [*self._entered, *self._cancelled, *self._interrupted] == [block]
+            if self._steps.attempt.assignment.get("is_child") and is_alone and not self._had_failed_compensation():
                 self._unreported = block
+
+    def _had_failed_compensation(self) -> bool:
+        """Reports whether the run that first got this far had a permanently failed compensation.
+
+        The masters then considered a saga open, even if they knew that all blocks had ended.
+        """
+        history = self._steps.history
+        results = (history.positions.get((RUN, name, 0)) for name in self.started_compensations & history.late_steps)
+        return bool(self.failed_compensations) or any(at is None or at > history.progress for at in results)
 
     def _reopen_last_sagas(self, has_returned: bool) -> None:
         """Marks a cancelled task's completed sagas for compensation if they were the task's last work.
@@ -192,10 +205,13 @@ class UnfinishedSagas:
         self._steps.notify()
 
     def _update_wait(self) -> None:
-        """Makes the task wait for the CANCELLATION signal exactly while it has an unfinished saga."""
+        """Makes the task wait for the CANCELLATION signal while it has an unfinished saga or a failed compensation.
+
+        Without that wait, a cancellation would finish the task immediately, and hide the failed compensation.
+        """
         steps = self._steps
         if self.reports_to_masters and not steps.park:
-            steps.history.await_cancellation(bool(self))
+            steps.history.await_cancellation(bool(self or self.failed_compensations))
 
     @property
     def would_compensate(self) -> bool:
@@ -407,6 +423,13 @@ class UnfinishedSagas:
         while self._interrupted:  # inner sagas come first
             self.note_cancelled(next(iter(self._interrupted)))
             await self.compensate_cancelled(blocking)
+
+    def note_failed_compensation(self, name: str, error: Exception) -> str:
+        """Notes that a compensation has failed permanently, and returns the description of the failure."""
+        text = self.failed_compensations[name] = f"compensation {name!r} failed: {find_permanent(error)}"
+        if step := inside.get():
+            self.unrecordable_steps.setdefault(step, text)
+        return text
 
     def find_failed_compensation(self) -> Permanent | None:
         """Returns an error that lists the permanently failed compensations, or None if there are none.

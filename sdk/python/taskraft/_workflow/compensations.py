@@ -1,0 +1,52 @@
+"""Tracks the steps inside a compensation, so that a manual retry can run the compensation again.
+
+The masters keep a step's recorded failure if other work has started after it. A compensation that has failed through
+such a step would therefore fail after every retry. To prevent that, the SDK records a failed try of the compensation
+that lists the inner steps to run again.
+
+Every replay calls a failed compensation again, and a manual retry drops its failed try. The SDK therefore also records a
+marker, which keeps the compensation's place in the history. A replay repeats the compensation at that place, and holds
+back later results meanwhile. Otherwise the compensation's branch could lose a race that it has won.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextvars
+from dataclasses import dataclass, field
+
+from .saga_block import Block
+
+_MAX_LISTED_STEPS = 256
+
+# The innermost compensation that the running code is inside.
+compensation_of: contextvars.ContextVar[Compensation | None] = contextvars.ContextVar("taskraft_undo", default=None)
+
+
+@dataclass(eq=False)
+class Compensation:
+    """One call of a compensation."""
+
+    outer: Compensation | None
+    block: Block | None  # the innermost saga around the call
+    is_late: bool  # whether the call runs in the middle of a replay (see History.note_compensation)
+    has_place: bool  # whether an earlier run has marked the point at which the compensation failed
+    # The inner steps that have raised their recorded final failures since an inner step was last called.
+    _failed_steps: list[str] = field(default_factory=list)
+
+    def note_call(self) -> None:
+        """Notes that an inner step is called. The step may be a fallback, so the earlier failures have to stay."""
+        self._failed_steps.clear()
+        if self.outer is not None:
+            self.outer.note_call()
+
+    def note_failure(self, step: str) -> None:
+        """Notes that an inner step raises its recorded final failure."""
+        self._failed_steps.append(step)
+        if self.outer is not None:
+            self.outer.note_failure(step)
+
+    def encode_failure(self) -> str:
+        """Returns the result field of the compensation's failed try. All SDKs write the same format."""
+        fields = ["compensation", *self._failed_steps[:_MAX_LISTED_STEPS]]
+        return base64.b64encode("\0".join(fields).encode()).decode()

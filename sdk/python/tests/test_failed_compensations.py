@@ -1,0 +1,356 @@
+"""A manual retry runs a permanently failed compensation again, wherever the compensation is and however it has failed."""
+
+import asyncio
+import base64
+import contextlib
+from collections.abc import Awaitable, Iterator
+
+import pytest
+
+import taskraft
+import taskraft.sealed
+from taskraft import testing
+from taskraft._client.client import use
+from test_sealed import FILE
+from workers import until
+
+define = taskraft.task(queue="failed_compensations", max_attempts=2, backoff=(0.01, 0.01))
+POLICY = taskraft.StepPolicy(max_attempts=2, backoff=(0.01, 0.01))
+CLOSED = "the desk is closed"
+
+effects: list[str] = []
+broken: set[str] = set()  # the effects that fail
+
+
+@pytest.fixture(scope="module")
+def master() -> Iterator[testing.Master]:
+    with testing.Master(flags=["--raft-timing", "lan"]) as master:
+        worker = taskraft.Worker(queues={"failed_compensations": 1}, slots=4, client=master.client)
+        worker.start()
+        yield master
+        worker.stop()
+
+
+@pytest.fixture(autouse=True)
+def client(master: testing.Master) -> Iterator[taskraft.Client]:
+    effects.clear()
+    broken.clear()
+    broken.update(["release", "void", "phone"])
+    before = use(master.client)
+    yield master.client
+    use(before)
+
+
+def do(what: str) -> None:
+    if what in broken:
+        raise ConnectionError(CLOSED)
+    effects.append(what)
+
+
+async def policy(what: str = "release") -> None:
+    await POLICY.step(f"try to {what}", do, what)
+
+
+async def plain() -> None:
+    def release() -> None:
+        if broken:
+            raise taskraft.Permanent(CLOSED)
+        do("release")
+
+    await taskraft.step("try to release", release)
+
+
+async def fallback() -> None:
+    try:
+        await policy("phone")
+    except taskraft.StepFailed:
+        await policy()
+
+
+async def nested_policies() -> None:
+    await POLICY.step("outer", policy)
+
+
+async def concurrent_steps() -> None:
+    for error in filter(None, await asyncio.gather(policy(), POLICY.step("note", asyncio.sleep, 0), return_exceptions=True)):
+        raise error
+
+
+async def book(undo: str, name: str = "") -> None:
+    async with taskraft.Saga() as saga:
+        saga.on_failure(f"refund{name}", do, f"refund{name}")
+        saga.on_failure(f"release{name}", globals()[undo])
+        raise taskraft.Permanent("sold out")
+
+
+async def caught(undo: str) -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        await book(undo)
+    await taskraft.step("apologize", do, "apologize")
+    await taskraft.sleep("replay", 0)
+
+
+async def before_another_saga(undo: str) -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        await book(undo)
+    with contextlib.suppress(taskraft.Permanent):
+        async with taskraft.Saga() as saga:
+            saga.on_failure("apologize", do, "apologize")
+            raise taskraft.Permanent("sold out")
+
+
+async def two_failures() -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        async with taskraft.Saga() as saga:
+            saga.on_failure("refund", do, "refund")
+            saga.on_failure("void", policy, "void")
+            saga.on_failure("release", policy)
+            raise taskraft.Permanent("sold out")
+    await taskraft.step("apologize", do, "apologize")
+
+
+async def beside_a_busy_branch() -> None:
+    busy = asyncio.create_task(asyncio.sleep(3600))
+    try:
+        await taskraft.step("begin", asyncio.sleep, 0)
+        with contextlib.suppress(taskraft.Permanent):
+            await book("policy")
+        await taskraft.step("apologize", do, "apologize")
+    finally:
+        busy.cancel()
+
+
+async def in_a_race() -> None:
+    async def winner() -> None:
+        await caught("policy")
+
+    async def loser() -> None:
+        await taskraft.wait_signal("too late")
+        await taskraft.step("lose", do, "lose")
+
+    await taskraft.wait_any(winner(), loser())
+    await taskraft.wait_signal("finish")
+
+
+async def swallow(undo: str) -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        await book(undo)
+
+
+async def in_two_steps() -> None:
+    async def outer() -> None:
+        with contextlib.suppress(taskraft.Permanent):
+            await POLICY.step("inner", swallow, "policy")
+
+    with contextlib.suppress(taskraft.Permanent):
+        await POLICY.step("outer", outer)
+    await taskraft.step("apologize", do, "apologize")
+
+
+async def in_a_compensation() -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        async with taskraft.Saga() as saga:
+            saga.on_failure("apologize", do, "apologize")
+            saga.on_failure("rebook", POLICY.step, "inner", swallow, "policy")
+            raise taskraft.Permanent("sold out")
+
+
+async def before_a_saga_and_a_wait() -> None:
+    await swallow("policy")
+    async with taskraft.Saga() as saga:
+        await taskraft.step("charge", do, "charge")
+        saga.on_failure("chargeback", do, "chargeback")
+    await taskraft.step("apologize", do, "apologize")
+    await taskraft.wait_signal("finish")
+
+
+async def in_a_saga_that_fails_later() -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        async with taskraft.Saga() as saga:
+            saga.on_failure("apologize", do, "apologize")
+            await swallow("policy")
+            await taskraft.step("reserve", asyncio.sleep, 0)
+            saga.on_failure("void", policy, "void")
+            raise taskraft.Permanent("sold out")
+
+
+async def before_a_rejection() -> None:
+    request = await taskraft.next_request("order")
+    await swallow("policy")
+    await request.reject("sold out")
+
+
+async def left_behind_while_compensating() -> None:
+    has_failed = asyncio.Event()
+
+    async def order() -> None:
+        async with taskraft.Saga() as outer:
+            outer.on_failure("refund", do, "refund")
+            async with taskraft.Saga() as inner:
+                inner.on_failure("apologize", do, "apologize")
+                has_failed.set()
+                raise taskraft.Permanent("sold out")
+
+    branch = asyncio.create_task(order())
+    await has_failed.wait()
+    assert not branch.done()
+
+
+def start(form: str) -> Awaitable[None]:
+    name, *arguments = form.split()
+    return globals()[name](*arguments)
+
+
+@define
+async def failing_undo(form: str) -> None:
+    await start(form)
+
+
+@define
+def failing_undo_in_a_def(form: str) -> None:
+    taskraft.wait_all_sync(start(form))
+
+
+@taskraft.task(queue="failed_compensations", keys=taskraft.sealed.keys(FILE))
+async def failing_undo_encrypted(form: str) -> None:
+    await start(form)
+
+
+@define
+async def parent_of_failing_undo(form: str) -> None:
+    await failing_undo.step("child", form)
+
+
+@define
+def failing_undo_without_a_loop(is_in_step: bool) -> None:
+    def book_sync() -> None:
+        with contextlib.suppress(taskraft.Permanent), taskraft.Saga() as saga:
+            saga.on_failure("refund", do, "refund")
+            saga.on_failure("release", POLICY.step_sync, "try to release", do, "release")
+            raise taskraft.Permanent("sold out")
+
+    if is_in_step:
+        taskraft.step_sync("book", book_sync)
+    else:
+        book_sync()
+    taskraft.step_sync("apologize", do, "apologize")
+
+
+every_handler = pytest.mark.parametrize(
+    "handler", [failing_undo, failing_undo_in_a_def, failing_undo_encrypted], ids=["async", "def", "encrypted"]
+)
+
+
+def expect_dead(task: taskraft.Submitted) -> None:
+    record = taskraft.client().task(task.id).wait_sync(30)
+    assert (record.state, "compensation 'release' failed" in record.error, CLOSED in record.error) == ("DEAD", True, True)
+
+
+def heal_and_retry(task: taskraft.Submitted) -> str:
+    broken.clear()
+    task.retry_sync()
+    return taskraft.client().task(task.id).wait_sync(30).state
+
+
+def await_wait(task: taskraft.Submitted, name: str) -> None:
+    until(lambda: name in [wait.name for wait in task.record_sync().waits], f"the wait {name}")
+
+
+@every_handler
+@pytest.mark.parametrize(
+    ("form", "before", "after"),
+    [
+        *(
+            (f"caught {undo}", ["refund", "apologize"], ["release"])
+            for undo in ("policy", "fallback", "nested_policies", "concurrent_steps")
+        ),
+        ("before_another_saga plain", ["refund", "apologize"], ["release"]),
+        ("two_failures", ["refund", "apologize"], ["release", "void"]),
+        ("in_a_saga_that_fails_later", ["refund", "apologize"], ["release", "void"]),
+        ("in_two_steps", ["refund"], ["release", "apologize"]),
+        ("in_a_compensation", ["refund", "apologize"], ["release"]),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+@pytest.mark.parametrize("futile_retries", [0, 1])
+def test_one_retry_undoes_the_rest(handler, form, before, after, futile_retries):
+    task = handler.submit_sync(form)
+    expect_dead(task)
+    for _ in range(futile_retries):
+        task.retry_sync()
+        expect_dead(task)
+    assert effects == before
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", before + after)
+
+
+@pytest.mark.parametrize(("is_in_step", "rest"), [(False, ["apologize", "release"]), (True, ["release", "apologize"])])
+def test_blocking_code_is_retried_too(is_in_step, rest):
+    task = failing_undo_without_a_loop.submit_sync(is_in_step)
+    expect_dead(task)
+    task.retry_sync()
+    expect_dead(task)
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", *rest])
+
+
+@every_handler
+def test_the_failure_is_recorded_once_and_lists_the_fallback(client, handler):
+    task = handler.submit_sync("caught fallback")
+    expect_dead(task)
+    steps = client.masters.get(f"/v1/tasks/{task.id}")["steps"]
+    (entry,) = [step for step in steps if step["name"] == "release"]
+    assert (entry["kind"], entry["content_type"]) == ("STEP_FAILURE", "application/json; nested=1")
+    assert base64.b64decode(entry["result"]) == b"compensation\0try to release"
+    assert steps[steps.index(entry) + 1]["name"] == "release (runs again)"
+
+
+def test_a_replay_test_skips_the_failure(client):
+    task = failing_undo.submit_sync("book policy")
+    expect_dead(task)
+    assert testing.replay_sync(failing_undo, task.id, client).would_run == ["release"]
+    assert (heal_and_retry(task), effects) == ("DEAD", ["refund", "release"])
+    report = testing.replay_sync(failing_undo, task.id, client)
+    assert (report.would_run, report.unused) == ([], [])
+
+
+def test_a_late_compensation_does_not_wait_for_a_busy_branch(monkeypatch):
+    monkeypatch.setattr("taskraft._workflow.allowance.BRIEF_TIMEOUT", 3600)
+    monkeypatch.setattr("taskraft._workflow.allowance.FIRST_RUN_TIMEOUT", 3600)
+    task = failing_undo.submit_sync("beside_a_busy_branch")
+    expect_dead(task)
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "apologize", "release"])
+
+
+@every_handler
+def test_a_late_compensation_does_not_change_the_winner_of_a_race(handler):
+    task = handler.submit_sync("in_a_race")
+    await_wait(task, "finish")
+    task.signal_sync("too late")
+    task.signal_sync("finish")
+    expect_dead(task)
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "apologize", "release"])
+
+
+@pytest.mark.parametrize("is_child", [False, True])
+def test_a_cancellation_repeats_the_compensation_and_spares_a_completed_saga(client, is_child):
+    task = (parent_of_failing_undo if is_child else failing_undo).submit_sync("before_a_saga_and_a_wait")
+    if is_child:
+        await_wait(task, "child")
+        task = client.task(task.record_sync().waits[0].task)
+    await_wait(task, "finish")
+    task.cancel_sync()
+    expect_dead(task)
+    assert (heal_and_retry(task), effects) == ("CANCELLED", ["refund", "charge", "apologize", "release"])
+
+
+@every_handler
+def test_a_late_compensation_does_not_wait_for_the_rejection_that_follows_it(handler):
+    task = handler.submit_sync("before_a_rejection")
+    task.signal_sync("order", request_id="first")
+    expect_dead(task)
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "release"])
+
+
+@every_handler
+def test_an_outer_saga_compensates_after_an_inner_one_whose_branch_is_cancelled(handler):
+    record = handler.submit_sync("left_behind_while_compensating").wait_sync(30)
+    assert (record.state, effects) == ("SUCCEEDED", ["apologize", "refund"])
