@@ -241,3 +241,32 @@ func TestAStepThatIsCutOffInABranchIsRepeatedAndUndone(t *testing.T) {
 		})
 	}
 }
+
+// A suspension would tell the masters that no step was cut off.
+func TestAWaitDoesNotHideThatAShutdownHasInterruptedAStep(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.config.DrainTimeout = time.Millisecond
+	var calls atomic.Int32
+	handler := func(ctx context.Context, _ int) (int, error) {
+		g, ctx := worker.NewGroup(ctx)
+		g.Go(func() error { return waitSignal(ctx, "other", 0) })
+		g.Go(func() error {
+			return runStep(ctx, "rest", func(ctx context.Context) error { return worker.Sleep(ctx, "inside", time.Hour) })
+		})
+		defer func() { _ = nap(ctx, "cool down") }()
+		return 0, r.bookInSaga(ctx, func(ctx context.Context) error {
+			return runStep(ctx, "book", func(ctx context.Context) error {
+				if r.record("book"); calls.Add(1) == 1 {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})
+		})
+	}
+	r.deploy(handler)
+	r.eventually("the booking", func() bool { return calls.Load() == 1 })
+	r.stopWorker()
+	r.cancel()
+	r.deploy(handler)
+	r.wantEnd("CANCELLED", "", "charge, book, book, release, refund")
+}
