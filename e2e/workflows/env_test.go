@@ -202,14 +202,14 @@ func (r *caseRun) signal(id uint64, name string, values ...any) {
 }
 
 // awaitTask waits until a task satisfies met, and returns it. It fails the test early if the task
-// dies without satisfying met.
+// finishes without satisfying met.
 func (r *caseRun) awaitTask(id uint64, what string, met func(*taskraftv1.Task) bool) (task *taskraftv1.Task) {
 	r.Helper()
 	err := localcluster.Poll(r.ctx, 50*time.Millisecond, what, func() bool {
 		if latest, err := r.env.client.Get(r.ctx, id); err == nil {
 			task = latest
 		}
-		return task != nil && (met(task) || task.GetState() == taskraftv1.TaskState_DEAD)
+		return task != nil && (met(task) || task.GetFinishTime() != nil)
 	})
 	if err != nil || !met(task) {
 		r.Fatalf("no %s (%v): %.2000v", what, err, task)

@@ -198,6 +198,45 @@ define("trip", (_, a) =>
   }),
 );
 
+const booking = define("booking", async (how, a) => {
+  const release = () => {
+    if (times(a, "open") === 0) {
+      throw new (how.includes("policy") ? Error : Permanent)("the desk is closed");
+    }
+    effect(a, "release");
+  };
+  const releaseWithPolicy = () => a.step("call the desk", release, { maxAttempts: 2, backoff: { base: 0.01 } });
+  const book = async () => {
+    try {
+      await a.saga(async (onFailure) => {
+        await a.step("charge", () => effect(a, "charge"));
+        onFailure("refund", () => effect(a, "refund"));
+        await a.step("reserve", () => effect(a, "reserve"));
+        onFailure("release", how.includes("policy") ? releaseWithPolicy : release);
+        throw new Permanent("sold out");
+      });
+    } catch (e) {
+      if (!how.includes("caught") || !(e instanceof Permanent)) {
+        throw e;
+      }
+    }
+  };
+  await (how.includes("in a step") ? a.step("book", book) : book());
+  await a.step("apologize", () => effect(a, "apologize"));
+  await a.waitSignal("finish");
+});
+
+const agency = define("agency", (depth, a) => {
+  if (depth === 1) {
+    return a.callTask("booking", booking.call("plain"));
+  }
+  return a.saga(async (onFailure) => {
+    await a.step("charge", () => effect(a, "charge"));
+    onFailure("refund", () => effect(a, "refund"));
+    await a.callTask("booking", depth ? agency.call(1) : booking.call("plain"));
+  });
+});
+
 define("digest", async (_, a) => {
   const events = [];
   try {

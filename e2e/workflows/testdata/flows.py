@@ -237,6 +237,40 @@ async def trip() -> None:
 
 
 @task
+async def booking(how: str, /) -> None:
+    def release() -> None:
+        if not times("open"):
+            raise (ConnectionError if "policy" in how else taskraft.Permanent)("the desk is closed")
+        effect("release")
+
+    async def release_with_policy() -> None:
+        await StepPolicy(max_attempts=2, backoff=(0.01, 0.01)).step("call the desk", release)
+
+    async def book() -> None:
+        with contextlib.suppress(*[taskraft.Permanent] * ("caught" in how)):
+            async with taskraft.Saga() as undo:
+                await taskraft.step("charge", effect, "charge")
+                undo.on_failure("refund", effect, "refund")
+                await taskraft.step("reserve", effect, "reserve")
+                undo.on_failure("release", release_with_policy if "policy" in how else release)
+                raise taskraft.Permanent("sold out")
+
+    await (taskraft.step("book", book) if "in a step" in how else book())
+    await taskraft.step("apologize", effect, "apologize")
+    await taskraft.wait_signal("finish")
+
+
+@task
+async def agency(depth: int, /) -> None:
+    if depth == 1:
+        return await booking.step("booking", "plain")
+    async with taskraft.Saga() as undo:
+        await taskraft.step("charge", effect, "charge")
+        undo.on_failure("refund", effect, "refund")
+        await (agency.step("booking", 1) if depth else booking.step("booking", "plain"))
+
+
+@task
 async def digest() -> list[int]:
     events = []
     with contextlib.suppress(WaitTimeout):

@@ -55,7 +55,7 @@ func main() {
 		route("impatient", handleImpatient), route("twice", handleTwice), route("unrecordable", handleUnrecordable), route("fallback", handleFallback),
 		route("afterwards", handleAfterwards), route("beside", handleBeside), route("unnoticed", handleUnnoticed), route("long", handleLong),
 		route("reordered", handleReordered), route("measure", handleMeasure), route("till", handleTill),
-		route("trip", handleTrip), route("hotel", handleHotel), route("digest", handleDigest),
+		route("trip", handleTrip), route("hotel", handleHotel), route("digest", handleDigest), route("booking", handleBooking), route("agency", handleAgency),
 	)
 	log.Fatal(worker.Run(context.Background(), cfg))
 }
