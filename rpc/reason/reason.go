@@ -229,7 +229,8 @@ const (
 	SignalDenied = "SIGNAL_DENIED"
 	// Abandoned: FAILED_PRECONDITION. The task is the child of a workflow that no longer waits for
 	// it. The workflow may have done something else instead, such as using a fallback or issuing a
-	// refund. Retry the workflow, or retry the child with `--at-once` to run it regardless.
+	// refund. Retry the workflow with `--from` and the name of the call, or retry the child with
+	// `--at-once` to run it regardless.
 	Abandoned = "ABANDONED"
 	// Compensated: FAILED_PRECONDITION. The workflow has run a saga's compensations, which undo
 	// earlier steps. A retry from this step would treat an earlier step as done, although it may
