@@ -57,7 +57,9 @@ type sagaTask struct {
 	sagaOf    map[string]string // by charge
 	succeeded map[string]bool   // the sagas that have succeeded in the latest run
 
-	hasFailedRefund, wasCancelled bool
+	failedRefunds map[string]bool
+	wasCancelled  bool
+	isRepaired    atomic.Bool
 }
 
 // pass is called at each position. It calls effect, unless it injects a failure first.
@@ -99,14 +101,26 @@ func (p *sagaTask) effect(name string) func(context.Context) error {
 	return func(ctx context.Context) error { return p.pass(ctx, name, func() { p.effects[name]++ }) }
 }
 
-// failedRefund returns a compensation that fails permanently. Every replay calls it again.
+// failedRefund returns a compensation that fails permanently until the task is repaired. Every replay calls it
+// again. For half of the names, it fails through a step with a policy.
 func (p *sagaTask) failedRefund(name string) func(context.Context) error {
+	refund := func(ctx context.Context) (any, error) {
+		if p.isRepaired.Load() {
+			return nil, p.effect(name)(ctx)
+		}
+		err := p.pass(ctx, name, func() { p.failedRefunds[name] = true })
+		return nil, cmp.Or(err, errNoRefund)
+	}
 	return func(ctx context.Context) error {
-		err := p.pass(ctx, name, func() {
-			p.effects[name] = 1
-			p.hasFailedRefund = true
-		})
-		return cmp.Or(err, worker.Permanent(errNoRefund))
+		if strings.HasSuffix(name, "0") {
+			_, err := worker.StepWith(ctx, name+" at the bank", worker.StepPolicy{BackoffBase: time.Millisecond}, refund)
+			return err
+		}
+		_, err := refund(ctx)
+		if err == errNoRefund {
+			return worker.Permanent(err)
+		}
+		return err
 	}
 }
 
@@ -264,6 +278,9 @@ func (p *sagaTask) problems() (all []string) {
 		if p.succeeded[name] {
 			charges = 1
 		}
+		if p.failedRefunds["refund "+name] && !p.isRepaired.Load() {
+			refunds++
+		}
 		if p.faults.crashAt > 0 {
 			charges, refunds = min(charges, 1), min(refunds, 1)
 		}
@@ -283,7 +300,7 @@ func (p *sagaTask) isExpectedEnd(err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	ended, _ := errors.AsType[*client.EndedError](err)
-	if p.hasFailedRefund {
+	if len(p.failedRefunds) > 0 {
 		return ended != nil && strings.Contains(ended.Task.GetError(), errNoRefund.Error())
 	}
 	if ended != nil && strings.Contains(ended.Task.GetError(), `compensation "void `) {
@@ -295,8 +312,8 @@ func (p *sagaTask) isExpectedEnd(err error) bool {
 	return err == nil
 }
 
-// play runs the task on workers of its own, and returns its error.
-func (p *sagaTask) play(ctx context.Context, m *tasktest.Master, queue string) error {
+// play runs the task on workers of its own, and returns its error. start submits or retries the task, and waits for it.
+func (p *sagaTask) play(ctx context.Context, m *tasktest.Master, queue string, start func() error) error {
 	cfg := worker.Config{
 		Slots: 8, DrainTimeout: time.Millisecond, Queues: []worker.Queue{{Name: queue}}, Logger: slog.New(slog.DiscardHandler),
 		Handlers: task.Handlers(doubleChildRoute, task.Workflow(flow, func(ctx context.Context, _ int) (string, error) { return "", p.handle(ctx) })),
@@ -304,10 +321,7 @@ func (p *sagaTask) play(ctx context.Context, m *tasktest.Master, queue string) e
 	w := m.Work(cfg)
 	defer func() { _ = w.Stop() }()
 	ended := make(chan error, 1)
-	go func() {
-		_, err := flow.Run(ctx, p.client, 0, func(t *client.Task) { t.Queue = queue })
-		ended <- err
-	}()
+	go func() { ended <- start() }()
 	select {
 	case err := <-ended:
 		return err
@@ -319,6 +333,15 @@ func (p *sagaTask) play(ctx context.Context, m *tasktest.Master, queue string) e
 		w = m.Work(cfg)
 		return errors.Join(err, <-ended)
 	}
+}
+
+// retry retries the task, and waits for it. It returns an error if the task still reports a failed refund.
+func (p *sagaTask) retry(ctx context.Context, id uint64) error {
+	if _, err := p.client.Retry(ctx, id); err != nil {
+		return err
+	}
+	record, err := p.client.Wait(ctx, id)
+	return cmp.Or(err, onlyFailedRefund(errors.New(record.GetError())))
 }
 
 var firstSagaSeed = flag.Uint64("first-saga-seed", 0, "the first seed of TestGeneratedSagasSurviveACancellationAtEveryPosition")
@@ -338,12 +361,27 @@ func checkGeneratedSaga(t *testing.T, seed uint64) {
 		p := &sagaTask{
 			root: root, client: m.Client(), faults: faults, crash: make(chan uint64, 1),
 			positions: make(map[string]bool), effects: make(map[string]int), sagaOf: make(map[string]string),
+			failedRefunds: make(map[string]bool),
 		}
-		if err := p.play(t.Context(), m, fmt.Sprint("q", count.Add(1))); !p.isExpectedEnd(err) {
+		ctx, queue := t.Context(), fmt.Sprint("q", count.Add(1))
+		err := p.play(ctx, m, queue, func() error {
+			_, err := flow.Run(ctx, p.client, 0, func(t *client.Task) { t.Queue = queue })
+			return err
+		})
+		if !p.isExpectedEnd(err) {
 			t.Errorf("%+v: the task has ended with %v, handler %v", faults, err, root)
 		}
 		if problems := p.problems(); problems != nil {
 			t.Error(invariant.Violation("S58", "%+v: %q, handler %v", faults, problems, root))
+		}
+		if ended, ok := errors.AsType[*client.EndedError](err); ok && onlyFailedRefund(err) != nil {
+			p.isRepaired.Store(true)
+			if err := p.play(ctx, m, queue, func() error { return p.retry(ctx, ended.Task.GetId()) }); err != nil {
+				t.Errorf("%+v: the retry has ended with %v, handler %v", faults, err, root)
+			}
+			if problems := p.problems(); problems != nil {
+				t.Error(invariant.Violation("S58", "%+v, after a retry: %q, handler %v", faults, problems, root))
+			}
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
