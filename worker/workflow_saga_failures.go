@@ -28,6 +28,7 @@ var errNotUndone = errors.New("the handler has continued, but that work is not u
 // compensationCall is one call of a compensation. It is guarded by workflowRun.mu.
 type compensationCall struct {
 	name string
+	saga *Saga // the saga around the compensation, if any
 	// failedSteps lists the steps inside the compensation that have returned their recorded failures since
 	// the compensation last called a step.
 	failedSteps []string
@@ -39,6 +40,12 @@ type compensationCallKey struct{}
 func compensationCallFrom(ctx context.Context) *compensationCall {
 	call, _ := ctx.Value(compensationCallKey{}).(*compensationCall)
 	return call
+}
+
+// isDirectlyInCompensation reports whether ctx belongs to a compensation, and to no saga inside that compensation.
+func isDirectlyInCompensation(ctx context.Context) bool {
+	call := compensationCallFrom(ctx)
+	return call != nil && call.saga == sagaFrom(ctx)
 }
 
 // beginStep is called before a step inside the compensation, which thereby handles the earlier failures.
@@ -60,7 +67,7 @@ func (c *compensationCall) endStep(wf *workflowRun, name string, err error) {
 // runCompensation runs u as a step of the branch, which may be nil. If u fails permanently, it notes and
 // records that failure, and returns a permanent error that names u.
 func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compensation) error {
-	call := &compensationCall{name: u.name}
+	call := &compensationCall{name: u.name, saga: sagaFrom(ctx)}
 	err := b.callInOrder(context.WithValue(ctx, compensationCallKey{}, call), u)
 	if !IsPermanent(err) {
 		return err
@@ -72,7 +79,6 @@ func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compen
 	failure := fmt.Errorf("compensation %q failed: %w", u.name, err)
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
-	delete(wf.permanentErrors, u.name)
 	wf.failedCompensations = append(wf.failedCompensations, failure)
 	if step, isInStep := ctx.Value(stepNameKey{}).(string); isInStep {
 		mapPut(&wf.stepsNotUndone, step, true)
@@ -129,7 +135,7 @@ func (b *branch) callInOrder(ctx context.Context, u *compensation) error {
 	runAgain := func(ctx context.Context) error {
 		ctx, release := s.stepContext(ctx)
 		defer release()
-		return wf.recordPermanentError(ctx, u.name, u.runAsStep(ctx))
+		return u.runAsStep(ctx)
 	}
 	switch {
 	case marker != nil:

@@ -292,6 +292,25 @@ func TestARetryRepeatsCompensationsThatOthersHaveFollowed(t *testing.T) {
 	}
 }
 
+func TestAnOuterSagaDoesNotRecordTheErrorOfAStepInsideACompensation(t *testing.T) {
+	r := newWorkflowRig(t)
+	var isRepaired atomic.Bool
+	r.deploy(func(ctx context.Context, _ int) (int, error) {
+		return 0, r.inSaga(ctx, "a", func(ctx context.Context) error {
+			return r.refundOnceRepaired(ctx, new(atomic.Bool), func(ctx context.Context) error {
+				if isRepaired.Load() {
+					return runStep(ctx, "bank", r.effect("bank"))
+				}
+				return runStep(ctx, "bank", decline)
+			})
+		})
+	})
+	r.wantEnd("DEAD", `compensation "refund card" failed`, "charge a, refund a")
+	isRepaired.Store(true)
+	r.retry()
+	r.wantEnd("DEAD", "declined", "charge a, refund a, bank")
+}
+
 // The late step "bank" is recorded after the cancellation. If a replay got that far with it, the saga "b" would
 // count as open, and be undone twice.
 func TestTheLateStepOfACompensationDoesNotAdvanceTheReplayOfBranches(t *testing.T) {

@@ -164,7 +164,7 @@ func (wf *workflowRun) recordPermanentError(ctx context.Context, name string, er
 		delete(wf.permanentErrors, name)
 	}
 	wf.mu.Unlock()
-	if !unrecorded || ctx.Value(compensationKey{}) != nil { // a manual retry runs a failed compensation again
+	if !unrecorded {
 		return err
 	}
 	if err := wf.recordFailure(ctx, name, index, text, true); err != nil {
