@@ -120,6 +120,28 @@ async def beside_a_busy_branch() -> None:
         busy.cancel()
 
 
+async def behind_a_lock() -> None:
+    lock = asyncio.Lock()
+
+    async def release() -> None:
+        if broken:
+            raise taskraft.Permanent(CLOSED)
+        async with lock:
+            do("release")
+
+    async def holder() -> None:
+        async with lock:
+            await taskraft.sleep("nap", 0)
+
+    async def failing() -> None:
+        with contextlib.suppress(taskraft.Permanent):
+            async with taskraft.Saga() as saga:
+                saga.on_failure("release", release)
+                raise taskraft.Permanent("sold out")
+
+    await asyncio.gather(holder(), failing())
+
+
 async def in_a_race() -> None:
     async def winner() -> None:
         await caught("policy")
@@ -318,6 +340,13 @@ def test_a_late_compensation_does_not_wait_for_a_busy_branch(monkeypatch):
     task = failing_undo.submit_sync("beside_a_busy_branch")
     expect_dead(task)
     assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "apologize", "release"])
+
+
+def test_a_late_compensation_gets_a_lock_that_another_branch_holds(monkeypatch):
+    monkeypatch.setattr("taskraft._workflow.compensation_runner.HOLD_TIMEOUT", 0.05)
+    task = failing_undo.submit_sync("behind_a_lock")
+    expect_dead(task)
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["release"])
 
 
 @every_handler

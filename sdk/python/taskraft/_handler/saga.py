@@ -23,7 +23,7 @@ from .._core.feature import COMPENSATIONS
 from .._core.sync_bridge import finish
 from .._transport.background import may_block
 from .._values.tracebacks import MAX_ERROR, cut, find_final_error, headline
-from .._workflow import idle, step_runner, waits
+from .._workflow import compensation_runner, idle, step_runner, waits
 from .._workflow.context import inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
 from .._workflow.saga_block import Block, Compensating, block_of
@@ -353,7 +353,7 @@ class Saga:
                 continue
             started.add(name)
             try:
-                if (failure := await step_runner.compensate(steps, name, undo, blocking)) is not None:
+                if (failure := await compensation_runner.compensate(steps, name, undo, blocking)) is not None:
                     failures[name] = failure
             except BaseException as e:
                 started.discard(name)

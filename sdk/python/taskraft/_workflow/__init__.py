@@ -33,6 +33,8 @@ terms for a history's entries, suspension.py explains kept handlers, and pending
     matching.py           matches calls of child tasks with recorded calls by their inputs
     saga_block.py         holds the state of one saga
     saga_steps.py         protects the running steps of sagas from a cancellation
+    compensations.py      tracks the steps inside a compensation, for a manual retry
+    compensation_runner.py  runs a compensation, and records its permanent failure
     unfinished_sagas.py   compensates sagas after a cancellation or a lost race
     cut_off.py            finds the steps of a saga that a crash may have interrupted
     postponement.py       delays a branch's cancellation, so that the branch can still add a compensation

@@ -21,7 +21,6 @@ from typing import Any, NoReturn, ParamSpec, TypeVar, overload
 from .. import _values as values
 from .._core.convert import to_function, to_number, to_step_name
 from .._core.durations import Duration, backoff_seconds, duration, to_seconds
-from .._core.feature import COMPENSATIONS
 from .._core.io_waits import settle
 from .._core.sync_bridge import finish
 from .._transport.background import OnCancel, Threads, in_background, may_block
@@ -33,7 +32,7 @@ from . import admission, cut_off, idle, resources, waits
 from .compensations import Compensation, compensation_of
 from .context import inside
 from .failed_steps import Try
-from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, RUNS_AGAIN, Json, marker_name, park_of
+from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
 from .postponement import postpone_cancellation
 from .reruns import RERUN
 from .saga_block import Compensating, awaiting_result, block_of
@@ -229,68 +228,6 @@ async def run(
         with steps.lock:
             steps.reruns.note_result(name)
     return step.read(done)
-
-
-async def compensate(steps: Steps, name: str, undo: functools.partial[Any], blocking: bool) -> str | None:
-    """Runs a compensation as a step. Returns the description of its permanent failure, or None if it has succeeded."""
-    outer, marker = compensation_of.get(), marker_name(name, RUNS_AGAIN)
-    with steps.lock:
-        is_late = steps.history.note_compensation(name, steps.is_sealed_nested) or (outer is not None and outer.is_late)
-    place = steps.history.positions.get((RUN, marker, 0))
-    compensation = Compensation(outer, block_of.get(), is_late, has_place=place is not None)
-    before = compensation_of.set(compensation)
-    try:
-        if place is not None and not blocking:
-            await steps.replay().await_turn(place)
-            if not steps.attempt._dry:  # a replay test skips the compensation, and lets the other branches continue
-                with steps.lock:
-                    steps.unconfirmed[marker] = place  # holds back all later results
-        await run(name, undo, None, blocking, discard=True)
-    except Exception as e:
-        if not is_permanent(e):
-            raise
-        failure = steps.sagas.note_failed_compensation(name, e)
-        with contextlib.suppress(Permanent):  # the other compensations have to run even if the history is full
-            steps.check_name(name)
-            if not (steps.attempt._dry or steps.park) and await steps.has_level(COMPENSATIONS, blocking):
-                await _record_failed_compensation(steps, name, _text(e), compensation.encode_failure(), blocking)
-                if place is None and not inside.get():
-                    await _mark_place(steps, marker, blocking)
-        return failure
-    finally:
-        compensation_of.reset(before)
-        if place is not None:
-            with steps.lock:
-                steps.unconfirmed.pop(marker, None)
-            steps.notify()
-    return None
-
-
-async def _record_failed_compensation(steps: Steps, name: str, error: str, result: str, blocking: bool) -> None:
-    """Records the failed try that tells a manual retry which steps to run again (see compensations.py).
-
-    The try is marked as nested, so that every replay skips it.
-    """
-    index = steps.history.count_failures(name)
-    latest = steps.history.find((FAILURE, name, index - 1))
-    if latest is None or latest.get("result") != result:
-        failure = {"name": name, "index": index, "error": error, "result": result}
-        await _record_extra(steps, failure | {"content_type": values.CONTENT_TYPE + NESTED}, blocking)
-
-
-async def _mark_place(steps: Steps, marker: str, blocking: bool) -> None:
-    """Records the point at which the handler receives a compensation's failure, and waits until that point."""
-    done = await _record_extra(steps, {"name": marker, "result": ""}, blocking)
-    if not blocking:
-        await steps.replay().await_turn(done["position"])
-
-
-async def _record_extra(steps: Steps, step: Json, blocking: bool) -> Json:
-    """Records an entry for which no space is reserved in the history."""
-    with steps.lock:
-        steps.history.count += 1
-    with steps.running_step(step["name"]):
-        return await record(steps, step, blocking)
 
 
 class _OpenWrite(BaseException):
@@ -679,7 +616,7 @@ class _Step:
                     steps.history.count -= 1
                 raise self._describe_unrecordable() from e
             last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
-            failure = {"name": self._name, "index": index, "error": _text(e), "result": FINAL * last}
+            failure = {"name": self._name, "index": index, "error": describe_try(e), "result": FINAL * last}
             if self._nested:
                 failure["content_type"] = values.CONTENT_TYPE + NESTED
             interrupted = steps.attempt.stopping or isinstance(intention_in(e), (Snooze, CannotRun, Unwell))
@@ -760,7 +697,7 @@ class _Step:
     def _log_failure(self, error: Exception, number: int, last: bool) -> None:
         """Logs a failed try as the worker logs a failed attempt, so error trackers report it."""
         level, cause = (logging.WARNING, None) if isinstance(intention_in(error), RetryAfter) and not last else (logging.ERROR, error)
-        first = _text(error).partition("\n")[0]
+        first = describe_try(error).partition("\n")[0]
         with contextlib.suppress(Exception):  # a logging filter or handler of the application may raise
             log.log(level, "task %d, step %r, try %d: %s", self._steps.attempt.task, self._name, number, first, exc_info=cause)
 
@@ -770,7 +707,7 @@ class _Step:
         Errors are not encrypted, so the text for a task with encryption never has a stack trace.
         """
         details = "" if self.details is None else DETAILS + self.details()
-        text = cut(_text(error), MAX_ERROR - len(details))
+        text = cut(describe_try(error), MAX_ERROR - len(details))
         room = MAX_ERROR - len((text + TRACE + details).encode())
         if room < 256 or self._steps.keys is not None or self._steps.history.size.inline >= MAX_TRACED_BYTES:
             return text + details
@@ -1020,7 +957,8 @@ def _delay(policy: StepPolicy, earlier: int) -> float:
     return min(base * 2.0 ** min(earlier, 64), most) * random.uniform(0.8, 1.2)
 
 
-def _text(error: Exception) -> str:
+def describe_try(error: Exception) -> str:
+    """Returns the text that the history records for a failed try, without a stack trace."""
     error = find_permanent(error) or error
     name = type(error).__name__
     text = text_of(error) if isinstance(error, (Permanent, RetryAfter)) else f"{name}: {text_of(error)}"
