@@ -67,6 +67,40 @@ async def fallback() -> None:
         await policy()
 
 
+async def fallback_then_failure() -> None:
+    try:
+        await policy("phone")
+    except taskraft.StepFailed:
+        await taskraft.step("voucher", asyncio.sleep, 0)
+    await policy()
+
+
+async def fallback_then_unrecorded_failure() -> None:
+    with contextlib.suppress(taskraft.StepFailed):
+        await policy("phone")
+    await taskraft.step("voucher", asyncio.sleep, 0)
+    await plain()
+
+
+async def alert() -> None:
+    try:
+        await policy()
+    except taskraft.StepFailed:
+        await taskraft.step("alert", do, "alert")
+        raise
+
+
+async def collect_errors() -> None:
+    errors = []
+    for what in ("release", "void", "mail"):
+        try:
+            await policy(what)
+        except taskraft.StepFailed as e:
+            errors.append(e)
+    if errors:
+        raise errors[0]
+
+
 async def nested_policies() -> None:
     await POLICY.step("outer", policy)
 
@@ -284,8 +318,11 @@ def await_wait(task: taskraft.Submitted, name: str) -> None:
     [
         *(
             (f"caught {undo}", ["refund", "apologize"], ["release"])
-            for undo in ("policy", "fallback", "nested_policies", "concurrent_steps")
+            for undo in ("policy", "fallback_then_failure", "nested_policies", "concurrent_steps")
         ),
+        ("caught fallback", ["refund", "apologize"], ["phone"]),
+        ("caught alert", ["alert", "refund", "apologize"], ["release"]),
+        ("caught collect_errors", ["mail", "refund", "apologize"], ["release", "void"]),
         ("before_another_saga plain", ["refund", "apologize"], ["release"]),
         ("two_failures", ["refund", "apologize"], ["release", "void"]),
         ("in_a_saga_that_fails_later", ["refund", "apologize"], ["release", "void"]),
@@ -315,13 +352,22 @@ def test_blocking_code_is_retried_too(is_in_step, rest):
 
 
 @every_handler
-def test_the_failure_is_recorded_once_and_lists_the_fallback(client, handler):
-    task = handler.submit_sync("caught fallback")
+@pytest.mark.parametrize(
+    ("undo", "listed"),
+    [
+        ("fallback", ["try to phone", "try to release"]),
+        ("fallback_then_failure", ["try to release"]),
+        ("fallback_then_unrecorded_failure", []),
+        ("alert", ["try to release"]),
+    ],
+)
+def test_the_failure_is_recorded_once_and_lists_the_steps_to_run_again(client, handler, undo, listed):
+    task = handler.submit_sync(f"caught {undo}")
     expect_dead(task)
     steps = client.masters.get(f"/v1/tasks/{task.id}")["steps"]
     (entry,) = [step for step in steps if step["name"] == "release"]
     assert (entry["kind"], entry["content_type"]) == ("STEP_FAILURE", "application/json; nested=1")
-    assert base64.b64decode(entry["result"]) == b"compensation\0try to release"
+    assert base64.b64decode(entry["result"]).decode().split("\0") == ["compensation", *listed]
     assert steps[steps.index(entry) + 1]["name"] == "release (runs again)"
 
 

@@ -31,14 +31,10 @@ class Compensation:
     block: Block | None  # the innermost saga around the call
     is_late: bool  # whether the call runs in the middle of a replay (see History.note_compensation)
     has_place: bool  # whether an earlier run has marked the point at which the compensation failed
-    # The inner steps that have raised their recorded final failures since an inner step was last called.
+    # The inner steps that have raised their recorded final failures, in order.
     _failed_steps: list[str] = field(default_factory=list)
-
-    def note_call(self) -> None:
-        """Notes that an inner step is called. The step may be a fallback, so the earlier failures have to stay."""
-        self._failed_steps.clear()
-        if self.outer is not None:
-            self.outer.note_call()
+    _failures_before_success: int = 0  # the length of _failed_steps when an inner step last succeeded
+    _has_last_step_failed: bool = False
 
     def note_failure(self, step: str) -> None:
         """Notes that an inner step raises its recorded final failure."""
@@ -46,7 +42,21 @@ class Compensation:
         if self.outer is not None:
             self.outer.note_failure(step)
 
+    def note_end(self, has_failed: bool) -> None:
+        """Notes that an inner step has returned, or has raised any error."""
+        self._has_last_step_failed = has_failed
+        if not has_failed:
+            self._failures_before_success = len(self._failed_steps)
+        if self.outer is not None:
+            self.outer.note_end(has_failed)
+
     def encode_failure(self) -> str:
-        """Returns the result field of the compensation's failed try. All SDKs write the same format."""
-        fields = ["compensation", *self._failed_steps[:_MAX_LISTED_STEPS]]
-        return base64.b64encode("\0".join(fields).encode()).decode()
+        """Returns the result field of the compensation's failed try. All SDKs write the same format.
+
+        If the last inner step has failed, the failures before the last success are not listed, because that success may
+        be a fallback that has replaced them. Otherwise the compensation has raised by itself, and any failure may be
+        the reason.
+        """
+        first = self._failures_before_success if self._has_last_step_failed else 0
+        names = list(dict.fromkeys(self._failed_steps[first:]))
+        return base64.b64encode("\0".join(["compensation", *names[:_MAX_LISTED_STEPS]]).encode()).decode()

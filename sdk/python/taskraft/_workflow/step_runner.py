@@ -215,6 +215,8 @@ async def run(
             done = await step.done()
     except BaseException as e:
         steps.history.used.discard((RUN, name, 0))  # the handler may call the step again
+        if step.enclosing_compensation is not None and isinstance(e, Exception):
+            step.enclosing_compensation.note_end(has_failed=True)
         if isinstance(e, Exception) and step.lacks_record and not inside.get():
             with steps.lock:
                 steps.reruns.note_failure(name)
@@ -224,6 +226,8 @@ async def run(
         raise
     finally:
         steps.history.without_policy.discard(name)
+    if step.enclosing_compensation is not None:
+        step.enclosing_compensation.note_end(has_failed=False)
     if steps.reruns.unnamed or steps.history.rerun_markers:
         with steps.lock:
             steps.reruns.note_result(name)
@@ -248,6 +252,7 @@ class _Step:
     # Whether the task is cancelled, and a crash may have interrupted this step before the cancellation.
     _precedes_cancellation = False
     _compensation: Compensation | None = None  # the innermost compensation that this step is, or is inside
+    enclosing_compensation: Compensation | None = None  # the innermost compensation that this step is inside
     # Whether this step is a compensation that is repeated at the point of its earlier failure (see compensations.py).
     # The step's turn has then come already, both to start and to deliver its outcome.
     _is_in_place = False
@@ -273,7 +278,7 @@ class _Step:
         self._retried: list[Json] = []  # the failed tries that were followed by another try
         if (discard or self._outer) and (compensation := compensation_of.get()) is not None:
             self._compensation, self._is_in_place = compensation, discard and compensation.has_place
-            compensation.note_call()
+            self.enclosing_compensation = compensation.outer if discard else compensation
             if compensation.is_late:
                 with steps.lock:
                     steps.history.late_steps.add(name)
@@ -287,8 +292,6 @@ class _Step:
         first = index = history.tries.get(name, 0)
         while failure := history.find((FAILURE, name, index)):
             if failure.get("result") == FINAL:
-                if self._compensation is not None and not self._blocking:
-                    await asyncio.sleep(0)  # concurrent steps must be called first, or they would count as fallbacks
                 await self._deliver(failure, history.positions[FAILURE, name, index])
                 self._raise_final_failure(failure)
             self._retried.append(failure)
