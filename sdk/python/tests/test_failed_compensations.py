@@ -252,6 +252,47 @@ async def left_behind_while_compensating() -> None:
     assert not branch.done()
 
 
+async def pay(ending: Awaitable[object]) -> None:
+    async with taskraft.Saga() as saga:
+        saga.on_failure("refund", do, "refund")
+        saga.on_failure("release", policy)
+        await ending
+
+
+async def lost_race() -> None:
+    await taskraft.wait_any(pay(taskraft.wait_signal("go")), taskraft.sleep("limit", 0))
+
+
+async def lost_to_a_saga() -> None:
+    async def winner() -> None:
+        async with taskraft.Saga() as saga:
+            saga.on_failure("undo the winner", do, "undo the winner")
+            await taskraft.sleep("limit", 0)
+
+    await taskraft.wait_any(pay(taskraft.wait_signal("go")), winner())
+
+
+async def lost_while_compensating() -> None:
+    has_begun = asyncio.Event()
+
+    async def loser() -> None:
+        async with taskraft.Saga() as saga:
+            saga.on_failure("refund", do, "refund")
+            saga.on_failure("release", policy)
+            has_begun.set()
+            raise taskraft.Permanent("sold out")
+
+    await taskraft.wait_any(loser(), has_begun.wait())
+
+
+async def in_an_outer_saga(form: str) -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("order", asyncio.sleep, 0)
+        saga.on_failure("cancel the order", do, "cancel the order")
+        await start(form)
+        await taskraft.wait_signal("finish")
+
+
 def start(form: str) -> Awaitable[None]:
     name, *arguments = form.split()
     return globals()[name](*arguments)
@@ -429,3 +470,16 @@ def test_a_late_compensation_does_not_wait_for_the_rejection_that_follows_it(han
 def test_an_outer_saga_compensates_after_an_inner_one_whose_branch_is_cancelled(handler):
     record = handler.submit_sync("left_behind_while_compensating").wait_sync(30)
     assert (record.state, effects) == ("SUCCEEDED", ["apologize", "refund"])
+
+
+@every_handler
+@pytest.mark.parametrize("race", ["lost_race", "lost_to_a_saga", "lost_while_compensating"])
+def test_a_cancellation_compensates_the_saga_around_a_loser_whose_compensation_has_failed(handler, race):
+    task = handler.submit_sync(f"in_an_outer_saga {race}")
+    expect_dead(task)
+    assert effects == ["refund"]
+    for _ in range(2):
+        task.cancel_sync()
+        expect_dead(task)
+        assert effects == ["refund", "cancel the order"]
+    assert (heal_and_retry(task), effects) == ("CANCELLED", ["refund", "cancel the order", "release"])

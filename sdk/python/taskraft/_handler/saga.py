@@ -287,7 +287,7 @@ class Saga:
             finally:
                 block_of.reset(before)
         if failures:
-            raise _error_of_cancelled_saga(failures)
+            steps.sagas.has_undelivered_failure = True
 
     @contextlib.contextmanager
     def _compensating(self, steps: Steps) -> Iterator[None]:
@@ -424,19 +424,14 @@ class Saga:
 async def _await_compensations(steps: Steps, task: asyncio.Task[dict[str, str]]) -> dict[str, str]:
     """Waits for a saga's compensations, and returns their permanent failures.
 
-    If the saga's branch is cancelled during the wait, those failures fail the whole task instead.
+    If the saga's branch is cancelled during the wait, those failures stop the handler at its next new work instead.
     """
     try:
         return await steps.replay().await_compensations(task)
     except asyncio.CancelledError:
-        if not task.cancelled() and (failures := task.result()):
-            steps.undo_error = steps.undo_error or _error_of_cancelled_saga(failures)
+        if not task.cancelled() and task.result():
+            steps.sagas.has_undelivered_failure = True
         raise
-
-
-def _error_of_cancelled_saga(failures: dict[str, str]) -> Permanent:
-    """Returns the error that reports a saga's failed compensations when the saga's branch has been cancelled."""
-    return Permanent("\n".join([*failures.values(), _CANCELLED]))
 
 
 async def _record_failures(steps: Steps, failures: dict[str, Json], blocking: bool) -> None:

@@ -49,6 +49,9 @@ async def check(steps: Steps, subject: str, blocking: bool, step: str = "", is_r
         await sagas.compensate_cancelled(blocking)
     if steps.undo_error is not None:
         await steps.fail(steps.undo_error, blocking)
+    # A cancelled task must not stop here, because its other sagas still have to compensate.
+    if sagas.has_undelivered_failure and steps.history.cancellation is None:
+        await steps.fail(sagas.describe_failed_compensations(), blocking)
     if sagas.awaits_cancellation and not is_repeat and not (step and steps.reruns.is_named(step)):
         await sagas.meet_cancellation(blocking)
     if steps.unstarted:

@@ -32,8 +32,8 @@ async def restart(steps: Steps, fields: Json, blocking: bool) -> NoReturn:
         await steps.fail(replay_errors.describe_in_progress(cut_off), blocking)
     if steps.sagas:
         await _finish_sagas(steps, blocking)
-    if (failed := steps.sagas.find_failed_compensation()) is not None:
-        await steps.fail(failed, blocking)
+    if steps.sagas.failed_compensations:
+        await steps.fail(steps.sagas.describe_failed_compensations(), blocking)
     warning = replay_errors.describe_abandoned(list(requests.unreplied.values()))
     if warning:
         steps.warn(warning)

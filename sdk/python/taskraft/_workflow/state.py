@@ -260,8 +260,8 @@ class Steps:
         if self._replays and not blocking:
             await self.replay().finish_sagas()
         await self.await_rejections(blocking)
-        if not self.park:
-            self.undo_error = self.undo_error or self.sagas.find_failed_compensation()
+        if not self.park and self.sagas.failed_compensations:
+            self.undo_error = self.undo_error or self.sagas.describe_failed_compensations()
 
     async def _end_if_cancelled(self, error: BaseException | None, blocking: bool) -> None:
         """Compensates the sagas of a cancelled task after its handler has ended, and then raises Stopped.
@@ -271,7 +271,8 @@ class Steps:
         if not self._has_history or self.history.cancellation is None or self.park or self.attempt.stopping:
             return
         if await self.sagas.end_cancelled_task(error, blocking):
-            self.undo_error = self.undo_error or self.sagas.find_failed_compensation()
+            if self.sagas.failed_compensations:
+                self.undo_error = self.undo_error or self.sagas.describe_failed_compensations(error)
             if self.undo_error is not None:
                 raise self.undo_error
             self.has_compensated = True

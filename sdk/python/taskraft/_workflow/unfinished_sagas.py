@@ -99,6 +99,8 @@ class UnfinishedSagas:
         self.has_got_cancelled_child = False
         # The descriptions of the compensations that have failed permanently, by name.
         self.failed_compensations: dict[str, str] = {}
+        # Whether a compensation has failed permanently in a cancelled branch, where the handler cannot catch the error.
+        self.has_undelivered_failure = False
         # The steps inside which a compensation has failed permanently, by name, with the description of that failure.
         # Their outcomes are not recorded, because a retry has to reach the compensation again.
         self.unrecordable_steps: dict[str, str] = {}
@@ -307,7 +309,7 @@ class UnfinishedSagas:
     async def compensate(self, block: Block, blocking: bool) -> None:
         """Returns when a cancelled saga has compensated.
 
-        The error of a failed compensation is stored in Steps.undo_error.
+        The retryable error of a compensation is stored in Steps.undo_error.
         """
         if not blocking:
             with contextlib.suppress(Exception):
@@ -431,14 +433,13 @@ class UnfinishedSagas:
             self.unrecordable_steps.setdefault(step, text)
         return text
 
-    def find_failed_compensation(self) -> Permanent | None:
-        """Returns an error that lists the permanently failed compensations, or None if there are none.
+    def describe_failed_compensations(self, error: BaseException | None = None) -> Permanent:
+        """Returns the error that ends a run with permanently failed compensations.
 
-        A run with such a compensation must not succeed, because some of its work has not been undone.
+        Such a run must not succeed, because some of its work has not been undone. `error` is the handler's own error.
         """
-        if not self.failed_compensations:
-            return None
-        return Permanent("\n".join([*self.failed_compensations.values(), _NOT_UNDONE]))
+        own = [str(error)] if isinstance(error, Exception) else []
+        return Permanent("\n".join([*own, *self.failed_compensations.values()]))
 
     def omit_failed_compensations(self, text: str) -> str:
         """Returns an error's text without the failures of compensations, which may succeed in a later run."""
