@@ -293,6 +293,11 @@ async def in_an_outer_saga(form: str) -> None:
         await taskraft.wait_signal("finish")
 
 
+async def then_fail(form: str, kind: str) -> None:
+    await (swallow("policy") if form == "swallow" else start(form))
+    raise {"permanent": taskraft.Permanent("no luck"), "retryable": OSError("no luck"), "long": taskraft.Permanent("x" * 5000)}[kind]
+
+
 def start(form: str) -> Awaitable[None]:
     name, *arguments = form.split()
     return globals()[name](*arguments)
@@ -483,3 +488,37 @@ def test_a_cancellation_compensates_the_saga_around_a_loser_whose_compensation_h
         expect_dead(task)
         assert effects == ["refund", "cancel the order"]
     assert (heal_and_retry(task), effects) == ("CANCELLED", ["refund", "cancel the order", "release"])
+
+
+@every_handler
+@pytest.mark.parametrize(
+    ("form", "names", "own"),
+    [
+        ("book policy", ["release"], "sold out"),
+        ("caught policy", ["release"], None),
+        ("two_failures", ["release", "void"], None),
+        ("in_two_steps", ["release"], None),
+        ("lost_race", ["release"], None),
+        ("in_an_outer_saga lost_race", ["release"], None),
+        ("then_fail lost_race permanent", ["release"], "no luck"),
+        ("then_fail swallow permanent", ["release"], "no luck"),
+        ("then_fail swallow retryable", ["release"], "OSError: no luck"),
+        ("then_fail swallow long", ["release"], "xxx"),
+    ],
+)
+def test_the_error_of_the_task_starts_with_the_failed_compensations(handler, form, names, own):
+    error = handler.submit_sync(form).wait_sync(30).error
+    *lines, last = error.split("\n")
+    failures, rest = lines[: len(names)], "\n".join(lines[len(names) :])
+    assert [line.partition(" failed: ")[0] for line in failures] == [f"compensation {name!r}" for name in names]
+    assert rest.startswith(own) if own else not rest
+    assert "compensation '" not in rest
+    assert last == "that work is not undone: retry the task, or catch the error inside the compensation"
+
+
+def test_the_error_of_a_cancelled_task_keeps_the_cause_of_its_saga(client):
+    task = failing_undo.submit_sync("book policy")
+    expect_dead(task)
+    task.cancel_sync()
+    failure, own, _ = client.task(task.id).wait_sync(30).error.split("\n")
+    assert (failure.startswith("compensation 'release' failed: "), own) == (True, "sold out")

@@ -158,7 +158,7 @@ def echo_nothing():
 
 def test_a_failed_compensation_does_not_stop_the_others(taskraft_master):
     did.clear()
-    with pytest.raises(taskraft.TaskDead, match="did not come in time\ncompensation 'impossible' failed: too late"):
+    with pytest.raises(taskraft.TaskDead, match="compensation 'impossible' failed: too late\n.*did not come in time"):
         saga_in_a_def.run_sync()
     assert did == {"refund": 1}
 

@@ -342,6 +342,11 @@ class Steps:
         return self._history is not None and bool(self.sagas)
 
     @property
+    def has_failed_compensations(self) -> bool:
+        """Whether a compensation has failed permanently in this run."""
+        return self._history is not None and bool(self.sagas.failed_compensations)
+
+    @property
     def _has_history(self) -> bool:
         return self._history is not None or bool(self.attempt.assignment.get("steps"))
 

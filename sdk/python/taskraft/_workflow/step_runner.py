@@ -653,8 +653,7 @@ class _Step:
         sagas = self._steps.sagas
         if self._outer or self._discard:
             return Permanent(sagas.unrecordable_steps[self._name])
-        advice = f"step {self._name!r} is not recorded, because its work is not undone: retry the task"
-        return Permanent("\n".join([*sagas.failed_compensations.values(), advice]))
+        return sagas.describe_failed_compensations()
 
     def _pass_on_failed_compensation(self) -> None:
         """Keeps the enclosing step from being recorded too. An outermost step fails the attempt instead.

@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable, Container, Coroutine, Iterator
 from typing import Any, NoReturn, Protocol
 
-from .._values.tracebacks import find_final_error, find_permanent
+from .._values.tracebacks import MAX_ERROR, cut, find_final_error, find_permanent
 from ..errors import Parked, Permanent, Stopped
 from . import idle, replay_errors
 from .context import inside
@@ -29,7 +29,7 @@ from .protocols import HandlerRun
 from .saga_block import Block, Compensating, Undos, block_of
 
 _POLL_INTERVAL = 0.25  # seconds between checks for a stop request while a handler waits for its threads
-_NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation"
+_NOT_UNDONE = "that work is not undone: retry the task, or catch the error inside the compensation"
 _THREAD_LAG = 1.0  # seconds by which one of a handler's threads may lag behind the others in a replay
 
 
@@ -438,7 +438,7 @@ class UnfinishedSagas:
 
         Such a run must not succeed, because some of its work has not been undone. `error` is the handler's own error.
         """
-        own = [str(error)] if isinstance(error, Exception) else []
+        own = [str(find_final_error(error) or error)] if isinstance(error, Exception) else []
         return Permanent("\n".join([*own, *self.failed_compensations.values()]))
 
     def omit_failed_compensations(self, text: str) -> str:
@@ -446,6 +446,15 @@ class UnfinishedSagas:
         for failure in list(self.failed_compensations.values()):
             text = text.replace(f"\n{failure}", "")
         return text
+
+    def format_task_error(self, text: str) -> str:
+        """Returns the error text of a DEAD task whose run has failed with `text`, and has failed compensations.
+
+        The failed compensations come first, because task lists show only the first line of an error.
+        """
+        lines = [" ".join(failure.splitlines()) for failure in list(self.failed_compensations.values())]
+        own = self.omit_failed_compensations(f"\n{text}").rstrip()
+        return cut("\n".join(lines) + own, MAX_ERROR - len(_NOT_UNDONE) - 1) + f"\n{_NOT_UNDONE}"
 
     def add_failed_compensations(self, error: BaseException) -> Permanent | None:
         """Returns a Permanent with the text of the handler's final error, followed by the failed compensations.
