@@ -171,7 +171,8 @@ func (b *branch) callInOrder(ctx context.Context, u *compensation) error {
 }
 
 // hasGoneOnWithout reports whether an earlier run of the only branch has recorded a later step while u had
-// no outcome. It recognizes a failed compensation in an older history, without a marker. The caller must hold workflowRun.mu.
+// no outcome. It recognizes a failed compensation in an older history, without a marker. The caller must
+// hold workflowRun.mu.
 func (s *scheduler) hasGoneOnWithout(ctx context.Context, u *compensation) bool {
 	wf := s.workflow
 	end := min(wf.outcomePosition(u.name), len(wf.history.steps))
