@@ -53,7 +53,9 @@ export class Admission {
    * so in a replay it would win the race.
    */
   watchRaces(promise: Durable<unknown>, isUnfinished: () => boolean, describe: () => string): void {
-    promise.raceEnded = (isReplayable) => {
+    // V8 allocates a function in the old generation if its literal is assigned to a property. Such a function would keep
+    // the whole run alive until the next full garbage collection, so this function gets a name first.
+    const raceEnded = (isReplayable: boolean): void => {
       promise.lostAt = this.session.history.deliveredPosition;
       if (isReplayable) {
         this.#lostToIo.delete(promise);
@@ -61,6 +63,7 @@ export class Admission {
         this.#lostToIo.set(promise, describe());
       }
     };
+    promise.raceEnded = raceEnded;
   }
 
   /**

@@ -44,12 +44,17 @@ export class Cancellation {
     readonly replay: Replay,
     readonly sagas: Sagas,
   ) {
-    // A signal wait can still be open here, if the wait skips all signals that the history has for it.
-    replay.reachCancellation = () => {
-      const isFirst = !this.#hasBegun && !this.#awaitsBackoff;
-      this.reach();
-      return isFirst;
-    };
+    replay.cancellation = this;
+  }
+
+  /**
+   * Is called before the task would be suspended, so that the compensations can start instead. Returns false if the task
+   * may be suspended after all. A signal wait can still be open here, if it skips all signals that the history has for it.
+   */
+  reachBeforeSuspension(): boolean {
+    const isFirst = !this.#hasBegun && !this.#awaitsBackoff;
+    this.reach();
+    return isFirst;
   }
 
   /**

@@ -68,11 +68,8 @@ export class Replay {
    * Without that error, the handler may not repeat the rejection of a request.
    */
   hasSkippedRerun = false;
-  /**
-   * Is called before the suspension of a cancelled task that runs only to undo its sagas, so that the compensations can
-   * start instead. Returns false if the task may be suspended after all.
-   */
-  reachCancellation = (): boolean => false;
+  /** Decides whether a cancelled task, which runs only to undo its sagas, may be suspended. */
+  cancellation: { reachBeforeSuspension(): boolean } | undefined;
   readonly signals: Signals;
   readonly suspender: Suspender;
   /** The available results that the handler has requested, sorted so that the earliest is last. */
@@ -369,7 +366,7 @@ export class Replay {
     if (isStuck && this.#awaitsRejection(matches)) {
       return false;
     }
-    if (isStuck && session.history.cancelledAt !== undefined && suspender.awaited(matches) && this.reachCancellation()) {
+    if (isStuck && session.history.cancelledAt !== undefined && suspender.awaited(matches) && this.cancellation?.reachBeforeSuspension()) {
       return false;
     }
     const suspends = isStuck && suspender.suspend(matches);

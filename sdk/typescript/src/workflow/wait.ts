@@ -35,6 +35,8 @@ interface Group {
 
 const groups = new WeakMap<object, Group>();
 
+const doNothing = (): void => undefined;
+
 const isOver = ({ decided, combined }: Group): boolean => decided || combined?.over === true;
 
 /**
@@ -44,12 +46,12 @@ const isOver = ({ decided, combined }: Group): boolean => decided || combined?.o
 export class Durable<T> extends Promise<T> implements Wait<T> {
   resolve!: (value: T) => void;
   reject!: (error: unknown) => void;
-  cancel = (): void => undefined;
+  cancel: () => void = doNothing;
   /**
    * Cancels the operation because its saga is about to compensate. Does nothing if the history has the operation's
    * result.
    */
-  abandon = (): void => undefined;
+  abandon: () => void = doNothing;
   /** The block of the saga in which the operation was started, if any. */
   block: Block | undefined;
   /** The highest position whose result the handler had received when this promise's last race ended. */
@@ -60,9 +62,9 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
    */
   isUntraced = false;
   /** Is called when the handler may have started to await this promise. */
-  changed = (): void => undefined;
+  changed: () => void = doNothing;
   /** Is called when a combinator that depends on this promise has settled. `Trace.onSettled` explains the argument. */
-  raceEnded = (_isReplayable: boolean): void => undefined;
+  raceEnded: (isReplayable: boolean) => void = doNothing;
   /**
    * The groups and derived promises that depend on this promise, newest last. If a loop passes this promise to one race
    * after another, all of those races but the newest have already ended.
@@ -215,7 +217,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   /** Keeps a rejection of this promise from counting as unhandled. */
   silence(): void {
     this.#isSilenced = true;
-    void unobserved(() => this.#subscribe(undefined, () => undefined));
+    void unobserved(() => this.#subscribe(undefined, doNothing));
   }
 
   #subscribe<A, B>(fulfilled?: ((value: T) => A | PromiseLike<A>) | null, rejected?: ((error: any) => B | PromiseLike<B>) | null): Promise<A | B> {
