@@ -94,8 +94,18 @@ const sagas: Record<string, [Handler, string[][], string[]]> = {
   "with a policy": [(a, hotel) => hotel.book(a), [["release", "call"]], ["refund", "call"]],
   "with a fallback": [
     (a, hotel) => hotel.book(a, () => hotel.call(a, "call").catch(() => hotel.call(a, "write"))),
+    [["release", "call", "write"]],
+    ["refund", "call"],
+  ],
+  "with an alert": [
+    (a, hotel) => hotel.book(a, () => hotel.call(a, "call").catch((e) => hotel.step(a, "alert").then(() => Promise.reject(e)))),
+    [["release", "call"]],
+    ["alert", "refund", "call"],
+  ],
+  "with a step after a fallback": [
+    (a, hotel) => hotel.book(a, () => hotel.call(a, "call").catch(() => hotel.step(a, "voucher").then(() => hotel.call(a, "write")))),
     [["release", "write"]],
-    ["refund", "write"],
+    ["voucher", "refund", "write"],
   ],
   "with a step that has succeeded": [
     (a, hotel) => hotel.book(a, () => hotel.step(a, "look up").then(() => hotel.call(a, "call"))),
@@ -133,7 +143,7 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
     for (const [what, [saga, entries, effects]] of Object.entries(sagas)) {
       test(`a retry repeats a failed compensation ${what}`, async (t) => {
         const [sent, hotel] = await start(t, saga, {}, worker);
-        await dies(sent, /the desk is closed/);
+        await dies(sent, /^compensation .* the desk is closed\n[^]*sold out\nthat work is not undone/);
         assert.deepEqual(await entriesOf(sent), entries);
         await sent.retry();
         await heal(sent, hotel);

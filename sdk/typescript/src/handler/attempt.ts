@@ -563,14 +563,9 @@ export class Attempt {
   /** @internal Ends the run after its middleware. A handler that is being kept is dropped. */
   finish(): void {
     this.finished = true;
-    const wasRunning = this.running?.leave();
+    this.running?.leave();
     this.workflow?.close();
     this.kept?.drop();
-    if (!wasRunning) {
-      // The discarded hash tables of the worker's maps keep each attempt alive until a full garbage collection, and the
-      // workflow is most of that memory. A late step gets a new workflow, which is closed like this one.
-      this.workflow = undefined;
-    }
   }
 
   /** @internal Tells the handler to end. The first reason stays. A cancellation waits for the running steps of sagas. */

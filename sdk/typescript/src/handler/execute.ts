@@ -213,7 +213,7 @@ export class Execution {
       const forgotten = returned && !this.settled ? flow.checkOpenCalls("returned") : undefined;
       const failure = returned
         ? (flow.sagas.finalFailure ?? (forgotten && { error: forgotten }))
-        : (flow.sagas.failure ?? { error: flow.sagas.withFailedCompensations(outcome) });
+        : (flow.sagas.failure ?? { error: outcome });
       this.leave();
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));
@@ -227,11 +227,15 @@ export class Execution {
   }
 
   #settle(returned: boolean, outcome: unknown): void {
-    const replay = this.attempt.workflow?.replay;
-    replay?.suspender.clear();
-    replay?.signals.clear();
+    const { workflow } = this.attempt;
+    workflow?.replay.suspender.clear();
+    workflow?.replay.signals.clear();
     this.settled = true;
-    (returned ? this.resolve : this.reject)(outcome);
+    if (returned) {
+      this.resolve(outcome);
+    } else {
+      this.reject(workflow ? workflow.sagas.withFailedCompensations(outcome) : outcome);
+    }
   }
 }
 

@@ -19,8 +19,11 @@ const MAX_LISTED_STEPS = 256;
 /** @internal One call of a compensation. */
 export class CompensationCall {
   #isLate = false;
-  /** The steps inside the compensation that have thrown their recorded failures since the last call of a step. */
+  /** The steps inside the compensation that have thrown their recorded failures. */
   readonly #failedSteps: string[] = [];
+  /** How many of `#failedSteps` came before the last step that has succeeded. */
+  #handledCount = 0;
+  #hasLastStepFailed = false;
 
   /** `outer` is set if the compensation's saga runs inside another compensation. */
   constructor(
@@ -37,10 +40,13 @@ export class CompensationCall {
     this.#isLate = true;
   }
 
-  /** Notes that a step is called. The compensation has then handled earlier failures, as with a fallback. */
-  noteStep(): void {
-    this.#failedSteps.length = 0;
-    this.outer?.noteStep();
+  /** Notes that a step has ended. */
+  noteOutcome(hasFailed: boolean): void {
+    this.#hasLastStepFailed = hasFailed;
+    if (!hasFailed) {
+      this.#handledCount = this.#failedSteps.length;
+    }
+    this.outer?.noteOutcome(hasFailed);
   }
 
   /** Notes that a step throws its recorded failure. */
@@ -49,9 +55,13 @@ export class CompensationCall {
     this.outer?.noteFailure(step);
   }
 
-  /** Converts the compensation's failed try to the entry that records a permanent failure. */
+  /**
+   * Converts the compensation's failed try to the entry that records a permanent failure. The entry leaves out a step if
+   * a fallback has replaced that step, and a later step has failed.
+   */
   toEntry(failure: Json): Json {
-    const result = [FAILED_COMPENSATION, ...this.#failedSteps.slice(0, MAX_LISTED_STEPS)].join("\0");
+    const steps = this.#failedSteps.slice(this.#hasLastStepFailed ? this.#handledCount : 0);
+    const result = [FAILED_COMPENSATION, ...steps.slice(0, MAX_LISTED_STEPS)].join("\0");
     return { ...failure, result: Buffer.from(result).toString("base64"), content_type: NESTED };
   }
 }

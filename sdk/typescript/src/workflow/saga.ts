@@ -403,9 +403,8 @@ export class Saga implements OpenSaga {
     texts[0] &&= this.#withoutOutdatedFailures(texts[0], failed);
     const isInterrupted = texts[0] === CANCELLED || texts[0] === LOST;
     if (texts.length > 1 && (isInterrupted || this.#isUnawaited)) {
-      // No branch would receive the saga's error, so the attempt fails with it. Task lists show only an error's first
-      // line, so the failed compensations come first.
-      flow.sagas.failure ??= { error: new Permanent([...texts.slice(1), texts[0]].join("\n")) };
+      // No branch would receive the saga's error, so the attempt fails with it.
+      flow.sagas.failure ??= { error: new Permanent(texts.join("\n")) };
     }
     if (texts[0] === LOST && texts.length === 1) {
       return new Permanent(`${LOST}, so ${LOST_ADVICE}`);

@@ -137,8 +137,10 @@ export class Step implements StepScope {
     try {
       const result = await this.#replay();
       reruns.noteResult(this.name);
+      this.#outer?.call?.noteOutcome(false);
       return result;
     } catch (e) {
+      this.#outer?.call?.noteOutcome(true);
       if (this.#lacksRecord && !this.#nested) {
         reruns.noteFailure(this.name);
       }
@@ -165,9 +167,7 @@ export class Step implements StepScope {
     const { flow, name, policy } = this;
     const { positions, steps, asked } = flow.session.history;
     this.#calledAfterStop = flow.attempt.stopping !== undefined;
-    if (this.#nested) {
-      this.#outer!.call?.noteStep();
-    } else {
+    if (!this.#nested) {
       flow.cancellation.noteStep(this.promise);
     }
     const first = flow.tries.get(name) ?? 0;

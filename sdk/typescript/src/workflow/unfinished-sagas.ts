@@ -4,10 +4,11 @@ import { Permanent } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { permanentIn } from "../core/intentions.js";
 import { isFinal } from "./failure.js";
+import { Disagreement } from "./replay-errors.js";
 import type { Block } from "./saga-block.js";
 import type { Session } from "./session.js";
 
-const NOT_UNDONE = "the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation";
+const NOT_UNDONE = "that work is not undone: retry the task, or catch the error inside the compensation";
 
 /** The reasons for which the SDK makes a saga compensate. The text is recorded in the history as the saga's error. */
 export const CANCELLED = "the saga was cancelled";
@@ -71,20 +72,20 @@ export class Sagas {
     if (this.failure || this.failedCompensations.size === 0) {
       return this.failure;
     }
-    return { error: new Permanent([...this.failedCompensations.values(), NOT_UNDONE].join("\n")) };
+    return { error: new Permanent(NOT_UNDONE) };
   }
 
   /**
-   * Returns the error with which a run has to fail if its handler has thrown `error`. A final error also names the
-   * failed compensations whose errors the handler has caught.
+   * Returns the error to report for a run that has failed with `error`. A final error begins with the failed
+   * compensations, because lists and error groups show only an error's first line.
    */
   withFailedCompensations(error: unknown): unknown {
-    if (this.failedCompensations.size === 0 || !isFinal(error)) {
+    if (this.failedCompensations.size === 0 || !isFinal(error) || error instanceof Disagreement) {
       return error;
     }
-    const { message } = permanentIn(error) ?? error;
-    const missing = [...this.failedCompensations.values()].filter((text) => !message.includes(text));
-    return missing.length === 0 ? error : new Permanent([message, ...missing].join("\n"), { cause: error });
+    const failures = [...this.failedCompensations.values()];
+    const own = [...failures, NOT_UNDONE].reduce((text, line) => text.replace(`\n${line}`, ""), `\n${(permanentIn(error) ?? error).message}`);
+    return new Permanent(`${failures.join("\n")}${own}\n${NOT_UNDONE}`, own ? { cause: error } : undefined);
   }
 
   /**
