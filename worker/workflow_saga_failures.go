@@ -21,17 +21,19 @@ const (
 	// the failures of these steps. All SDKs use the same format.
 	failedCompensationTag = "compensation"
 	maxListedSteps        = 256
-)
 
-var errNotUndone = errors.New("the handler has continued, but that work is not undone: retry the task, or catch the error inside the compensation")
+	notUndoneAdvice = "that work is not undone: retry the task, or catch the error inside the compensation"
+)
 
 // compensationCall is one call of a compensation. It is guarded by workflowRun.mu.
 type compensationCall struct {
 	name string
 	saga *Saga // the saga around the compensation, if any
-	// failedSteps lists the steps inside the compensation that have returned their recorded failures since
-	// the compensation last called a step.
+	// failedSteps lists the steps inside the compensation that have returned their recorded failures.
 	failedSteps []string
+	// handledCount is how many of failedSteps came before the last step that has succeeded.
+	handledCount      int
+	hasLastStepFailed bool
 }
 
 type compensationCallKey struct{}
@@ -48,20 +50,26 @@ func isDirectlyInCompensation(ctx context.Context) bool {
 	return call != nil && call.saga == sagaFrom(ctx)
 }
 
-// beginStep is called before a step inside the compensation, which thereby handles the earlier failures.
-func (c *compensationCall) beginStep(wf *workflowRun) {
-	wf.mu.Lock()
-	defer wf.mu.Unlock()
-	c.failedSteps = nil
-}
-
 // endStep is called when the named step inside the compensation returns err.
 func (c *compensationCall) endStep(wf *workflowRun, name string, err error) {
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
-	if failed, ok := errors.AsType[*StepError](err); ok && failed.Step == name && len(c.failedSteps) < maxListedSteps {
+	c.hasLastStepFailed = err != nil
+	if err == nil {
+		c.handledCount = len(c.failedSteps)
+	} else if failed, ok := errors.AsType[*StepError](err); ok && failed.Step == name {
 		c.failedSteps = append(c.failedSteps, name)
 	}
+}
+
+// stepsToRetry returns the steps that have made the compensation fail. A step does not count if a fallback has
+// replaced it and a later step has failed. The caller must hold workflowRun.mu.
+func (c *compensationCall) stepsToRetry() []string {
+	steps := c.failedSteps
+	if c.hasLastStepFailed {
+		steps = steps[c.handledCount:]
+	}
+	return steps[:min(len(steps), maxListedSteps)]
 }
 
 // runCompensation runs u as a step of the branch, which may be nil. If u fails permanently, it notes and
@@ -95,7 +103,7 @@ func (wf *workflowRun) recordFailedCompensation(ctx context.Context, call *compe
 	wf.mu.Lock()
 	entry := &taskraftv1.StepDone{
 		Name: call.name, Error: cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error"),
-		Result:      []byte(strings.Join(append([]string{failedCompensationTag}, call.failedSteps...), "\x00")),
+		Result:      []byte(strings.Join(append([]string{failedCompensationTag}, call.stepsToRetry()...), "\x00")),
 		ContentType: nestedStepContentType, // so that a replay skips the entry
 	}
 	isNeeded := true
@@ -193,19 +201,49 @@ func (wf *workflowRun) checkUndoneInStep(ctx context.Context, try stepTry) error
 	if try.outer != "" {
 		wf.stepsNotUndone[try.outer] = true
 	}
-	err := Permanent(wf.withFailedCompensations(try.err))
 	if call := compensationCallFrom(ctx); call != nil && call.name == try.name {
-		return Permanent(errors.New(err.Error())) // fails only this compensation, even if err would stop the run
+		// Only this compensation fails, even if try.err would stop the run.
+		return Permanent(errors.New(wf.failedCompensations[len(wf.failedCompensations)-1].Error()))
 	}
-	return Permanent(&unrecordedOutcomeError{err})
+	return Permanent(&unrecordedOutcomeError{wf.withFailedCompensations(try.err)})
 }
 
-// withFailedCompensations returns the error with which a run ends: err, which may be nil, and the errors of
-// failed compensations that err lacks. The caller must hold wf.mu.
+// notUndoneError is the error of a run with failed compensations. Its first line names one of them, because
+// lists and error groups show only that line.
+type notUndoneError struct {
+	failures []error
+	cause    error // the handler's own error, or nil
+}
+
+func (e *notUndoneError) Error() string {
+	var lines []string
+	for _, failure := range e.failures {
+		lines = append(lines, failure.Error())
+	}
+	if e.cause != nil {
+		cause := "\n" + e.cause.Error()
+		for _, line := range lines {
+			cause = strings.Replace(cause, "\n"+line, "", 1)
+		}
+		if cause != "" {
+			lines = append(lines, cause[1:])
+		}
+	}
+	return strings.Join(append(lines, notUndoneAdvice), "\n")
+}
+
+func (e *notUndoneError) Unwrap() []error {
+	if e.cause == nil {
+		return e.failures
+	}
+	return append(slices.Clip(e.failures), e.cause)
+}
+
+// withFailedCompensations returns the error with which a run ends, given the handler's error, which may be
+// nil. The caller must hold wf.mu.
 func (wf *workflowRun) withFailedCompensations(err error) error {
-	missing := slices.DeleteFunc(slices.Clone(wf.failedCompensations), func(failure error) bool { return errors.Is(err, failure) })
-	if len(missing) == 0 {
+	if _, isComplete := errors.AsType[*notUndoneError](err); isComplete || len(wf.failedCompensations) == 0 {
 		return err
 	}
-	return Permanent(errors.Join(append(missing, cmp.Or(err, errNotUndone))...))
+	return Permanent(&notUndoneError{slices.Clone(wf.failedCompensations), err})
 }

@@ -1,6 +1,7 @@
 package worker_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -259,7 +260,19 @@ func TestARetryRepeatsCompensationsThatOthersHaveFollowed(t *testing.T) {
 				return call(ctx, "cheque")
 			}
 			return nil
-		}, "cheque"},
+		}, "bank"},
+		"an alert": {func(ctx context.Context, call func(context.Context, string) error) error {
+			if call(ctx, "bank") != nil {
+				return cmp.Or(runStep(ctx, "alert", succeed), decline(ctx))
+			}
+			return nil
+		}, "bank"},
+		"a step after a fallback": {func(ctx context.Context, call func(context.Context, string) error) error {
+			if call(ctx, "bank") != nil {
+				return cmp.Or(runStep(ctx, "voucher", succeed), call(ctx, "mail"))
+			}
+			return nil
+		}, "mail"},
 		"a policy inside a policy": {func(ctx context.Context, call func(context.Context, string) error) error {
 			_, err := worker.StepWith(ctx, "branch", worker.StepPolicy{}, func(ctx context.Context) (any, error) { return nil, call(ctx, "bank") })
 			return err
@@ -284,7 +297,10 @@ func TestARetryRepeatsCompensationsThatOthersHaveFollowed(t *testing.T) {
 					return decline(ctx)
 				})
 			})
-			r.wantEnd("DEAD", `compensation "refund" failed`, "release")
+			r.wantEnd("DEAD", "declined\nthat work is not undone", "release")
+			if text := r.history().Task.GetError(); !strings.HasPrefix(text, "compensation ") || strings.Count(text, `compensation "refund" failed`) != 1 {
+				t.Errorf("got the error %q, want the failed compensations first, and each once", text)
+			}
 			isRepaired.Store(true)
 			r.retry()
 			r.wantEnd("DEAD", "declined", "release, "+c.effects+", courier")
