@@ -19,10 +19,7 @@ const failedCompensationTag = "compensation"
 
 // stepsOfFailedCompensations returns the names of the compensations that have yet to succeed, and of the steps that
 // have made them fail. lastFailures is the result of failingSteps.
-func (m *Machine) stepsOfFailedCompensations(s *Steps, lastFailures map[string]int) map[string]bool {
-	if !m.atLevel(feature.Compensations) {
-		return nil
-	}
+func stepsOfFailedCompensations(s *Steps, lastFailures map[string]int) map[string]bool {
 	names := make(map[string]bool)
 	for i := range s.Done {
 		d := &s.Done[i]
@@ -37,6 +34,11 @@ func (m *Machine) stepsOfFailedCompensations(s *Steps, lastFailures map[string]i
 		}
 	}
 	return names
+}
+
+// HasFailedCompensation reports whether one of t's compensations has failed permanently, and not succeeded since.
+func HasFailedCompensation(t *Task) bool {
+	return len(stepsOfFailedCompensations(t.Steps(), failingSteps(t.Steps()))) > 0
 }
 
 // hasDiedInSaga reports whether t is a Dead workflow that may have work to undo, and was not killed.

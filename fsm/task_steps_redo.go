@@ -69,7 +69,10 @@ func (m *Machine) keepsOutdatedSteps(t *Task, opts retryOptions) bool {
 func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait) {
 	calls = slices.Clone(s.Calls)
 	effects, tries := findLatestEffects(s), failingSteps(s)
-	ofCompensations := m.stepsOfFailedCompensations(s, tries)
+	var ofCompensations map[string]bool
+	if m.atLevel(feature.Compensations) {
+		ofCompensations = stepsOfFailedCompensations(s, tries)
+	}
 	for name, last := range tries { // order-free: each name is decided independently
 		if effects.anyStartedAfterStep(s, last) && !ofCompensations[name] {
 			delete(tries, name)

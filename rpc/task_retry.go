@@ -115,8 +115,8 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 	switch {
 	case err != nil && !isTaskMissing(err): // a missing task is left for the state machine to report
 		return nil, err
-	case err == nil && req.GetFromStep() != "" && !req.GetAtOnce():
-		if err := checkCompensatedSteps(r.Task, req.GetFromStep()); err != nil {
+	case err == nil && redoOf(req).IsSet() && !req.GetAtOnce():
+		if err := checkCompensatedSteps(r.Task, redoOf(req)); err != nil {
 			return nil, err
 		}
 	}
@@ -161,9 +161,17 @@ func (s *Server) retriesDependents(ctx context.Context, field *bool) bool {
 
 // checkCompensatedSteps rejects a retry from a step that would drop a saga's compensations but keep
 // steps that they may have undone. For example, an order would be shipped although it had been
-// refunded.
-func checkCompensatedSteps(t *fsm.Task, from string) error {
-	kept, _ := t.Steps().Before(from)
+// refunded. It also rejects any such retry while a compensation is owed, which would be lost, or
+// would run beside the repeat of the others.
+func checkCompensatedSteps(t *fsm.Task, redo fsm.Redo) error {
+	if owesCompensations(t) {
+		return statusError(codes.FailedPrecondition, reason.Compensated, fmt.Sprintf(
+			"task %d has not finished its compensations, and running steps again could lose or repeat some of them: "+
+				"first retry the task with all its steps, or accept that with at_once (--at-once)", t.ID,
+		), map[string]string{"id": strconv.FormatUint(t.ID, 10)})
+	}
+	from := redo.From
+	kept, _ := redo.Kept(t.Steps())
 	if !t.State.Terminal() || countFailedSagas(kept) == countFailedSagas(t.Steps().Done) {
 		return nil
 	}

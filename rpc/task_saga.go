@@ -24,6 +24,8 @@ func describeCutOff(t *fsm.Task) string {
 	case halfDoneCall >= 0:
 		return fmt.Sprintf("The child task %d was cancelled after some of its steps, and has no saga that undoes them. "+
 			"Check whether there is anything to undo.", steps[halfDoneCall].Task)
+	case !t.CutOff && hasStoppedWhileCompensating(t):
+		return "A saga of this task has begun to compensate, and may have work left to undo. Retry the task to continue."
 	case !t.CutOff || t.State != fsm.Dead:
 	case hasDiedBeforeCompensating(t):
 		return "The task was cancelled, and has not compensated. A step that was cut off may have had its effect, " +
@@ -46,13 +48,25 @@ func withAdvice(errorText, advice string) string {
 	return errorText + "\n\n" + advice
 }
 
+// hasStoppedWhileCompensating reports whether t has run out of attempts, or was killed, after one of its sagas had begun
+// to compensate. The masters do not know whether that saga has finished.
+func hasStoppedWhileCompensating(t *fsm.Task) bool {
+	isInterrupted := t.State == fsm.Dead && t.Reason != fsm.ReasonPermanent && t.Reason != fsm.ReasonDeadline
+	return isInterrupted && t.Saga != fsm.NoSaga && countFailedSagas(t.Steps().Done) > 0
+}
+
+// owesCompensations reports whether t has died with compensations that a retry would run.
+func owesCompensations(t *fsm.Task) bool {
+	return hasStoppedWhileCompensating(t) || (t.State == fsm.Dead && fsm.HasFailedCompensation(t))
+}
+
 // isInSaga reports whether cancelling t would run compensations. A saga that has failed is still open
 // in the state of its Dead task, although it has compensated.
 func isInSaga(t *fsm.Task) bool {
 	hasStopped := t.State == fsm.Dead || (t.State == fsm.Cancelled && t.AfterKill != 0)
 	isOpen := t.Saga == fsm.SagaOpen && (t.Unfinished() || (hasStopped && countFailedSagas(t.Steps().Done) == 0))
 	hasFailedToCompensate := t.State == fsm.Dead && t.MustCompensate() && t.Reason != fsm.ReasonDeadline
-	return isOpen || hasFailedToCompensate
+	return isOpen || hasFailedToCompensate || (t.Saga != fsm.NoSaga && owesCompensations(t))
 }
 
 // hasDiedBeforeCompensating reports whether a cancelled workflow has used up its attempts on the repeat of

@@ -1,6 +1,7 @@
 package rpc_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -233,6 +234,42 @@ func TestRetryFromAStepAfterCompensation(t *testing.T) {
 		} else if err != nil {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+func TestStepsDoNotRunAgainWhileACompensationIsOwed(t *testing.T) {
+	for name, isPermanent := range map[string]bool{"it has failed permanently": true, "it has used up the attempts": false} {
+		t.Run(name, func(t *testing.T) {
+			m := startMaster(t)
+			id := submit(t, m, &spec{MaxAttempts: new(int32(1))})
+			fence := pullSteps(t, m, 1).GetFence()
+			sagaWait := &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: "saga (cancelled)"}
+			_, err := m.StartWaits(t.Context(), &taskraftv1.StartWaitsRequest{WorkerId: "w1", BootId: "b", Task: id, Fence: fence, Start: []*taskraftv1.Park{sagaWait}})
+			steps := []*taskraftv1.StepDone{{Name: "charge"}, {Name: "refund (compensating)"}}
+			if isPermanent {
+				steps = append(steps, &taskraftv1.StepDone{Name: "refund", Error: "closed", Result: []byte("compensation")})
+			}
+			for _, step := range steps {
+				step.Task, step.Fence = id, fence
+			}
+			_, recordErr := m.RecordSteps(t.Context(), &taskraftv1.RecordStepsRequest{WorkerId: "w1", BootId: "b", Steps: steps})
+			failure := &taskraftv1.Failure{Task: id, Fence: fence, Error: "closed", Permanent: isPermanent}
+			_, failErr := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: "w1", BootId: "b", Failure: failure})
+			got, getErr := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id})
+			if err := errors.Join(err, recordErr, failErr, getErr); err != nil {
+				t.Fatal(err)
+			}
+			if task := got.GetTask(); !task.GetInSaga() || strings.Contains(task.GetError(), "work left to undo") == isPermanent {
+				t.Errorf("in a saga: %t, with the error %q", task.GetInSaga(), task.GetError())
+			}
+			for _, req := range []*taskraftv1.RetryTaskRequest{{Id: id, FromStep: "charge"}, {Id: id, FromStep: "refund"}, {Id: id, KeepSteps: new(false)}} {
+				_, err := m.RetryTask(t.Context(), req)
+				wantStatus(t, err, codes.FailedPrecondition, reason.Compensated, "")
+			}
+			if _, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id, FromStep: "charge", AtOnce: true}); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 

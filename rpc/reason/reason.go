@@ -235,7 +235,8 @@ const (
 	// Compensated: FAILED_PRECONDITION. The workflow has run a saga's compensations, which undo
 	// earlier steps. A retry from this step would treat an earlier step as done, although it may
 	// have been undone. Retry from an earlier step, or with `--at-once` if the kept steps are
-	// outside the saga.
+	// outside the saga. If a compensation has yet to succeed, first retry the workflow with all its
+	// steps.
 	Compensated = "COMPENSATED"
 	// Outdated: FAILED_PRECONDITION. A debounced submit has replaced the task, and a retry would run the
 	// older payload after the newer one. `taskraft task get` names the newer task.

@@ -108,7 +108,7 @@ func taskRetryCommand(a *app.App) *cobra.Command {
 	payload := new(payloadFlags)
 	bulk := &bulkFlags{canMove: true}
 	single := settings.Table{
-		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps"},
+		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps or drops a compensation that is owed"},
 		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.fromStep, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},
 		{Flag: "from-start", Value: settings.Switch(&f.fromStart), Doc: "redo all steps of a workflow, under new step keys"},
 		{Flag: "keep-steps", Value: settings.Switch(&f.keepSteps), Doc: "keep all recorded steps of a workflow, although it gets a new payload"},
@@ -128,6 +128,7 @@ A workflow resumes with its recorded steps and its child tasks, and repeats none
 Use --from to redo a step. With the name of a signal, it drops all signals of that name
 and their answers, and the workflow waits for new ones. If a saga has compensated, --from
 needs --at-once if it keeps earlier or parallel steps, because they may have been undone.
+It also needs --at-once while a compensation has yet to succeed.
 Recorded steps hold results of the old payload, so a new payload for such a workflow needs
 --from, --from-start or --keep-steps.
 
