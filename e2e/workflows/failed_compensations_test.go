@@ -27,7 +27,9 @@ func (r *caseRun) retry(id uint64) {
 
 func testRetryRepeatsCompensation(r *caseRun, how string) {
 	id := r.start("booking", how)
-	r.expectDead(id, closedDesk)
+	if text := r.expectDead(id, closedDesk).GetError(); !strings.HasPrefix(text, "compensation ") {
+		r.Errorf("the error does not begin with the compensation: %s", text)
+	}
 	r.retry(id)
 	r.expectDead(id, closedDesk)
 	r.writeEffect(id, "open")
