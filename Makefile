@@ -145,7 +145,7 @@ all-stages: test-stages
 # a build that fails.
 .PHONY: test-stages
 test-stages:
-	$(TOOLS) lint unit e2e chaos python frameworks typescript-tests openapi outbox
+	$(TOOLS) lint unit e2e chaos python frameworks typescript-tests bundler openapi outbox
 	@$(MAKE) precheck
 	@$(MAKE) -k -j test-foreground test-background
 
@@ -273,7 +273,7 @@ failover-build:
 
 .PHONY: sdk-workflows
 sdk-workflows: test-build failover-build ## the same workflow cases in every SDK, with kills (TESTARGS='-children 10000')
-	$(TOOLS) gotestsum ingress typescript-tests
+	$(TOOLS) gotestsum ingress bundler
 	$(RUN) sdk-workflows $(WITH_NODE) E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh workflows -count=1 ./e2e/workflows $(TESTARGS)
 
 ##@ Stages that make test-all adds

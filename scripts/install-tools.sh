@@ -13,6 +13,7 @@
 #   python      a virtual environment with tools/requirements.txt
 #   frameworks  Django, FastAPI, Flask, their servers, Pydantic AI and PostgreSQL
 #   typescript  the SDK's dependency ws, its compiler and its test libraries
+#   bundler     also esbuild
 #   typescript-tests  also Deno, Bun, and the frameworks of its recipes
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)
 #   outbox      PostgreSQL, PgBouncer and MariaDB
@@ -268,6 +269,10 @@ plan() {
 		npm_set sdk-typescript
 		program ps procps
 		program openssl openssl
+		;;
+	bundler)
+		plan typescript
+		npm_set recipes
 		;;
 	typescript-tests)
 		plan typescript
