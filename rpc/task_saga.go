@@ -24,8 +24,6 @@ func describeCutOff(t *fsm.Task) string {
 	case halfDoneCall >= 0:
 		return fmt.Sprintf("The child task %d was cancelled after some of its steps, and has no saga that undoes them. "+
 			"Check whether there is anything to undo.", steps[halfDoneCall].Task)
-	case !t.CutOff && hasStoppedWhileCompensating(t):
-		return "A saga of this task has begun to compensate, and may have work left to undo. Retry the task to continue."
 	case !t.CutOff || t.State != fsm.Dead:
 	case hasDiedBeforeCompensating(t):
 		return "The task was cancelled, and has not compensated. A step that was cut off may have had its effect, " +
@@ -36,6 +34,9 @@ func describeCutOff(t *fsm.Task) string {
 	case t.Saga == fsm.SagaOpen && countFailedSagas(steps) > 0:
 		return "An earlier attempt was cut off, so a step that has failed since may have had its effect. The saga does not " +
 			"compensate such a step. Check whether there is anything to undo."
+	}
+	if hasStoppedWhileCompensating(t) {
+		return "A saga of this task has begun to compensate, and may have work left to undo. Retry the task to continue."
 	}
 	return ""
 }
