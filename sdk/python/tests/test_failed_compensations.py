@@ -502,7 +502,6 @@ def test_a_cancellation_compensates_the_saga_around_a_loser_whose_compensation_h
         ("in_an_outer_saga lost_race", ["release"], None),
         ("then_fail lost_race permanent", ["release"], "no luck"),
         ("then_fail swallow permanent", ["release"], "no luck"),
-        ("then_fail swallow retryable", ["release"], "OSError: no luck"),
         ("then_fail swallow long", ["release"], "xxx"),
     ],
 )
@@ -514,6 +513,11 @@ def test_the_error_of_the_task_starts_with_the_failed_compensations(handler, for
     assert rest.startswith(own) if own else not rest
     assert "compensation '" not in rest
     assert last == "that work is not undone: retry the task, or catch the error inside the compensation"
+
+
+def test_a_task_that_uses_up_its_attempts_after_a_failed_compensation_says_so():
+    error = failing_undo.submit_sync("then_fail swallow retryable").wait_sync(30).error
+    assert (error.startswith("OSError: no luck"), "may have work left to undo" in error) == (True, True)
 
 
 def test_the_error_of_a_cancelled_task_keeps_the_cause_of_its_saga(client):

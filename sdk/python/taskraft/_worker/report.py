@@ -104,7 +104,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
 
 def failed(attempt: Attempt, error: str, **more: Any) -> Report:
     """The attempt failed, with what a Failure may have besides its error."""
-    if attempt.steps.has_failed_compensations and (more.get("permanent") or (attempt.is_last and "snooze" not in more)):
+    if attempt.steps.has_failed_compensations and more.get("permanent"):
         error = attempt.steps.sagas.format_task_error(error)
     return Report("failures", {**_name(attempt), "error": cut(error, MAX_ERROR), **more})
 
