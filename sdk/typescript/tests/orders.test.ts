@@ -74,7 +74,7 @@ async function finish(id: number, heal?: () => void): Promise<string> {
   await settle();
   const { state, error, reason } = await sent.get();
   if (state === "DEAD") {
-    assert.match(`${reason}: ${error}`, /failed without a retry policy: .*\n.* Catch the error inside the step|has not compensated|^lost/, `task ${id}`);
+    assert.match(`${reason}: ${error}`, /failed without a retry policy: .*\n.* Catch the error inside the step|has not compensated|work left to undo|^lost/, `task ${id}`);
     await sent.cancel();
   }
   await settle();

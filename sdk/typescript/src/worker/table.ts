@@ -85,7 +85,7 @@ export class Table {
       }
       this.shared.freed();
     } // else it was handed back before
-    if (attempt.finished) {
+    if (report.to === "completions" && attempt.finished && attempt.workflow?.leftovers.isEmpty) {
       // The discarded hash tables of `#running` keep each attempt alive until a full garbage collection, and the
       // workflow is most of that memory. A late step gets a new workflow, which is closed too.
       attempt.workflow = undefined;

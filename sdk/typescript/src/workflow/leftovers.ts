@@ -33,6 +33,11 @@ export class Leftovers {
     return [...this.#names.keys()].some((step) => step.awaited);
   }
 
+  /** Whether no step is unsettled, and none has been rejected. */
+  get isEmpty(): boolean {
+    return this.#names.size + this.#rejected.size === 0;
+  }
+
   add(step: Durable<unknown>, name: string): void {
     this.#names.set(step, name);
     this.#rejectIfClosed(step);
