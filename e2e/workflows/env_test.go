@@ -49,6 +49,7 @@ type testEnv struct {
 	*localcluster.Cluster
 	client       *client.Client
 	ledgerPath   string
+	keyFile      string // the cluster key, or "" without TLS
 	goWorkerPath string
 	processEnv   []string // additional environment variables for processes that are started later
 	netNamespace *os.File // the network namespace of those processes, or nil for the test's own
@@ -102,6 +103,7 @@ func prepareEnv(t testing.TB, languages []string, masterArgs ...string) *testEnv
 func (s *testEnv) startMasters(t testing.TB, keyFile string) {
 	t.Helper()
 	must(t, s.UseKey(keyFile))
+	s.keyFile = keyFile
 	must(t, s.Start())
 	var err error
 	s.client, err = client.New(client.Config{Masters: s.Addrs(), ClusterKeyFile: keyFile})

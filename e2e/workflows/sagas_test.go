@@ -46,7 +46,11 @@ func (r *caseRun) cancel(id uint64) {
 // runCLI runs a command of the CLI, and returns its output.
 func (r *caseRun) runCLI(args ...string) string {
 	r.Helper()
-	out, err := exec.CommandContext(r.ctx, r.env.Binary(), append(args, "--masters", strings.Join(r.env.Addrs(), ","))...).CombinedOutput()
+	cmd := exec.CommandContext(r.ctx, r.env.Binary(), append(args, "--masters", strings.Join(r.env.Addrs(), ","))...)
+	if r.env.keyFile != "" {
+		cmd.Args = append(cmd.Args, "--cluster-key-file", r.env.keyFile)
+	}
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		r.Fatalf("%q: %v\n%s", args, err, out)
 	}
