@@ -85,7 +85,12 @@ export class Sagas {
     }
     const failures = [...this.failedCompensations.values()];
     const own = [...failures, NOT_UNDONE].reduce((text, line) => text.replace(`\n${line}`, ""), `\n${(permanentIn(error) ?? error).message}`);
-    return new Permanent(`${failures.join("\n")}${own}\n${NOT_UNDONE}`, own ? { cause: error } : undefined);
+    let cause: unknown = own ? error : undefined;
+    const repeatsFailure = ({ message }: Error): boolean => failures.some((failure) => message.includes(failure));
+    while (cause instanceof Error && repeatsFailure(cause)) {
+      cause = cause.cause; // the report includes the text of every cause
+    }
+    return new Permanent(`${failures.join("\n")}${own}\n${NOT_UNDONE}`, cause === undefined ? undefined : { cause });
   }
 
   /**
