@@ -15,6 +15,7 @@ from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, TypedD
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+import pydantic
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -22,6 +23,9 @@ from hypothesis import strategies as st
 import taskraft
 from taskraft import EncodeError
 from taskraft import _values as values
+from taskraft._values import plain
+from taskraft._values.shape import WriteOptions
+from taskraft._values.shapes import shape_of
 from trips import as_argument, as_result, echo_task, received, task_of
 
 T = TypeVar("T")
@@ -361,6 +365,48 @@ def test_every_value_of_a_union_arrives_or_is_rejected(typed, data):
         assert "would arrive as" in str(e)
     else:
         assert arrived == value
+
+
+class Pet(pydantic.BaseModel):
+    name: str
+    weight: float = 1.0
+    friend: Pet | None = None
+    notes: Any = None
+
+
+TEXT = st.sampled_from(["a", "red", "\ud800", str(ID)])
+# These values may have no JSON form, or may not match their annotation.
+RISKY = {
+    float: st.floats(),
+    str: TEXT,
+    int: st.sampled_from([1, True, 1.5]),
+    Any: st.sampled_from([None, "a", float("nan"), (1,), ID, Decimal(1), {1: 2}]),
+    Literal[Color.RED, "red", "a"]: TEXT | st.just(Color.RED),
+    set[list[int]]: st.just({(1,)}),
+    dict[str, float]: st.dictionaries(TEXT | st.just(1), st.floats(), max_size=2),
+    Cat | Robot | Dog: st.builds(Cat, TEXT) | st.builds(Robot, TEXT) | HASHABLE[Dog],
+    Add | Multiply: st.builds(Multiply, st.lists(st.builds(Add, st.just([1]), st.sampled_from("+*")) | TEXT, max_size=2)),
+    list[Pet]: st.lists(
+        st.builds(Pet, name=st.just("Rex"), friend=st.none() | st.just(Pet(name="Tom")), notes=st.sampled_from([1, ID, (1,)]))
+        | st.builds(Pet.model_construct, name=TEXT | st.just(1), weight=st.floats())
+        | st.just({"name": "Tom"}),
+        max_size=3,
+    ),
+}
+
+
+@THOROUGH
+@given(st.recursive(st.sampled_from(list(RISKY.items())) | LEAVES, with_unions, max_leaves=4), st.booleans(), st.data())
+def test_quick_write_changes_neither_bytes_nor_errors(typed, argument, data):
+    shape, value, how = shape_of(typed[0]), data.draw(typed[1]), WriteOptions(argument=argument)
+
+    def outcome(encode):
+        try:
+            return encode()
+        except ValueError as e:
+            return str(e)
+
+    assert outcome(lambda: shape.encode(value, how)) == outcome(lambda: plain.dumps(shape.write(value, how)))
 
 
 JSON = st.recursive(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections
+import itertools
 import json
 from collections.abc import Callable, ItemsView, Iterable, KeysView, Mapping, Sequence, ValuesView
 from typing import Any
@@ -11,6 +12,8 @@ from .plain import check_key, dumps, received
 from .shape import ANY, Shape, WriteOptions, unexpected, within
 
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
+_SETS = (set, frozenset)
+_STRING = frozenset({str})
 _VIEWS = (range, KeysView, ValuesView, ItemsView)  # excludes iterators, because a union may write a value twice
 
 
@@ -31,21 +34,26 @@ class Items(Shape):
     The collection is sent as a JSON array.
     """
 
+    json_type = list
+
     def __init__(self, cls: type, make: Callable[[Any], Any], item: Shape) -> None:
         self._cls, self._make, self._item = cls, make, item
         self.name = f"{cls.__name__}[{item.name}]"
+        self.container, self._makes_set = cls, make in _SETS
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if not isinstance(value, _SEQUENCES) and not isinstance(value, _VIEWS):
             raise self.wrong_type(value)
-        data = list(value)
-        if self._item is not ANY:
-            data = write_items([self._item] * len(data), data, how)
+        shape = self._item
+        if shape is ANY:
+            data: list[Any] = ANY.write(list(value), how)
+        elif how.quick:
+            data = shape.write_all(value, how)
         else:
-            ANY.write(data, how)
-            if self._make in (set, frozenset):
-                self.read(received(data))  # a tuple would arrive as a list, which no set can hold
-        if isinstance(value, (set, frozenset)):
+            data = write_items(itertools.repeat(shape), value, how)
+        if self._makes_set and (shape is ANY or how.quick):
+            self.read(received(data))  # a tuple may arrive as a list, which no set can hold
+        if isinstance(value, _SETS):
             data.sort(key=dumps)  # an idempotency key needs the same payload from every process
         return data
 
@@ -54,8 +62,11 @@ class Items(Shape):
             data = []
         if type(data) is not list:
             raise unexpected(data, "a list")
+        shape, unchanged = self._item, self._item.unchanged
         try:
-            return self._make(data if self._item is ANY else map(self._item.read, data))
+            if shape is not ANY:
+                data = [item if type(item) in unchanged else shape.read(item) for item in data]
+            return self._make(data)
         except TypeError as e:
             raise ValueError(f"the items do not fit {self.name}: {e}") from None
 
@@ -68,6 +79,8 @@ class Items(Shape):
 
 class Tuple(Shape):
     """A tuple with a shape for each position."""
+
+    json_type = list
 
     def __init__(self, items: Sequence[Shape]) -> None:
         self._items = items
@@ -95,6 +108,8 @@ class Tuple(Shape):
 class Entries(Shape):
     """The shape of a mapping, which is sent as a JSON object. A key that is not a string is sent as its JSON text."""
 
+    json_type = container = dict
+
     def __init__(self, make: Callable[[Any], Any], key: Shape, item: Shape) -> None:
         self._make, self._key, self._item = make, key, item
         self.name = f"dict[{key.name}, {item.name}]"
@@ -102,6 +117,9 @@ class Entries(Shape):
     def write(self, value: Any, how: WriteOptions) -> Any:
         if not self.holds(value):
             raise self.wrong_type(value)
+        if how.quick and type(value) is dict and str in self._key.unchanged and _STRING.issuperset(map(type, value)):
+            shape, unchanged = self._item, self._item.unchanged
+            return {key: item if type(item) in unchanged else shape.write(item, how) for key, item in value.items()}
         data = {}
         # The form data of Django, Werkzeug and Starlette shows only one value of each key in items().
         all_of = getattr(type(value), "getlist", None)
@@ -136,8 +154,11 @@ class Entries(Shape):
             data = {}
         if type(data) is not dict:
             raise unexpected(data, "an object")
+        shape, unchanged, keeps_keys = self._item, self._item.unchanged, str in self._key.unchanged
         try:
-            return self._make({self._read_key(k): self._item.read(v) for k, v in data.items()})
+            return self._make(
+                {k if keeps_keys else self._read_key(k): v if type(v) in unchanged else shape.read(v) for k, v in data.items()}
+            )
         except TypeError as e:
             raise ValueError(f"the keys do not fit {self.name}: {e}") from None
 

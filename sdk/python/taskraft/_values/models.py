@@ -8,17 +8,20 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import datetime
+import functools
 import inspect
+import itertools
 import json
+import types
 import typing
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 import pydantic
 import pydantic_core
 from pydantic.fields import FieldInfo
 
-from .plain import has_secret, received
+from .plain import SCALARS, has_secret, received
 from .shape import Shape, WriteOptions
 
 # The validation options that accept both field names and aliases, which exist since pydantic 2.11. Results, and
@@ -37,9 +40,15 @@ _BY_FIELD = {"by_alias": False, "round_trip": True}
 _FOR_ARGUMENTS: tuple[dict[str, Any], ...] = (_BY_ALIAS, _BY_FIELD)
 _FOR_RESULTS: tuple[dict[str, Any], ...] = ({}, _BY_ALIAS, _BY_FIELD)
 
+# This serializer is several times as fast as json.dumps. Its output is only for pydantic's validator.
+_TO_JSON = pydantic_core.SchemaSerializer(pydantic_core.core_schema.any_schema(), {"ser_json_inf_nan": "constants"})
+
+_BATCH_SIZE = 64  # the number of a collection's models whose round trips are checked together
+
 _SECRET_MESSAGE = "a secret is sent only in an encrypted task (keys=), or by a field_serializer that reveals it"
 
 _Field = tuple[type, str]  # a model and the name of one of its fields
+_Fields = tuple[tuple[str, FieldInfo], ...]
 
 
 class Model(Shape):
@@ -47,7 +56,7 @@ class Model(Shape):
 
     def __init__(self, annotation: Any, cls: type) -> None:
         self._adapter: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(annotation)
-        self._cls, self.name = cls, cls.__name__
+        self._annotation, self._cls, self.name = annotation, cls, cls.__name__
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if not self.holds(value) and type(value) in (dict, list, str, int, float, bool):
@@ -58,7 +67,7 @@ class Model(Shape):
         exclude = _unset_fields(value, lambda _: how.argument)
         for options in _FOR_ARGUMENTS if how.argument else _FOR_RESULTS:
             try:
-                return self._dump(value, how, {**options, "exclude": exclude})
+                return self._dump(value, how, options, exclude)
             except UnicodeDecodeError:
                 advice = 'set ser_json_bytes and val_json_bytes to "base64" in its model_config'
                 raise ValueError(f"{self.name} has bytes that are not UTF-8: {advice}") from None
@@ -69,28 +78,52 @@ class Model(Shape):
                 return self._dump_fewer_defaults(value, how, options)
         raise errors[0] if self.holds(value) else self.wrong_type(value)
 
+    def write_all(self, values: Iterable[Any], how: WriteOptions) -> list[Any]:
+        data = []
+        for batch in itertools.batched(values, _BATCH_SIZE, strict=False):
+            data += self._dump_batch(list(batch), how) or super().write_all(batch, how)
+        return data
+
+    def _dump_batch(self, batch: list[Any], how: WriteOptions) -> list[Any] | None:
+        """Dumps instances with the first options that `write` tries, or returns None unless all of them arrive equal."""
+        if how.secrets or any(type(value) is not self._cls for value in batch):
+            return None
+        dump, options = self._adapter.serializer.to_python, (_FOR_ARGUMENTS if how.argument else _FOR_RESULTS)[0]
+        exclude = _unset_fields(batch, lambda _: how.argument) or {}
+        try:
+            data = [dump(value, mode="json", warnings=False, exclude=exclude.get(i), **options) for i, value in enumerate(batch)]
+            return data if batch == self._list_adapter.validate_json(_json_text(data), **_BY_NAME) else None
+        except ValueError:
+            return None
+
+    @functools.cached_property
+    def _list_adapter(self) -> pydantic.TypeAdapter[list[Any]]:
+        annotation: Any = types.GenericAlias(list, self._annotation)
+        return pydantic.TypeAdapter(annotation)
+
     def _dump_fewer_defaults(self, value: Any, how: WriteOptions, options: dict[str, Any]) -> Any:
         """Dumps a value with its default fields, except for defaults that cannot be read back, such as secrets."""
         omitted: dict[_Field, bool] = {}
         exclude = _unset_fields(value, lambda field: omitted.setdefault(field, True))
-        data = self._dump(value, how, {**options, "exclude": exclude})
+        data = self._dump(value, how, options, exclude)
         for field in omitted:
             omitted[field] = False
             try:
-                data = self._dump(value, how, {**options, "exclude": _unset_fields(value, omitted.__getitem__)})
+                data = self._dump(value, how, options, _unset_fields(value, omitted.__getitem__))
             except ValueError:
                 omitted[field] = True
         return data
 
-    def _dump(self, value: Any, how: WriteOptions, options: dict[str, Any]) -> Any:
-        data = self._adapter.dump_python(value, mode="json", warnings=False, **options)
+    def _dump(self, value: Any, how: WriteOptions, options: dict[str, Any], exclude: dict[Any, Any] | None) -> Any:
+        dump = self._adapter.serializer.to_python
+        data = dump(value, mode="json", warnings=False, exclude=exclude, **options)
         if how.secrets:
-            data = _reveal(data, self._adapter.dump_python(value, warnings=False, **options))
+            data = _reveal(data, dump(value, warnings=False, exclude=exclude, **options))
         if how.verify:
             try:
                 arrived = self.read(data)
             except ValueError:
-                _reject_masks(data, self._adapter.dump_python(value, warnings=False, **options))
+                _reject_masks(data, dump(value, warnings=False, exclude=exclude, **options))
                 raise
             _compare(value, arrived)
         return data
@@ -98,21 +131,33 @@ class Model(Shape):
     def read(self, data: Any) -> Any:
         try:
             # In JSON mode, strict models accept strings for dates and the like.
-            return self._adapter.validate_json(json.dumps(data), **_BY_NAME)
+            return self._adapter.validator.validate_json(_json_text(data), **_BY_NAME)
         except pydantic.ValidationError as e:
             # The text of e quotes the input, which may be confidential.
             problems = (": ".join([*map(str, p["loc"]), p["msg"]]) for p in e.errors()[:5])
             raise ValueError(f"invalid {self.name}: {'; '.join(problems)}") from None
 
     def holds(self, value: Any) -> bool:
-        return isinstance(value, _generic_class(self._cls))
+        return type(value) is self._cls or isinstance(value, _generic_class(self._cls))
 
     def fits(self, data: Any) -> bool:
+        return type(data) is dict and self._keys is not None and data.keys() <= self._keys
+
+    @functools.cached_property
+    def _keys(self) -> set[str | None] | None:
+        """The keys that the model's JSON object may have, or None if the annotation has no named fields."""
         if not issubclass(self._cls, pydantic.BaseModel) or issubclass(self._cls, pydantic.RootModel):
-            return False
+            return None
+        self._cls.model_rebuild(raise_errors=False)  # a forward reference hides its field's alias until it is resolved
         fields = self._cls.model_fields
-        known = {*fields, *(f.serialization_alias for f in fields.values())}
-        return type(data) is dict and data.keys() <= known | self._cls.model_computed_fields.keys()
+        return {*fields, *(f.serialization_alias for f in fields.values()), *self._cls.model_computed_fields}
+
+
+def _json_text(data: Any) -> bytes | str:
+    try:
+        return _TO_JSON.to_json(data)
+    except pydantic_core.PydanticSerializationError:  # a lone surrogate or deep nesting, which the validator reports
+        return json.dumps(data)
 
 
 def _generic_class(cls: type) -> type:
@@ -141,16 +186,50 @@ def _unset_fields(value: Any, omit: Callable[[_Field], bool]) -> dict[Any, Any] 
     `omit` decides whether to exclude a field whose default is not None. pydantic's exclude_unset is unsuitable, because
     it would also drop generated IDs, modified default lists and the tags of unions.
     """
-    if isinstance(value, pydantic.RootModel):
-        return _unset_fields(value.root, omit)
+    cls: Any = type(value)
     exclude: dict[Any, Any] = {}
-    for key, part in _parts(value):
-        # A caller in another language does not know the defaults, and reads a missing field as null.
-        if _has_default(value, key, part) and (part is None or omit((type(value), key))):
-            exclude[key] = True
-        elif type(part) not in (str, int, float) and (inner := _unset_fields(part, omit)):
-            exclude[key] = inner
+    fields = _searched_fields(cls)
+    if fields is None:
+        for key, part in enumerate(value) if cls is list else _parts(value):
+            if _searched_fields(type(part)) != () and (inner := _unset_fields(part, omit)):
+                exclude[key] = inner
+    elif fields and cls.__pydantic_root_model__:
+        return _unset_fields(value.root, omit)
+    elif fields:
+        parts, given = vars(value), value.__pydantic_fields_set__
+        for key, field in fields:
+            if key not in parts:
+                continue
+            part = parts[key]
+            # A caller in another language does not know the defaults, and reads a missing field as null.
+            if key not in given and _is_default(field, part) and (part is None or omit((cls, key))):
+                exclude[key] = True
+            elif _searched_fields(type(part)) != () and (inner := _unset_fields(part, omit)):
+                exclude[key] = inner
     return exclude or None
+
+
+def _find_searched_fields(cls: type) -> _Fields | None:
+    """Returns the fields of a model that have a default or may contain a model, and no fields for a scalar.
+
+    Returns None for any other class.
+    """
+    if not issubclass(cls, pydantic.BaseModel):
+        return () if cls in SCALARS else None
+    decorators = cls.__pydantic_decorators__
+    # A serializer can write a value of any type in place of the annotated type.
+    has_serializers = bool(decorators.field_serializers or decorators.model_serializers)
+    return tuple((n, f) for n, f in cls.model_fields.items() if has_serializers or not f.is_required() or _may_nest(f))
+
+
+_searched_fields: Callable[[type], _Fields | None] = functools.lru_cache(maxsize=1024)(_find_searched_fields)
+
+
+def _may_nest(field: FieldInfo) -> bool:
+    """Reports whether a field may contain a model. A serializer or validator in its metadata can allow any value."""
+    is_list = typing.get_origin(field.annotation) is list
+    items = typing.get_args(field.annotation) if is_list else (field.annotation,)
+    return bool(field.metadata) or not items or not all(type(item) is type and item in SCALARS for item in items)
 
 
 def _has_default(value: Any, key: Any, part: Any) -> bool:
@@ -162,7 +241,7 @@ def _has_default(value: Any, key: Any, part: Any) -> bool:
 def _is_default(field: FieldInfo, value: Any) -> bool:
     if field.default_factory in (list, dict, set):
         return not value
-    is_tag = typing.get_origin(field.annotation) is typing.Literal
+    is_tag = getattr(field.annotation, "__origin__", None) is typing.Literal
     if is_tag and len(typing.get_args(field.annotation)) == 1:
         return False
     return field.default_factory is None and bool(field.default == value)

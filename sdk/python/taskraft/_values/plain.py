@@ -14,7 +14,7 @@ from .._core.convert import unwrap
 from . import codecs
 
 MASK = "**********"  # the text that pydantic writes in place of a secret
-_UNCHANGED = frozenset((str, int, float, bool, type(None)))
+SCALARS: frozenset[type] = frozenset((str, int, float, bool, type(None)))
 
 
 class EncodeError(TypeError, ValueError):
@@ -109,14 +109,14 @@ def check_arrives_equal(value: Any, remedy: str = "name its type in an annotatio
             try:
                 if type(key) is not str:
                     check_key(key, remedy)
-                if type(item) not in _UNCHANGED:
+                if type(item) not in SCALARS:
                     check_arrives_equal(item, remedy)
             except ValueError as e:
                 raise ValueError(f"key {key!r:.64}: {e}") from None
     elif isinstance(value, (list, tuple)):
         for index, item in enumerate(value):
             try:
-                if type(item) not in _UNCHANGED:
+                if type(item) not in SCALARS:
                     check_arrives_equal(item, remedy)
             except ValueError as e:
                 raise ValueError(f"item {index}: {e}") from None

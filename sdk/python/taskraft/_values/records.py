@@ -20,8 +20,9 @@ def write_fields(shapes: Fields, fields: Mapping[str, Any], how: WriteOptions) -
     """Writes each field with the shape of its name."""
     data = {}
     for name, value in fields.items():
+        shape = shapes.get(name, ANY)
         try:
-            data[name] = shapes.get(name, ANY).write(value, how)
+            data[name] = value if type(value) in shape.unchanged and how.quick else shape.write(value, how)
         except ValueError as e:
             raise within(name, e) from e.__cause__
     return data
@@ -47,8 +48,9 @@ def read_fields(shapes: Fields, data: Mapping[str, Any], keys: Mapping[str, str]
     """Reads fields from `data`. `keys` maps the name of each field to read to its key in `data`."""
     found = {}
     for name, key in keys.items():
+        shape, item = shapes.get(name, ANY), data[key]
         try:
-            found[name] = shapes.get(name, ANY).read(data[key])
+            found[name] = item if type(item) in shape.unchanged else shape.read(item)
         except ValueError as e:
             raise within(name, e) from None
     return found
@@ -70,36 +72,59 @@ class Record(Shape):
     def holds(self, value: Any) -> bool:
         return type(value) is self._cls
 
+    @functools.cached_property
+    def _tags(self) -> dict[str, Choice]:
+        """The class's Literal fields, which distinguish the members of a union."""
+        return {name: shape for name, shape in self._fields.items() if isinstance(shape, Choice)}
+
     def _has_tags(self, data: dict[str, Any]) -> bool:
-        """Reports whether `data` matches the class's Literal fields, which distinguish the members of a union."""
-        tags = ((n, s) for n, s in self._fields.items() if isinstance(s, Choice) and n in data)
-        return all(shape.fits(data[name]) for name, shape in tags)
+        for name, shape in self._tags.items():
+            if name in data and not shape.fits(data[name]):
+                return False
+        return True
 
 
 class Dataclass(Record):
     """The shape of a dataclass, which is sent as a JSON object."""
 
+    json_type = dict
+
     def __init__(self, cls: type[Any], fields: Callable[[], Fields]) -> None:
         super().__init__(cls, fields)
+        self.container = cls
         self._late = [f.name for f in dataclasses.fields(cls) if not f.init]
         generated = getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
         self._runs_code = not generated or hasattr(cls, "__post_init__")
 
     def write(self, value: Any, how: WriteOptions) -> Any:
-        if type(value) is dict:
-            return self._write_dict(value)
-        if not self.holds(value):
+        if type(value) is not self._cls:
+            if type(value) is dict:
+                return self._write_dict(value)
             raise self.wrong_type(value)
         if self._unknown_arguments:
             missing = self._unknown_arguments[0]
             raise ValueError(f"the constructor of {self.name} needs {missing}, which is not a field")
-        data = write_fields(self._fields, {n: getattr(value, n) for n in self._fields}, how)
+        if how.quick:
+            data = {
+                name: field if type(field := getattr(value, name)) in unchanged else shape.write(field, how)
+                for name, shape, unchanged in self._layout
+            }
+        else:
+            data = write_fields(self._fields, {n: getattr(value, n) for n in self._fields}, how)
         if self._runs_code and how.verify:
             sent = received(data)
             again = received(self.write(self.read(sent), how._replace(verify=False)))
             if changed := [name for name in sent if again[name] != sent[name]]:
                 raise ValueError(f"the constructor of {self.name} would change {changed[0]} again")
         return data
+
+    @functools.cached_property
+    def _layout(self) -> list[tuple[str, Shape, frozenset[type]]]:
+        return [(name, shape, shape.unchanged) for name, shape in self._fields.items()]
+
+    @functools.cached_property
+    def _own_keys(self) -> dict[str, str]:
+        return {name: name for name in self._fields}
 
     @functools.cached_property
     def _unknown_arguments(self) -> list[str]:
@@ -119,13 +144,13 @@ class Dataclass(Record):
     def read(self, data: Any) -> Any:
         if type(data) is not dict:
             raise unexpected(data, f"an object for {self.name}")
-        keys = match_keys(self._fields, data)
+        keys = self._own_keys.copy() if data.keys() == self._fields.keys() else match_keys(self._fields, data)
         late = {name: keys.pop(name) for name in self._late if name in keys}
         try:
             value = self._cls(**read_fields(self._fields, data, keys))
         except TypeError as e:  # a field is missing
             raise ValueError(str(e)) from None
-        for name, field in read_fields(self._fields, data, late).items():
+        for name, field in read_fields(self._fields, data, late).items() if late else ():
             # Keep the value that the constructor has computed, unless the sender had changed the field.
             if not hasattr(value, name) or not self._is_form_of(value, name, data[late[name]]):
                 object.__setattr__(value, name, field)
@@ -140,9 +165,18 @@ class Dataclass(Record):
     def fits(self, data: Any) -> bool:
         return type(data) is dict and data.keys() == self._fields.keys() and self._has_tags(data)
 
+    def differs_from(self, other: Shape) -> bool:
+        if not isinstance(other, Dataclass) or other._cls is self._cls:
+            return super().differs_from(other)
+        if self._fields.keys() != other._fields.keys():
+            return True
+        return any(name in other._tags and not tag.overlaps(other._tags[name]) for name, tag in self._tags.items())
+
 
 class TypedDict(Record):
     """The shape of a TypedDict. As in Python at run time, keys may be missing, and unknown keys are preserved."""
+
+    json_type = dict
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if not isinstance(value, dict) or not all(isinstance(key, str) for key in value):
@@ -163,6 +197,8 @@ class TypedDict(Record):
 
 class NamedTuple(Record):
     """The shape of a named tuple, which is sent as a JSON array."""
+
+    json_type = list
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) not in (self._cls, tuple, list) or len(value) != len(self._fields):

@@ -27,6 +27,7 @@ class Scalar(Shape):
     def __init__(self, cls: type) -> None:
         self._cls = cls
         self.name = "null" if cls is type(None) else cls.__name__
+        self.unchanged, self.json_type = frozenset({cls}), cls
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) is self._cls:
@@ -84,6 +85,7 @@ class Text(Shape):
     def __init__(self, cls: type, codec: codecs.Codec) -> None:
         self._cls, self._codec, self.name = cls, codec, cls.__name__
         self._binary = cls in (bytes, bytearray)
+        self.json_type = str
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if type(value) is str and not self._binary:
@@ -171,14 +173,21 @@ class Choice(Shape):
     def __init__(self, choices: tuple[Any, ...]) -> None:
         self.name = f"one of {choices}"
         self._choices = [(choice, received(choice)) for choice in choices]
+        # The strings that are read as themselves, and not as an Enum member with the same JSON.
+        self._strings = {choice for choice in choices if type(choice) is str and self._match(choice) is choice}
 
     def write(self, value: Any, how: WriteOptions) -> Any:
+        if type(value) is str and value in self._strings:
+            return value
         data = received(value)
         if not any(value in pair for pair in self._choices) or self.read(data) not in (value, data):
             raise ValueError(f"got another value, want {self.name}")
         return data
 
     def read(self, data: Any) -> Any:
+        return data if type(data) is str and data in self._strings else self._match(data)
+
+    def _match(self, data: Any) -> Any:
         equal = [(choice, form) for choice, form in self._choices if form == data]
         if not equal:
             raise unexpected(data, self.name)
@@ -188,7 +197,14 @@ class Choice(Shape):
         return any(type(value) is type(choice) and value == choice for choice, _ in self._choices)
 
     def fits(self, data: Any) -> bool:
-        return any(type(data) is type(form) and data == form for _, form in self._choices)
+        for _, form in self._choices:
+            if type(data) is type(form) and data == form:
+                return True
+        return False
+
+    def overlaps(self, other: Choice) -> bool:
+        """Reports whether two Literals have a value with the same JSON."""
+        return any(other.fits(form) for _, form in self._choices)
 
 
 class Member(Shape):
@@ -196,13 +212,19 @@ class Member(Shape):
 
     def __init__(self, cls: type[enum.Enum]) -> None:
         self._cls, self.name = cls, cls.__name__
+        self._written: dict[str, str | int] = {}  # the JSON of the members that have passed the checks, by name
 
     def write(self, value: Any, how: WriteOptions) -> Any:
+        is_member = type(value) is self._cls
+        if is_member and value._name_ in self._written:
+            return self._written[value._name_]
         if isinstance(value, enum.Enum) and not self.holds(value):
             raise self.wrong_type(value)
         data = received(value, for_any_receiver)
         if self.read(data) is not value and self.holds(value):
             raise ValueError(f"{value} has the same JSON as another member")
+        if is_member and value._name_ in self._cls.__members__ and type(data) in (str, int):
+            self._written[value._name_] = data
         return data
 
     def read(self, data: Any) -> Any:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .plain import received
-from .scalars import NONE
+from .scalars import NONE, Scalar
 from .shape import ANY, Shape, WriteOptions, unexpected
 
 
@@ -18,10 +18,29 @@ class Union(Shape):
         self._optional = NONE in members
         self._members = [member for member in members if member is not NONE]
         self.name = " | ".join("None" if member is NONE else member.name for member in members)
+        self.unchanged = NONE.unchanged if self._optional else frozenset()
+        for member in self._members:
+            self.unchanged |= member.unchanged
+            if not isinstance(member, Scalar) and member.json_type not in (list, dict):
+                break  # this member may take the scalars of later members, as UUID does in UUID | str
+
+    @functools.cached_property
+    def _unambiguous(self) -> dict[type, Shape]:
+        """The members that always read their own JSON, by the class that they write."""
+        return {
+            member.container: member
+            for member in self._members
+            if member.container and all(other is member or member.differs_from(other) for other in self._members)
+        }
 
     def write(self, value: Any, how: WriteOptions) -> Any:
         if value is None and self._optional:
             return None
+        if how.quick:
+            if type(value) in self.unchanged:
+                return value
+            if member := self._unambiguous.get(type(value)):
+                return member.write(value, how)
         holding = [member for member in self._members if member.holds(value)]
         errors = []
         for member in holding or self._members:
@@ -45,7 +64,7 @@ class Union(Shape):
             )
 
     def read(self, data: Any) -> Any:
-        return self._choose(data)[1]
+        return data if type(data) in self.unchanged else self._choose(data)[1]
 
     def _choose(self, data: Any) -> tuple[Shape, Any]:
         """Returns the first member that can read `data`, and the value that this member has read."""
@@ -53,7 +72,8 @@ class Union(Shape):
             return NONE, None
         members = self._members
         if len(members) > 1:
-            members = sorted(members, key=lambda member: not member.fits(data))
+            fitting = [member for member in members if member.fits(data)]
+            members = fitting + [member for member in members if member not in fitting]
         errors = []
         for member in members:
             try:
