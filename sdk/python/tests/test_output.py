@@ -1,6 +1,10 @@
 """The output of handlers: buffering, storing, reading and searching it."""
 
+import ctypes
+import os
+import signal
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -56,12 +60,31 @@ def print_and_fail() -> None:
     raise taskraft.RetryAfter(0.001)
 
 
+def numbered(count: int) -> list[tuple[bool, bytes]]:
+    """Returns lines with their streams. Every 1,000th line is larger than a batch of a pool process."""
+    return [(n % 7 == 0, b"%d\n" % n * (10_000 if n % 1000 == 500 else 1)) for n in range(count)]
+
+
+@taskraft.task(process=True, **OPTIONS)
+def print_lines_in_pool(count: int, then: str) -> None:
+    attempt = taskraft.attempt()
+    for n, (stderr, line) in enumerate(numbered(count)):
+        attempt.write(line, stderr=stderr)
+        attempt.progress_of(n + 1, count)
+        if n % 2000 == 0:
+            time.sleep(0.1)  # the worker reads a part of a batch early
+    if then == "die":
+        os.kill(os.getpid(), signal.SIGKILL)
+    elif then == "hold the GIL":
+        ctypes.PyDLL(None).sleep(600)
+
+
 PRINTERS = print_on_thread, print_in_pool, print_on_loop
 
 
 @pytest.fixture
 def worker(taskraft_master: Master) -> Iterator[taskraft.Worker]:
-    one = taskraft.Worker(*PRINTERS, print_and_fail, slots=3, labels=LABELS, drain_timeout=0)
+    one = taskraft.Worker(*PRINTERS, print_and_fail, print_lines_in_pool, slots=3, labels=LABELS, drain_timeout=0)
     one.start()
     yield one
     one.stop()
@@ -105,6 +128,23 @@ def test_complete_output_survives_the_leader(tmp_path: Path) -> None:
                 assert_whole(task, 120)
         finally:
             worker.stop()
+
+
+@pytest.mark.parametrize("count", [3, 5000])
+@pytest.mark.parametrize("then", ["return", "die", "hold the GIL"])
+def test_a_pool_process_loses_and_reorders_no_line(worker: taskraft.Worker, count: int, then: str) -> None:
+    task = print_lines_in_pool.submit_sync(count, then)
+    want = [(stderr, byte) for stderr, line in numbered(count) for byte in line]
+
+    def stored() -> list[tuple[bool, int]]:
+        return [(chunk.stderr, byte) for chunk in task.output_sync() for byte in chunk.data]
+
+    until(lambda: len(stored()) >= len(want), "the last line", 60)
+    assert stored() == want
+    if then == "die":
+        with pytest.raises(taskraft.TaskDead, match="ended with code -9"):
+            task.result_sync(60)
+        assert task.record_sync().ended[0].progress.done == count
 
 
 def test_attempts_are_read_and_searched(worker: taskraft.Worker) -> None:

@@ -6,12 +6,14 @@ import _thread
 import contextlib
 import contextvars
 import itertools
+import marshal
 import multiprocessing
 import os
 import queue
 import signal
 import sys
 import threading
+from collections.abc import Buffer, Callable
 from concurrent.futures import Future
 from multiprocessing.connection import Connection
 from types import FrameType
@@ -29,6 +31,7 @@ from ..process_tree import Tree
 from ..report import Report, raised
 from ..signals import install
 from . import forward
+from .journal import PROGRESS, STDERR, STDOUT, JournalWriter
 from .setup import Setup
 
 # A service manager signals all processes of a service at the same time. A pool process ignores these signals, and lets
@@ -36,7 +39,7 @@ from .setup import Setup
 _SIGNALS = [getattr(signal, n) for n in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, n)]
 
 
-def serve(pipe: Connection, setup: Setup) -> None:
+def serve(pipe: Connection, memory: Buffer, setup: Setup) -> None:
     """Runs handlers until the worker retires this process."""
     # The process was started as a daemon only so that the worker's exit does not wait for it. Clear the flag, because a
     # daemon process may not have children.
@@ -44,23 +47,25 @@ def serve(pipe: Connection, setup: Setup) -> None:
     if sys.platform != "win32":
         os.setsid()
         os.set_inheritable(pipe.fileno(), False)
-    child = _Child(pipe, setup)
+    child = _Child(pipe, memory, setup)
     # Use a signal handler instead of SIG_IGN, which a handler's subprocesses would inherit.
     install(_SIGNALS, child.on_signal)
     child.run()
 
 
 class _Child:
-    def __init__(self, pipe: Connection, setup: Setup) -> None:
+    def __init__(self, pipe: Connection, memory: Buffer, setup: Setup) -> None:
         self._pipe, self._setup, self._pid = pipe, setup, os.getpid()
         self._sending = threading.RLock()
+        self._journal = JournalWriter(memory, lambda batch: pipe.send(("batch", batch)))
+        self._main_thread = threading.get_ident()
         self._jobs: queue.SimpleQueue[tuple[str, str] | _PoolAttempt | None] = queue.SimpleQueue()
         self._answers: dict[int, Future[str]] = {}
         self._numbers = itertools.count()
         self._modules: set[str] = set()  # the modules of the tasks that this process is prepared for
         self._running: _PoolAttempt | None = None  # the current attempt, until it finishes or is interrupted
         self._interrupted = False
-        self._mid_message = False  # whether the main thread is writing to the pipe
+        self._mid_message = False  # whether the main thread is writing to the pipe or the journal
 
     def run(self) -> None:
         threading.Thread(target=self._listen, name="taskraft-pipe", daemon=True).start()
@@ -124,14 +129,26 @@ class _Child:
             raise Stopped(attempt.stopping)
 
     def tell(self, *message: Any) -> None:
-        """Sends the worker a message."""
+        """Sends the worker a message, after the output and progress that precede it."""
+        self._exclusively(self._send, message)
+
+    def append(self, fence: int, kind: int, data: bytes) -> None:
+        """Adds output or progress to the journal."""
+        self._exclusively(self._journal.append, fence, kind, data)
+
+    def _send(self, message: tuple[Any, ...]) -> None:
+        self._journal.flush()
+        self._pipe.send(message)
+
+    def _exclusively(self, write: Callable[..., None], *arguments: Any) -> None:
+        """Calls a function that writes to the worker. Neither other threads nor a stop can interrupt the function."""
         if os.getpid() != self._pid:
             return  # a handler's fork would write into the middle of this process's messages
-        main = threading.current_thread() is threading.main_thread()
+        main = threading.get_ident() == self._main_thread
         with self._sending:
             self._mid_message = main
             try:
-                self._pipe.send(message)
+                write(*arguments)
             except OSError:
                 self._exit_with_worker()
             finally:
@@ -197,9 +214,11 @@ class _PoolAttempt(Attempt):
     def __init__(self, assignment: dict[str, Any], child: _Child) -> None:
         super().__init__(assignment)
         self._child = child
+        self._state: dict[str, Any] = {}
 
     def _progress(self, state: dict[str, Any], message: str) -> None:
-        self._child.tell("progress", self.fence, state, message)
+        self._state = state or self._state  # each record is complete, because the worker reads only the latest
+        self._child.append(self.fence, PROGRESS, marshal.dumps((self._state, message)))
 
     def _note_step(self, name: str, running: bool) -> None:
         super()._note_step(name, running)
@@ -216,7 +235,7 @@ class _PoolAttempt(Attempt):
 
     def _write(self, data: bytes, stderr: bool) -> None:
         for at in range(0, len(data), WINDOW):  # the pipe blocks while the worker has no room
-            self._child.tell("write", self.fence, data[at : at + WINDOW], stderr)
+            self._child.append(self.fence, STDERR if stderr else STDOUT, data[at : at + WINDOW])
 
     def record(self, step: dict[str, Any]) -> Future[str]:
         return self._child.ask("record", self.fence, step)

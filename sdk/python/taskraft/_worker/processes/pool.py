@@ -30,7 +30,7 @@ from ..lanes import Finish
 from ..process_tree import Tree
 from ..report import Report, failed, raised, released, step_fields
 from ..sizes import parse_size
-from . import child, forward
+from . import child, forward, journal
 from .setup import Setup
 
 log = logging.getLogger("taskraft")
@@ -217,9 +217,11 @@ class _Process:
     def __init__(self, setup: Setup) -> None:
         if (python := interpreter()) and python != sys.executable:
             _spawn.set_executable(python)
+        memory = journal.allocate()
+        self._journal = journal.JournalReader(memory)
         self._pipe, theirs = _spawn.Pipe()
         with theirs:
-            self._process = _spawn.Process(target=child.serve, args=(theirs, setup), daemon=True)
+            self._process = _spawn.Process(target=child.serve, args=(theirs, memory, setup), daemon=True)
             self._process.start()
         self.pid = self._process.pid or 0
         self.usable = True
@@ -242,17 +244,24 @@ class _Process:
             while (message := self._outbox.get()) is not None:
                 self._pipe.send(message)
 
-    def _receive(self) -> tuple[Any, ...] | None:
-        """Returns the next message, or None after a short wait or after delivering a log record.
+    def _receive(self, attempt: Attempt | None = None) -> tuple[Any, ...] | None:
+        """Returns the next message, or None after a short wait or after delivering a log record or a batch.
 
-        Raises EOFError if the process has died.
+        Output and progress go to `attempt`, and are dropped without one. Raises EOFError if the process has died.
         """
         if not self._pipe.poll(POLL_INTERVAL):
+            if attempt is not None:
+                journal.deliver(self._journal.peek(), attempt)
             # The process's own forks may keep the pipe open after the process has died.
             if not self._process.is_alive() and not self._pipe.poll():
                 raise EOFError
             return None
         message: tuple[Any, ...] = self._pipe.recv()
+        if message[0] == "batch":
+            records = self._journal.receive(message[1])
+            if attempt is not None:
+                journal.deliver(records, attempt)
+            return None
         if message[0] != "log":
             return message
         with contextlib.suppress(Exception):  # from the application's log filters
@@ -314,7 +323,7 @@ class _Process:
             while report is None and time.monotonic() < kill_at:
                 if attempt._stopping and kill_at == math.inf:
                     kill_at = self._stop(attempt, grace)
-                elif (message := self._receive()) is None:
+                elif (message := self._receive(attempt)) is None:
                     pass
                 elif message[0] == "begun":
                     begun = True
@@ -328,6 +337,8 @@ class _Process:
                     report = Report(*fields)
                 else:
                     self._relay(attempt, *message)
+        if not ended:
+            journal.deliver(self._journal.peek(), attempt)  # the last records of a process that has died or is stuck
         attempt._stop_deferring()  # the process may have died in a saga's step
         if kill_at < math.inf:  # the slot stays occupied until the whole process tree has exited
             self.end(kill_at)
@@ -380,10 +391,6 @@ class _Process:
             attempt._note_step(*data)
         elif verb == "task_waits":
             attempt._count_task_waits(*data)
-        elif verb == "progress":
-            attempt._progress(*data)
-        else:
-            attempt._write(*data)
 
     def _reject_stale(self, verb: str, *data: Any) -> None:
         """Responds to a request from a thread that has outlived an earlier handler."""
