@@ -13,10 +13,11 @@ from .._core.convert import to_dict, to_json, to_labels, to_list, to_scalar
 from .._core.durations import Duration, Time, backoff, duration, rfc3339, to_seconds
 from .._transport.masters import encode
 from .._transport.size_limits import check_inline
-from .._workflow.children import call_step, call_step_sync
 from .._workflow.unstarted import must_be_awaited
 from . import keyring
 from .definition import HasTaskId
+
+lazy from .._workflow.children import call_step, call_step_sync
 
 
 # BEGIN GENERATED from proto/taskraft/v1/task.proto by make generate

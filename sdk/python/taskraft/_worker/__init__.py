@@ -23,7 +23,9 @@ Each thread has one thing to do, and all share one table of attempts:
 """
 
 from .attempt import Attempt, attempt
-from .health import Health
-from .run import Worker
+
+# A process that only submits tasks starts faster without these modules.
+lazy from .health import Health
+lazy from .run import Worker
 
 __all__ = ["Attempt", "Health", "Worker", "attempt"]

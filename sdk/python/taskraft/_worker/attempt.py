@@ -14,12 +14,13 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from .._core.durations import seconds
 from .._workflow.context import of_attempt
-from .._workflow.failed_steps import Try
-from .._workflow.state import Steps
 from ..errors import Stopped
-from .activity import Activity
 from .live import Live, count_state, fraction_state, message_text, output_bytes
-from .output_buffer import OutputBuffer
+
+lazy from .._workflow.failed_steps import Try
+lazy from .._workflow.state import Steps
+lazy from .activity import Activity
+lazy from .output_buffer import OutputBuffer
 
 if TYPE_CHECKING:
     from .._client.task import Task
