@@ -5,6 +5,7 @@ import { after, before, test } from "node:test";
 
 import { call, type Client, connect, NotYet, outboxInsert, Permanent, Refused, task, TaskDead, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
+import { Masters } from "../dist/transport/masters.js";
 import { all, until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
@@ -80,6 +81,24 @@ test("lists have pages, and tasks are cancelled by a filter", async () => {
   assert.equal(count, 1100);
   await until(async () => (await client.tasks.sweep(sweep)).cancelled === 1100, "the cancellation");
   assert.equal(await client.tasks.count("queue=idle state=CANCELLED"), 1100);
+});
+
+test("the unfinished tasks of a queue are counted from its counters", async (t) => {
+  await client.submitMany([undefined, undefined, "1h"].map((delay) => call("idle", 1, { queue: "counted", delay })));
+  const requests = t.mock.method(Masters.prototype, "get");
+  for (const [filter, options, want] of [
+    ["queue=counted state=READY", {}, 2],
+    ["state=SCHEDULED,READY,READY AND queue=counted", {}, 3],
+    ["queue=counted state=READY", { limit: 1, stale: true }, 1],
+    ["queue=counted state=RUNNING,STOPPING", {}, 0],
+    ["queue=unknown state=READY", {}, 0],
+  ] as const) {
+    assert.equal((await all(client.tasks.list(filter, options))).length, want, filter);
+    requests.mock.resetCalls();
+    assert.equal(await client.tasks.count(filter, options), want, filter);
+    assert.deepEqual(requests.mock.calls.filter(({ arguments: [path] }) => path.startsWith("/v1/tasks")), [], filter);
+  }
+  assert.equal(await client.tasks.count("queue=counted state=READY kind=other"), 0);
 });
 
 test("waiting tasks are updated, and dead ones retried with changes", async () => {

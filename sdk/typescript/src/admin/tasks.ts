@@ -11,6 +11,7 @@ import { checked, list, type ListOptions, toId } from "../transport/api.js";
 import { fillTask } from "../transport/blobs.js";
 import type { Masters } from "../transport/masters.js";
 import type { RequestOptions } from "../transport/timeouts.js";
+import { countersFor, countInQueue } from "./task-counts.js";
 
 /** A bulk cancellation that has started. None of the matching tasks can start from now on. */
 export interface Cancellation {
@@ -57,8 +58,9 @@ export class Tasks {
   }
 
   /**
-   * Counts the tasks that `list` would yield. This takes one request for every 1,000 tasks, so prefer the counters of
-   * `queues.get` where they suffice.
+   * Counts the tasks that `list` would yield. A filter of one queue and unfinished states, such as
+   * "queue=mail state=READY,RUNNING", is answered from the queue's counters in one request. Any other filter takes one
+   * request for every 1,000 tasks.
    *
    * @param filter Text such as "state=READY queue=mail". Default: all tasks.
    * @param options `limit` is the maximum number of items (default: no limit), and `stale` lets any master respond.
@@ -67,6 +69,10 @@ export class Tasks {
    */
   async count(filter = "", options: ListOptions = {}): Promise<number> {
     const what = { where: "tasks.count()", path: "/v1/tasks", field: "tasks", parameters: { filter: checkFilter(filter) } };
+    const counters = countersFor(filter);
+    if (counters) {
+      return countInQueue(this.#masters, counters, options);
+    }
     let count = 0;
     for await (const one of list(this.#masters, { ...what, convert: () => 1 }, options)) {
       count += one;
