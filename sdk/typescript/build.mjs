@@ -1,7 +1,7 @@
 // Makes dist out of src: ES modules, and in dist/cjs the same as CommonJS. npm runs it when the package is
 // installed from a folder or from git.
 //
-// For a folder that another project links to, npm installs neither the compiler nor the dependency ws. Both are then
+// For a folder that another project links to, npm installs neither the build tools nor the dependency ws. All are then
 // fetched into a temporary folder, and ws is copied into this folder's node_modules.
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -30,18 +30,22 @@ function compile(ts, api, modules) {
   return new Map(paths.map((path) => [relative(dist, path).replaceAll("\\", "/"), outputFiles.get(path).text]));
 }
 
-function toCommonJs(ts, api, text) {
+/** Converts an ES module to CommonJS, and returns any other file unchanged. */
+function toCommonJs(ts, api, name, text) {
+  if (!name.endsWith(".js")) {
+    return text;
+  }
   const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2025, removeComments: true };
   return api.transpileModule(text, { compilerOptions, fileName: "module.js" }).outputText;
 }
 
-/** Returns the value of EMBEDDED: the roots and what they require, with a loader. */
-function embed(commonJs) {
+/** Returns the value of EMBEDDED: the roots and what they require, with a loader. `commonJsOf` returns a module's code. */
+function embed(commonJsOf) {
   const bodies = new Map();
   const add = (name) => {
     if (!bodies.has(name)) {
       bodies.set(name, "");
-      const resolved = commonJs.get(name).replace(/require\("(\.[^"]+)"\)/g, (_, path) => {
+      const resolved = commonJsOf(name).replace(/require\("(\.[^"]+)"\)/g, (_, path) => {
         const needed = posix.join(posix.dirname(name), path);
         add(needed);
         return `load("${needed}")`;
@@ -64,19 +68,50 @@ function embed(commonJs) {
   ].join("\n");
 }
 
+/**
+ * Returns the ES modules with their code in one file, because Node takes longer to find and link many small modules than
+ * to run them. Each original file re-exports its names from that file. Only taskraft/testing keeps its own code.
+ */
+async function bundle({ rollup }, files) {
+  const names = [...files.keys()].filter((name) => name.endsWith(".js") && !name.startsWith("testing"));
+  const nameOf = (id) => relative(dist, id).replaceAll("\\", "/");
+  const compiled = {
+    name: "compiled",
+    resolveId: (path, importer) => (importer ? join(dirname(importer), path) : path),
+    load: (id) => files.get(nameOf(id)),
+  };
+  const result = await rollup({
+    input: Object.fromEntries(names.map((name) => [name.slice(0, -".js".length), join(dist, name)])),
+    external: [/^node:/, /\.cjs$/],
+    plugins: [compiled],
+    preserveEntrySignatures: "strict",
+    treeshake: false,
+    onwarn: (warning, warn) => warning.code === "EMPTY_BUNDLE" || warn(warning), // a module may have only types
+  });
+  const { output } = await result.generate({
+    manualChunks: () => "taskraft",
+    chunkFileNames: "[name].js",
+    hoistTransitiveImports: false,
+    minifyInternalExports: false,
+    paths: (id) => (id.endsWith(".cjs") ? `./${nameOf(id)}` : id),
+  });
+  return new Map([...files, ...output.map(({ fileName, code }) => [fileName, code])]);
+}
+
 function write(path, text) {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, text);
 }
 
-function build(modules) {
-  const ts = createRequire(join(modules, "typescript", "package.json"))("typescript/sync");
+async function build(modules) {
+  const require = createRequire(join(modules, "typescript", "package.json"));
+  const ts = require("typescript/sync");
   using api = new ts.API({ cwd: here });
-  const files = compile(ts, api, modules);
-  const commonJs = new Map([...files].map(([name, text]) => [name, name.endsWith(".js") ? toCommonJs(ts, api, text) : text]));
-  const embedded = JSON.stringify(embed(commonJs));
-  files.set("core/embedded.js", `export const EMBEDDED = ${embedded};\n`);
-  commonJs.set("core/embedded.js", `exports.EMBEDDED = ${embedded};\n`);
+  const compiled = compile(ts, api, modules);
+  const embedded = JSON.stringify(embed((name) => toCommonJs(ts, api, name, compiled.get(name))));
+  compiled.set("core/embedded.js", `export const EMBEDDED = ${embedded};\n`);
+  const files = await bundle(require("rollup"), compiled);
+  const commonJs = new Map([...files].map(([name, text]) => [name, toCommonJs(ts, api, name, text)]));
   commonJs.set("package.json", '{ "type": "commonjs" }\n');
   files.forEach((text, name) => write(join(dist, name), text));
   commonJs.forEach((text, name) => write(join(dist, "cjs", name), text));
@@ -84,17 +119,17 @@ function build(modules) {
 
 const modules = join(here, "node_modules");
 if (existsSync(join(modules, "typescript"))) {
-  build(modules);
+  await build(modules);
 } else {
   const { dependencies, devDependencies } = JSON.parse(readFileSync(join(here, "package.json"), "utf8"));
   const versions = { ...dependencies, ...devDependencies };
-  const packages = ["typescript", "@types/node", "@types/ws", "ws"].map((name) => `${name}@${versions[name]}`);
+  const packages = ["typescript", "rollup", "@types/node", "@types/ws", "ws"].map((name) => `${name}@${versions[name]}`);
   const directory = mkdtempSync(join(tmpdir(), "taskraft-build-"));
   try {
     const npm = process.platform === "win32" ? "npm.cmd" : "npm";
     const flags = ["--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", "--silent"];
     execFileSync(npm, ["install", ...flags, ...packages], { cwd: directory, stdio: "inherit", shell: npm !== "npm" });
-    build(join(directory, "node_modules"));
+    await build(join(directory, "node_modules"));
     cpSync(join(directory, "node_modules", "ws"), join(modules, "ws"), { recursive: true });
   } finally {
     rmSync(directory, { recursive: true, force: true });
