@@ -65,6 +65,8 @@ def simplify(value: Any) -> Any:
 
 def to_scalar(value: Any) -> Any:
     """Converts a value to a plain built-in value with `simplify`. A date or a type such as UUID becomes text."""
+    if type(value) in _JSON_SCALARS:  # the checks below are slow, because Fraction has an abstract base class
+        return value
     value = simplify(value)
     if isinstance(value, _TEXTUAL):
         return str(value)
