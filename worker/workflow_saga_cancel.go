@@ -44,8 +44,6 @@ type sagaState struct {
 	compensating int
 	// failedCompensations holds the permanent errors of this run's compensations.
 	failedCompensations []error
-	// stepsNotUndone holds the names of the running steps inside which a compensation has failed permanently.
-	stepsNotUndone map[string]bool
 }
 
 // completedSaga is a saga that has succeeded when the scheduler had this cursor.

@@ -28,7 +28,6 @@ const (
 // compensationCall is one call of a compensation. It is guarded by workflowRun.mu.
 type compensationCall struct {
 	name string
-	saga *Saga // the saga around the compensation, if any
 	// failedSteps lists the steps inside the compensation that have returned their recorded failures.
 	failedSteps []string
 	// handledCount is how many of failedSteps came before the last step that has succeeded.
@@ -38,16 +37,10 @@ type compensationCall struct {
 
 type compensationCallKey struct{}
 
-// compensationCallFrom returns the innermost compensation that ctx belongs to, or nil.
+// compensationCallFrom returns the compensation that ctx belongs to, or nil.
 func compensationCallFrom(ctx context.Context) *compensationCall {
 	call, _ := ctx.Value(compensationCallKey{}).(*compensationCall)
 	return call
-}
-
-// isDirectlyInCompensation reports whether ctx belongs to a compensation, and to no saga inside that compensation.
-func isDirectlyInCompensation(ctx context.Context) bool {
-	call := compensationCallFrom(ctx)
-	return call != nil && call.saga == sagaFrom(ctx)
 }
 
 // endStep is called when the named step inside the compensation returns err.
@@ -75,7 +68,7 @@ func (c *compensationCall) stepsToRetry() []string {
 // runCompensation runs u as a step of the branch, which may be nil. If u fails permanently, it notes and
 // records that failure, and returns a permanent error that names u.
 func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compensation) error {
-	call := &compensationCall{name: u.name, saga: sagaFrom(ctx)}
+	call := &compensationCall{name: u.name}
 	err := b.callInOrder(context.WithValue(ctx, compensationCallKey{}, call), u)
 	if !IsPermanent(err) {
 		return err
@@ -88,9 +81,6 @@ func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compen
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
 	wf.failedCompensations = append(wf.failedCompensations, failure)
-	if step, isInStep := ctx.Value(stepNameKey{}).(string); isInStep {
-		mapPut(&wf.stepsNotUndone, step, true)
-	}
 	return failure
 }
 
@@ -188,24 +178,6 @@ func (s *scheduler) hasGoneOnWithout(ctx context.Context, u *compensation) bool 
 		// Waits do not count, because the history does not show whether they were inside the compensation.
 		return step.GetKind() == taskraftv1.StepKind_STEP_RUN && wf.isUnused(step.GetKind(), step.GetName()) && !isNestedStep(step, sealerFrom(ctx))
 	})
-}
-
-// checkUndoneInStep filters the result of a step's function. If a compensation has failed inside the step, the
-// step must have no recorded outcome, because no replay would reach that compensation again. The caller
-// must hold wf.mu.
-func (wf *workflowRun) checkUndoneInStep(ctx context.Context, try stepTry) error {
-	if !wf.stepsNotUndone[try.name] || isParked(try.err) {
-		return try.err
-	}
-	delete(wf.stepsNotUndone, try.name)
-	if try.outer != "" {
-		wf.stepsNotUndone[try.outer] = true
-	}
-	if call := compensationCallFrom(ctx); call != nil && call.name == try.name {
-		// Only this compensation fails, even if try.err would stop the run.
-		return Permanent(errors.New(wf.failedCompensations[len(wf.failedCompensations)-1].Error()))
-	}
-	return Permanent(&unrecordedOutcomeError{wf.withFailedCompensations(try.err)})
 }
 
 // notUndoneError is the error of a run with failed compensations. Its first line names one of them, because

@@ -277,13 +277,6 @@ func TestARetryRepeatsCompensationsThatOthersHaveFollowed(t *testing.T) {
 			_, err := worker.StepWith(ctx, "branch", worker.StepPolicy{}, func(ctx context.Context) (any, error) { return nil, call(ctx, "bank") })
 			return err
 		}, "bank"},
-		"a saga": {func(ctx context.Context, call func(context.Context, string) error) error {
-			_ = withSaga(ctx, "transfer", func(ctx context.Context, saga *worker.Saga) error {
-				saga.OnFailure("take back", func(ctx context.Context) error { return call(ctx, "bank") })
-				return decline(ctx)
-			})
-			return nil
-		}, "bank"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkflowRig(t)
@@ -373,21 +366,27 @@ func TestACancellationDoesNotHideAFailedCompensation(t *testing.T) {
 	r.wantEnd("CANCELLED", "", "refund card")
 }
 
-func TestAStepCannotHideAFailedCompensation(t *testing.T) {
+func TestASagaInsideAStepStopsItsTaskUntilTheCodeIsCorrected(t *testing.T) {
 	r := newWorkflowRig(t)
-	var isRepaired atomic.Bool
+	var isCorrected atomic.Bool
+	book := func(ctx context.Context) error {
+		_ = withSaga(ctx, "hotel", func(ctx context.Context, _ *worker.Saga) error { return r.step(ctx, "reserve") })
+		return nil
+	}
 	r.deploy(func(ctx context.Context, _ int) (int, error) {
-		_, err := worker.StepWith(ctx, "outer", worker.StepPolicy{}, func(ctx context.Context) (any, error) {
-			_ = runStep(ctx, "inner", func(ctx context.Context) error {
-				_ = r.refundOnceRepaired(ctx, &isRepaired, decline)
-				return nil
-			})
-			return nil, nil
+		return 0, withSaga(ctx, "trip", func(ctx context.Context, saga *worker.Saga) error {
+			if err := r.step(ctx, "charge"); err != nil {
+				return err
+			}
+			saga.OnFailure("refund", r.effect("refund"))
+			if isCorrected.Load() {
+				return book(ctx)
+			}
+			return runStep(ctx, "book", book)
 		})
-		return 0, errors.Join(err, r.step(ctx, "ship"))
 	})
-	r.wantEnd("DEAD", `compensation "refund card" failed`, "")
-	isRepaired.Store(true)
+	r.wantEnd("DEAD", `a saga starts inside step "book"`, "charge")
+	isCorrected.Store(true)
 	r.retry()
-	r.wantEnd("SUCCEEDED", "", "refund card, ship")
+	r.wantEnd("SUCCEEDED", "", "charge, reserve")
 }

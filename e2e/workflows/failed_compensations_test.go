@@ -51,14 +51,10 @@ func testCaughtCompensationFailure(r *caseRun, how string) {
 	r.expectEffects(id, "charge", "reserve", "refund", "apologize", "open", "release")
 }
 
-func testCompensationFailureCaughtInStep(r *caseRun) {
-	id := r.start("booking", "caught in a step")
-	r.expectDead(id, closedDesk)
-	r.writeEffect(id, "open")
-	r.retry(id)
-	r.signal(id, "finish", true)
-	r.awaitState(id, taskraftv1.TaskState_SUCCEEDED)
-	r.expectEffects(id, "charge", "reserve", "refund", "open", "release", "apologize")
+func testSagaInStep(r *caseRun, how string) {
+	id := r.start("booking", how)
+	r.expectDead(id, "a saga starts inside step")
+	r.expectEffects(id)
 }
 
 func testCancellationAfterFailedCompensation(r *caseRun, how string) {

@@ -193,22 +193,28 @@ async def swallow(undo: str) -> None:
         await book(undo)
 
 
-async def in_two_steps() -> None:
-    async def outer() -> None:
+async def reserve(is_blocking: bool) -> None:
+    def reserve_sync() -> None:
+        with contextlib.suppress(taskraft.Permanent), taskraft.Saga():
+            taskraft.step_sync("reserve", do, "reserve")
+
+    async def reserve_async() -> None:
         with contextlib.suppress(taskraft.Permanent):
-            await POLICY.step("inner", swallow, "policy")
+            async with taskraft.Saga():
+                await taskraft.step("reserve", do, "reserve")
 
-    with contextlib.suppress(taskraft.Permanent):
-        await POLICY.step("outer", outer)
-    await taskraft.step("apologize", do, "apologize")
+    async with taskraft.Saga() as saga:
+        await taskraft.step("charge", do, "charge")
+        saga.on_failure("refund", do, "refund")
+        await (POLICY.step("book", reserve_sync if is_blocking else reserve_async) if broken else reserve_async())
 
 
-async def in_a_compensation() -> None:
-    with contextlib.suppress(taskraft.Permanent):
-        async with taskraft.Saga() as saga:
-            saga.on_failure("apologize", do, "apologize")
-            saga.on_failure("rebook", POLICY.step, "inner", swallow, "policy")
-            raise taskraft.Permanent("sold out")
+async def saga_in_a_step() -> None:
+    await reserve(is_blocking=False)
+
+
+async def saga_in_a_blocking_step() -> None:
+    await reserve(is_blocking=True)
 
 
 async def before_a_saga_and_a_wait() -> None:
@@ -324,17 +330,11 @@ async def parent_of_failing_undo(form: str) -> None:
 
 
 @define
-def failing_undo_without_a_loop(is_in_step: bool) -> None:
-    def book_sync() -> None:
-        with contextlib.suppress(taskraft.Permanent), taskraft.Saga() as saga:
-            saga.on_failure("refund", do, "refund")
-            saga.on_failure("release", POLICY.step_sync, "try to release", do, "release")
-            raise taskraft.Permanent("sold out")
-
-    if is_in_step:
-        taskraft.step_sync("book", book_sync)
-    else:
-        book_sync()
+def failing_undo_without_a_loop() -> None:
+    with contextlib.suppress(taskraft.Permanent), taskraft.Saga() as saga:
+        saga.on_failure("refund", do, "refund")
+        saga.on_failure("release", POLICY.step_sync, "try to release", do, "release")
+        raise taskraft.Permanent("sold out")
     taskraft.step_sync("apologize", do, "apologize")
 
 
@@ -372,8 +372,6 @@ def await_wait(task: taskraft.Submitted, name: str) -> None:
         ("before_another_saga plain", ["refund", "apologize"], ["release"]),
         ("two_failures", ["refund", "apologize"], ["release", "void"]),
         ("in_a_saga_that_fails_later", ["refund", "apologize"], ["release", "void"]),
-        ("in_two_steps", ["refund"], ["release", "apologize"]),
-        ("in_a_compensation", ["refund", "apologize"], ["release"]),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -388,13 +386,21 @@ def test_one_retry_undoes_the_rest(handler, form, before, after, futile_retries)
     assert (heal_and_retry(task), effects) == ("SUCCEEDED", before + after)
 
 
-@pytest.mark.parametrize(("is_in_step", "rest"), [(False, ["apologize", "release"]), (True, ["release", "apologize"])])
-def test_blocking_code_is_retried_too(is_in_step, rest):
-    task = failing_undo_without_a_loop.submit_sync(is_in_step)
+def test_blocking_code_is_retried_too():
+    task = failing_undo_without_a_loop.submit_sync()
     expect_dead(task)
     task.retry_sync()
     expect_dead(task)
-    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", *rest])
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "apologize", "release"])
+
+
+@every_handler
+@pytest.mark.parametrize("form", ["saga_in_a_step", "saga_in_a_blocking_step"])
+def test_a_saga_inside_a_step_stops_its_task_until_the_code_is_corrected(client, handler, form):
+    task = handler.submit_sync(form)
+    record = client.task(task.id).wait_sync(30)
+    assert (record.state, "a saga starts inside step 'book'" in record.error, effects) == ("DEAD", True, ["charge"])
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["charge", "reserve"])
 
 
 @every_handler
@@ -497,7 +503,6 @@ def test_a_cancellation_compensates_the_saga_around_a_loser_whose_compensation_h
         ("book policy", ["release"], "sold out"),
         ("caught policy", ["release"], None),
         ("two_failures", ["release", "void"], None),
-        ("in_two_steps", ["release"], None),
         ("lost_race", ["release"], None),
         ("in_an_outer_saga lost_race", ["release"], None),
         ("then_fail lost_race permanent", ["release"], "no luck"),

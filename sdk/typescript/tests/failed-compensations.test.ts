@@ -131,11 +131,6 @@ const sagas: Record<string, [Handler, string[][], string[]]> = {
     [["release"]],
     ["refund", "call"],
   ],
-  "inside a compensation that catches its error": [
-    (a, hotel) => hotel.book(a, () => hotel.soldOut(a, { unlock: () => hotel.call(a, "call") }).catch(ignore)),
-    [["unlock", "call"], ["release", "call"]],
-    ["refund", "call"],
-  ],
 };
 
 for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 } })) {
@@ -191,6 +186,23 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
       await heal(sent, hotel);
       await sent.result(PATIENCE);
       assert.deepEqual([[...winners], hotel.effects], [["saga"], ["apologize", "call"]]);
+    });
+
+    test("a late compensation keeps the place of its saga's error in a race", async (t) => {
+      const winners = new Set<unknown>();
+      const handler: Handler = async (a, hotel) => {
+        const booking = hotel.soldOut(a, { release: () => hotel.call(a, "call") }).catch(() => "saga");
+        const signalled = a.waitSignal("go").then(() => "signal");
+        winners.add(await Promise.race([booking, signalled]));
+        await signalled;
+        await (hotel.isOpen && a.sleep("after", 0));
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await waitsFor(sent, "go");
+      await sent.signal("go", null);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual([[...winners], hotel.effects], [["saga"], ["call"]]);
     });
 
     test("a late compensation does not overtake a branch that I/O delays", async (t) => {
@@ -260,39 +272,32 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
   });
 }
 
-/** Handlers with a saga inside a step. They apologize once that step has an outcome. */
+const reserve: Handler = (a, hotel) => a.saga(() => hotel.step(a, "reserve")).catch(ignore);
+
+/** Handlers that start a saga inside a step, until the desks are open. */
 const enclosed: Record<string, Handler> = {
-  "a step": (a, hotel) => a.step("book", () => hotel.book(a)),
-  "a step with a policy": (a, hotel) => a.step("book", () => hotel.book(a), POLICY),
-  "a step that catches the error": (a, hotel) => a.step("book", () => hotel.book(a).catch(ignore)),
-  "two steps that catch the error": (a, hotel) => a.step("trip", () => a.step("book", () => hotel.book(a).catch(ignore)).catch(ignore)),
-  "a step of a saga": (a, hotel) => a.saga((onFailure) => (onFailure("close", ignore), a.step("book", () => hotel.book(a)))),
-  "a step of a saga in a step": (a, hotel) =>
-    a.step("trip", () => a.saga((onFailure) => (onFailure("close", ignore), a.step("book", () => hotel.book(a))))),
+  "a step": (a, hotel) => a.step("book", () => reserve(a, hotel)),
+  "a step with a policy": (a, hotel) => a.step("book", () => reserve(a, hotel), POLICY).catch(ignore),
+  "two steps": (a, hotel) => a.step("trip", () => a.step("book", () => reserve(a, hotel))),
 };
 
 for (const [where, book] of Object.entries(enclosed)) {
-  test(`a failed compensation inside ${where} stops the task until a retry repeats it`, async (t) => {
-    const [sent, hotel] = await start(t, (a, h) => book(a, h).catch(ignore).then(() => h.step(a, "apologize")), { maxAttempts: 3 });
-    await heal(sent, hotel);
+  test(`a saga inside ${where} stops its task until the code is corrected`, async (t) => {
+    const handler: Handler = (a, hotel) =>
+      a.saga(async (onFailure) => {
+        await hotel.step(a, "charge");
+        onFailure("refund", () => hotel.effects.push("refund"));
+        await (hotel.isOpen ? reserve : book)(a, hotel);
+      });
+    const [sent, hotel] = await start(t, handler, { maxAttempts: 3 });
+    await dies(sent, /^a saga starts inside step "book"/);
+    assert.deepEqual(hotel.effects, ["charge"]);
+    hotel.isOpen = true;
+    await sent.retry();
     await sent.result(PATIENCE);
-    assert.deepEqual(hotel.effects, ["refund", "call", "apologize"]);
+    assert.deepEqual(hotel.effects, ["charge", "reserve"]);
   });
 }
-
-test("a saga inside a step compensates after a retry, although the cause of its failure has gone away", async (t) => {
-  const book: Handler = (a, hotel) =>
-    a.saga(async (onFailure) => {
-      onFailure("release", () => hotel.desk("release"));
-      await (hotel.isOpen ? hotel.step(a, "confirm") : Promise.reject(new Permanent("sold out")));
-    });
-  const [sent, hotel] = await start(t, (a, h) => a.step("book", () => book(a, h)));
-  await dies(sent, /the desk is closed/);
-  t.mock.property(TIMES, "stall", 0.01);
-  await heal(sent, hotel);
-  await dies(sent, /^sold out/);
-  assert.deepEqual(hotel.effects, ["release"]);
-});
 
 test("the entry of an encrypted task's failed compensation is not encrypted", async (t) => {
   const [sent, hotel] = await start(t, (a, h) => h.book(a).catch(() => h.step(a, "apologize")), { keys: newKeys() });

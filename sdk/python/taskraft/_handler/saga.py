@@ -23,7 +23,7 @@ from .._core.feature import COMPENSATIONS
 from .._core.sync_bridge import finish
 from .._transport.background import may_block
 from .._values.tracebacks import MAX_ERROR, cut, find_final_error, headline
-from .._workflow import compensation_runner, idle, step_runner, waits
+from .._workflow import compensation_runner, idle, replay_errors, step_runner, waits
 from .._workflow.context import inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
 from .._workflow.saga_block import Block, Compensating, block_of
@@ -55,7 +55,7 @@ class Saga:
 
     A saga also compensates if it loses a race, or if the handler succeeds without completing the block. From feature
     level 8, a saga also compensates if its task is cancelled or passes its deadline. In these cases, the block exits
-    with `asyncio.CancelledError`.
+    with `asyncio.CancelledError`. A saga cannot start inside a step or a compensation.
 
     Example:
         ```python
@@ -93,7 +93,6 @@ class Saga:
     def __init__(self) -> None:
         self._block = Block(block_of.get(), self._compensate_unfinished)
         self._blocking = False
-        self._is_inside_step = False
         # Whether this run of the handler has recorded in the history that the saga is compensating.
         self._is_marked = False
         self._caught: BaseException | None = None  # the retryable error that has left the block
@@ -152,23 +151,21 @@ class Saga:
 
     async def _begin(self, blocking: bool) -> Saga:
         steps, block = current(), self._block
-        self._blocking, self._is_inside_step = blocking, bool(inside.get())
-        if not self._is_inside_step:
-            reports_to_masters = steps.attempt._feature_level >= COMPENSATIONS or await steps.has_level(COMPENSATIONS, blocking)
-            block.context = contextvars.copy_context()
-            block.owner = None if blocking else asyncio.current_task()
-            block.earlier_cancels = 0 if block.owner is None else block.owner.cancelling()
-            _ = steps.history  # loading the history creates steps.sagas
-            steps.sagas.enter(block, reports_to_masters)
+        self._blocking = blocking
+        if step := inside.get():
+            await steps.fail(replay_errors.describe_saga_in_step(step), blocking)
+        reports_to_masters = steps.attempt._feature_level >= COMPENSATIONS or await steps.has_level(COMPENSATIONS, blocking)
+        block.context = contextvars.copy_context()
+        block.owner = None if blocking else asyncio.current_task()
+        block.earlier_cancels = 0 if block.owner is None else block.owner.cancelling()
+        _ = steps.history  # loading the history creates steps.sagas
+        steps.sagas.enter(block, reports_to_masters)
         block_of.set(block)
         return self
 
     async def _finish(self, error: BaseException | None, blocking: bool) -> None:
         steps, block = current(), self._block
         block_of.set(block.outer)
-        if self._is_inside_step:
-            await self._complete_or_fail(steps, error, blocking)
-            return
         if steps.park or not steps.sagas.is_entered(block):
             return
         try:
@@ -314,7 +311,7 @@ class Saga:
         from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
         with self._compensating(steps):
             work = self._compensate(steps, text, blocking)
-            if blocking or inside.get():
+            if blocking:
                 failures = await work
             else:
                 failures = await _await_compensations(steps, steps.replay().start_compensations(work))
@@ -366,7 +363,7 @@ class Saga:
     async def _stop(self, steps: Steps, text: str, blocking: bool) -> None:
         """Ends the other branches of a failed block, and records that the saga is compensating."""
         self._cancel_waits(steps, blocking)
-        if not blocking and not inside.get():
+        if not blocking:
             if self._block.undos:  # the history records this point, so a replay compensates at the same point
                 await steps.replay().await_results_before(self._block.marker_position)
             await self._await_results(steps)
@@ -403,9 +400,9 @@ class Saga:
             # A child may have succeeded before its branch saw the result. Only a replay restores that branch, so the
             # handler must not stay in memory.
             steps.keepable &= not any(key[0] == CALL for key in history.cancels)
-            if blocking and not inside.get():
+            if blocking:
                 steps.lock.wait_for(lambda: not steps.running)
-        if blocking and not inside.get() and steps.history.cancellation is not None:
+        if blocking and steps.history.cancellation is not None:
             steps.sagas.await_repeats()
 
     async def _mark(self, steps: Steps, text: str, blocking: bool) -> None:

@@ -13,9 +13,7 @@ from .._core.feature import COMPENSATIONS
 from .._values.tracebacks import is_permanent
 from ..errors import Permanent
 from .compensations import Compensation, compensation_of
-from .context import inside
 from .history import FAILURE, NESTED, RUN, RUNS_AGAIN, Json, marker_name
-from .saga_block import block_of
 from .state import Steps
 from .step_runner import describe_try, record, run
 
@@ -26,11 +24,11 @@ HOLD_TIMEOUT = 10.0
 
 async def compensate(steps: Steps, name: str, undo: functools.partial[Any], blocking: bool) -> str | None:
     """Runs a compensation as a step. Returns the description of its permanent failure, or None if it has succeeded."""
-    outer, marker = compensation_of.get(), marker_name(name, RUNS_AGAIN)
+    marker = marker_name(name, RUNS_AGAIN)
     with steps.lock:
-        is_late = steps.history.note_compensation(name, steps.is_sealed_nested) or (outer is not None and outer.is_late)
+        is_late = steps.history.note_compensation(name, steps.is_sealed_nested)
     place = steps.history.positions.get((RUN, marker, 0))
-    compensation = Compensation(outer, block_of.get(), is_late, has_place=place is not None)
+    compensation = Compensation(is_late, has_place=place is not None)
     before = compensation_of.set(compensation)
     release: Callable[[], None] | None = None
     try:
@@ -47,7 +45,7 @@ async def compensate(steps: Steps, name: str, undo: functools.partial[Any], bloc
             steps.check_name(name)
             if not (steps.attempt._dry or steps.park) and await steps.has_level(COMPENSATIONS, blocking):
                 await _record_failed_compensation(steps, name, describe_try(e), compensation.encode_failure(), blocking)
-                if place is None and not inside.get():
+                if place is None:
                     await _mark_place(steps, marker, blocking)
         return failure
     finally:

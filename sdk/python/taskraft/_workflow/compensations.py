@@ -15,11 +15,9 @@ import base64
 import contextvars
 from dataclasses import dataclass, field
 
-from .saga_block import Block
-
 _MAX_LISTED_STEPS = 256
 
-# The innermost compensation that the running code is inside.
+# The compensation that the running code is inside.
 compensation_of: contextvars.ContextVar[Compensation | None] = contextvars.ContextVar("taskraft_undo", default=None)
 
 
@@ -27,8 +25,6 @@ compensation_of: contextvars.ContextVar[Compensation | None] = contextvars.Conte
 class Compensation:
     """One call of a compensation."""
 
-    outer: Compensation | None
-    block: Block | None  # the innermost saga around the call
     is_late: bool  # whether the call runs in the middle of a replay (see History.note_compensation)
     has_place: bool  # whether an earlier run has marked the point at which the compensation failed
     # The inner steps that have raised their recorded final failures, in order.
@@ -39,16 +35,12 @@ class Compensation:
     def note_failure(self, step: str) -> None:
         """Notes that an inner step raises its recorded final failure."""
         self._failed_steps.append(step)
-        if self.outer is not None:
-            self.outer.note_failure(step)
 
     def note_end(self, has_failed: bool) -> None:
         """Notes that an inner step has returned, or has raised any error."""
         self._has_last_step_failed = has_failed
         if not has_failed:
             self._failures_before_success = len(self._failed_steps)
-        if self.outer is not None:
-            self.outer.note_end(has_failed)
 
     def encode_failure(self) -> str:
         """Returns the result field of the compensation's failed try. All SDKs write the same format.

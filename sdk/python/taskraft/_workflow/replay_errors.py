@@ -109,3 +109,9 @@ def describe_work_after_saga(name: str) -> Permanent:
     """
     problem = f'the child task was cancelled after its saga had completed and "{name}" had ended, so nothing has undone its work'
     return Permanent(f"{problem}: check its steps, and undo them by hand")
+
+
+def describe_saga_in_step(step: str) -> Permanent:
+    """Returns the error for a saga inside a step. A cancelled task does not run the step, so the saga could not compensate."""
+    problem = f"a saga starts inside step {step!r}, where a cancellation could not undo it"
+    return Permanent(f"{problem}: start the saga outside the step, or in a child task, and retry the task")

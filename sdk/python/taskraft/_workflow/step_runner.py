@@ -251,8 +251,8 @@ class _Step:
     _repeat: cut_off.Repeat | None = None  # set if the step runs only so that its saga can compensate it
     # Whether the task is cancelled, and a crash may have interrupted this step before the cancellation.
     _precedes_cancellation = False
-    _compensation: Compensation | None = None  # the innermost compensation that this step is, or is inside
-    enclosing_compensation: Compensation | None = None  # the innermost compensation that this step is inside
+    _compensation: Compensation | None = None  # the compensation that this step is, or is inside
+    enclosing_compensation: Compensation | None = None  # the compensation that this step is inside
     # Whether this step is a compensation that is repeated at the point of its earlier failure (see compensations.py).
     # The step's turn has then come already, both to start and to deliver its outcome.
     _is_in_place = False
@@ -278,7 +278,7 @@ class _Step:
         self._retried: list[Json] = []  # the failed tries that were followed by another try
         if (discard or self._outer) and (compensation := compensation_of.get()) is not None:
             self._compensation, self._is_in_place = compensation, discard and compensation.has_place
-            self.enclosing_compensation = compensation.outer if discard else compensation
+            self.enclosing_compensation = None if discard else compensation
             if compensation.is_late:
                 with steps.lock:
                     steps.history.late_steps.add(name)
@@ -318,9 +318,6 @@ class _Step:
                 while (done := await self._run(index, first)) is None:
                     index += 1
         except Exception as e:
-            if name in self._steps.sagas.unrecordable_steps and not (self._outer or self._discard):
-                await self._steps.come_to_rest(self._blocking)  # a retry would repeat the interrupted steps
-                await self._steps.fail(e, self._blocking)
             if self._repeat is cut_off.Repeat.BRANCH_CANCELLED:
                 raise asyncio.CancelledError from e
             raise
@@ -614,10 +611,6 @@ class _Step:
             await steps.fail(resources.describe_open_write(self._name), self._blocking)
         except Exception as e:
             self._note_running(False)
-            if self._name in steps.sagas.unrecordable_steps:
-                with steps.lock:
-                    steps.history.count -= 1
-                raise self._describe_unrecordable() from e
             last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
             failure = {"name": self._name, "index": index, "error": describe_try(e), "result": FINAL * last}
             if self._nested:
@@ -636,8 +629,8 @@ class _Step:
                     steps.history.count -= 1
                     if self._error_blocks_handler:
                         steps.unrecorded.add(self._name, e, block_of.get(), failure | {"result": FINAL})
-                # No saga outside a compensation may record its failures, because a manual retry has to run it again.
-                if is_permanent(e) and (self._compensation is None or self._compensation.block is not block_of.get()):
+                # A saga must not record an error from a compensation, because a manual retry has to run that step again.
+                if is_permanent(e) and self._compensation is None:
                     steps.history.permanent[self._name] = failure
                 raise
             self._log_failure(e, earlier + 1, last)
@@ -645,26 +638,6 @@ class _Step:
         finally:
             inside.reset(before)
             self._note_running(False)
-            if self._name in steps.sagas.unrecordable_steps:
-                self._pass_on_failed_compensation()
-
-    def _describe_unrecordable(self) -> Permanent:
-        """Returns the error of a step inside which a compensation has failed permanently."""
-        sagas = self._steps.sagas
-        if self._outer or self._discard:
-            return Permanent(sagas.unrecordable_steps[self._name])
-        return sagas.describe_failed_compensations()
-
-    def _pass_on_failed_compensation(self) -> None:
-        """Keeps the enclosing step from being recorded too. An outermost step fails the attempt instead.
-
-        The failure of an outermost compensation is left to its saga.
-        """
-        steps, unrecordable = self._steps, self._steps.sagas.unrecordable_steps
-        if self._outer:
-            unrecordable.setdefault(self._outer, unrecordable[self._name])
-        elif not self._discard:
-            steps.undo_error = steps.undo_error or self._describe_unrecordable()
 
     @property
     def _error_blocks_handler(self) -> bool:
@@ -818,8 +791,6 @@ class _Step:
         self._note_running(False)
         if self._find_open_write is not None and self._find_open_write():
             raise _OpenWrite
-        if self._name in self._steps.sagas.unrecordable_steps:
-            raise self._describe_unrecordable()
         if self._discard:
             value = None
         name, attempt, keys = self._name, self._steps.attempt, self._steps.keys

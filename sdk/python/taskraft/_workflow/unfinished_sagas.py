@@ -70,7 +70,7 @@ class SagaHost(HandlerRun, Protocol):
 
 
 class UnfinishedSagas:
-    """The unfinished sagas of one run of a handler, except for sagas inside steps. It is truthy while there are any."""
+    """The unfinished sagas of one run of a handler. It is truthy while there are any."""
 
     def __init__(self, steps: SagaHost) -> None:
         self._steps = steps
@@ -101,9 +101,6 @@ class UnfinishedSagas:
         self.failed_compensations: dict[str, str] = {}
         # Whether a compensation has failed permanently in a cancelled branch, where the handler cannot catch the error.
         self.has_undelivered_failure = False
-        # The steps inside which a compensation has failed permanently, by name, with the description of that failure.
-        # Their outcomes are not recorded, because a retry has to reach the compensation again.
-        self.unrecordable_steps: dict[str, str] = {}
         self.started_compensations: set[str] = set()  # the names of the compensations that are running or have finished
         # The names of the steps that are running again, or are in a backoff, because a crash may have interrupted them.
         self.repeats: set[str] = set()
@@ -429,8 +426,6 @@ class UnfinishedSagas:
     def note_failed_compensation(self, name: str, error: Exception) -> str:
         """Notes that a compensation has failed permanently, and returns the description of the failure."""
         text = self.failed_compensations[name] = f"compensation {name!r} failed: {find_permanent(error)}"
-        if step := inside.get():
-            self.unrecordable_steps.setdefault(step, text)
         return text
 
     def describe_failed_compensations(self, error: BaseException | None = None) -> Permanent:

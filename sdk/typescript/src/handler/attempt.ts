@@ -397,7 +397,8 @@ export class Attempt {
    * then on it starts no other step or wait, even after a manual retry.
    *
    * A saga also compensates if it loses a race, if you call its `cancel`, and if it is still open when the handler returns
-   * or restarts. From feature level 8, it does so when its task is cancelled or passes its deadline.
+   * or restarts. From feature level 8, it does so when its task is cancelled or passes its deadline. A saga cannot
+   * start inside a step or a compensation.
    */
   get saga(): <Result>(body: (onFailure: OnFailure) => Result | Promise<Result>) => Wait<Result> {
     const flow = this.#watchedFlow;

@@ -4,41 +4,26 @@
  * That entry is a failed try that no replay delivers. It tells the masters which steps inside the compensation a manual
  * retry has to run again. All SDKs write the same entry.
  *
- * A compensation is late if a replay reaches it after an earlier run has continued without its result. The result and
- * the steps of a late compensation are recorded behind the handler's later work, so their positions say nothing about
- * the handler's progress.
+ * A replay calls a failed compensation again, and that call is late: its result and its steps are recorded behind the
+ * handler's later work, so their positions say nothing about the handler's progress. The marker "NAME (runs again)"
+ * therefore keeps the place at which the handler has received the failure. Unlike the entry, it outlasts a manual retry.
  */
 
 import type { Json } from "../core/values.js";
 import { FAILED_COMPENSATION, NESTED } from "./history.js";
-import type { Block } from "./saga-block.js";
 
 /** The maximum number of steps that the entry for a failed compensation lists. */
 const MAX_LISTED_STEPS = 256;
 
 /** @internal One call of a compensation. */
 export class CompensationCall {
-  #isLate = false;
+  /** Whether a replay makes this call at the place of an earlier failure. */
+  isLate = false;
   /** The steps inside the compensation that have thrown their recorded failures. */
   readonly #failedSteps: string[] = [];
   /** How many of `#failedSteps` came before the last step that has succeeded. */
   #handledCount = 0;
   #hasLastStepFailed = false;
-
-  /** `outer` is set if the compensation's saga runs inside another compensation. */
-  constructor(
-    readonly block: Block,
-    readonly outer: CompensationCall | undefined,
-  ) {}
-
-  /** Whether this compensation or an enclosing compensation is late. */
-  get isLate(): boolean {
-    return this.#isLate || this.outer?.isLate === true;
-  }
-
-  markLate(): void {
-    this.#isLate = true;
-  }
 
   /** Notes that a step has ended. */
   noteOutcome(hasFailed: boolean): void {
@@ -46,13 +31,11 @@ export class CompensationCall {
     if (!hasFailed) {
       this.#handledCount = this.#failedSteps.length;
     }
-    this.outer?.noteOutcome(hasFailed);
   }
 
   /** Notes that a step throws its recorded failure. */
   noteFailure(step: string): void {
     this.#failedSteps.push(step);
-    this.outer?.noteFailure(step);
   }
 
   /**

@@ -8,10 +8,8 @@ import type { Block } from "./saga-block.js";
 /** @internal A step, as the code inside its function sees it. */
 export interface StepScope {
   readonly name: string;
-  /** The innermost compensation that contains the step, or that the step runs. */
+  /** The compensation that contains the step, or that the step runs. */
   readonly call?: CompensationCall | undefined;
-  /** The error texts of the compensations that have failed permanently inside the step. */
-  failedCompensations?: string[] | undefined;
 }
 
 const scopes = new AsyncLocalStorage<{ step?: StepScope; block?: Block | undefined }>();

@@ -73,8 +73,19 @@ export class Markers {
   }
 
   /**
-   * Returns the position in the history at which this step has failed, or undefined if that is unknown. Only earlier
-   * SDK releases recorded this position, when the handler continued after the step's error. See `Replay.detours`.
+   * Records the place at which the handler receives the permanent failure of a compensation, and waits for that place's
+   * turn.
+   */
+  async markFailure(compensation: string): Promise<void> {
+    this.flow.session.history.count++;
+    const { turn } = await record(this.flow, { name: markerName(compensation, RUNS_AGAIN_NOTE), result: "", content_type: "" });
+    await turn;
+  }
+
+  /**
+   * Returns the position of the marker for a step's failure, or undefined if there is none. A compensation gets that
+   * marker from `markFailure`. Earlier SDK releases added it for any step after whose error the handler continued. See
+   * `Replay.detours`.
    */
   failedAt(step: string): number | undefined {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, RUNS_AGAIN_NOTE) }));

@@ -71,6 +71,12 @@ export function cutOffError({ name, index = 0 }: Json): Permanent {
   return new Permanent(`restart: ${problem}: wait for all branches before a restart`);
 }
 
+/** Returns the error for a saga inside a step. A cancelled task does not run the step, so the saga could not compensate. */
+export function sagaInStepError(step: string): Permanent {
+  const problem = `a saga starts inside step "${step}", where a cancellation could not undo it`;
+  return new Permanent(`${problem}: start the saga outside the step, or in a child task, and retry the task`);
+}
+
 /**
  * Returns the warning for a restart with these pending requests, or undefined if no sender is waiting for an answer.
  */

@@ -7,8 +7,8 @@
  * A gap is an earlier result that the handler has not requested. Only changed code or a manual retry leaves a gap open
  * permanently. The replay therefore passes a gap after a bounded wait, or as soon as the handler is known to be idle.
  *
- * A late compensation (see compensation.ts) leaves a gap too, because the handler requests its later results only after
- * the compensation. Such a compensation gets its turn at the gap, and no other branch continues until it has finished.
+ * A late compensation (see compensation.ts) gets its turn at its marker, and no other branch continues until it has
+ * finished.
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
@@ -27,13 +27,6 @@ import { TIMES } from "./times.js";
 interface Result {
   position: number;
   deliver(): void;
-}
-
-/** The turn of a compensation that may be late. */
-interface CompensationTurn extends Result {
-  /** Reports whether a recorded result is known to follow the compensation. */
-  precedes(step: Json): boolean;
-  deliverAtGap(): void;
 }
 
 /**
@@ -76,8 +69,6 @@ export class Replay {
   readonly #readyResults: Result[] = [];
   /** The requested results inside late compensations, sorted like `#readyResults`. They do not wait for gaps. */
   #lateResults: Result[] | undefined;
-  /** The members of `#readyResults` that belong to compensations that may be late. */
-  #compensationTurns: Set<CompensationTurn> | undefined;
   /** The running late compensation for which all other branches are held back. */
   #holder: Promise<unknown> | undefined;
   readonly #catchUpWaiters: (() => void)[] = [];
@@ -136,28 +127,6 @@ export class Replay {
     }
     return new Promise((deliver) => {
       insertSorted(isLate ? (this.#lateResults ??= []) : this.#readyResults, { position, deliver });
-      this.noteActivity();
-    });
-  }
-
-  /**
-   * Waits for the turn of a compensation that may be late. The turn comes at `position`, or at an earlier gap that the
-   * handler cannot close without the compensation. Returns the position of that gap, if there is one.
-   */
-  compensationTurn(position: number, precedes: (step: Json) => boolean): Promise<number | undefined> {
-    const turns = (this.#compensationTurns ??= new Set());
-    return new Promise((resolve) => {
-      const end = (gap?: number): void => {
-        turns.delete(turn);
-        resolve(gap);
-      };
-      const deliverAtGap = (): void => {
-        this.#readyResults.splice(this.#readyResults.indexOf(turn), 1);
-        end(this.#gapFreeUpTo);
-      };
-      const turn: CompensationTurn = { position, precedes, deliver: end, deliverAtGap };
-      turns.add(turn);
-      insertSorted(this.#readyResults, turn);
       this.noteActivity();
     });
   }
@@ -388,17 +357,6 @@ export class Replay {
   }
 
   /**
-   * Gives a compensation its turn at a gap, and returns false if no compensation is known to be due. If the gap does
-   * not show which compensation is late, the compensation with the highest position is the most likely one.
-   */
-  #resumeCompensation(gap: Json, turns: CompensationTurn[]): boolean {
-    const due = turns.find((turn) => turn.precedes(gap))
-      ?? (this.passesGaps() ? turns.reduce((a, b) => (b.position > a.position ? b : a)) : undefined);
-    due?.deliverAtGap();
-    return due !== undefined;
-  }
-
-  /**
    * Fails the attempt with `error` once its running steps have finished. The masters start no wait for a stopping
    * attempt, but they still record its steps.
    */
@@ -444,10 +402,6 @@ export class Replay {
     const { length } = this.session.history.steps;
     const position = next?.position ?? Infinity;
     const gap = this.#findGap(Math.min(position, length), matches);
-    if (gap && this.#compensationTurns?.size && this.#resumeCompensation(gap, [...this.#compensationTurns])) {
-      this.progress();
-      return true;
-    }
     const quiet = !next && this.#running + this.#catchUpWaiters.length === 0;
     if (gap || !next) {
       for (const [condition, resolve] of this.#conditions) {

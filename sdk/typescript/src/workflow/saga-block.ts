@@ -34,11 +34,6 @@ export class Block {
   /** Whether the saga has finished waiting for the block's running steps. */
   isCompensating = false;
   /**
-   * The error of a step in this block that has to run again, because a compensation has failed inside that step. The
-   * saga must not begin to compensate, because a replay would then no longer start the step.
-   */
-  unfinishedStepError: Error | undefined;
-  /**
    * Is called when the replay finds that an earlier attempt has begun to undo the saga. `recorded` is already set then.
    */
   resume = (): void => undefined;

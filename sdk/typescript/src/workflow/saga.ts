@@ -12,7 +12,7 @@ import { COMPENSATIONS } from "../core/feature.js";
 import { permanentIn } from "../core/intentions.js";
 import { CONTENT_TYPE, encode } from "../core/values.js";
 import { CompensationCall } from "./compensation.js";
-import { enclosingStep, insideBlock, runningBlock } from "./context.js";
+import { insideBlock, runningBlock } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { keyOf } from "./history.js";
@@ -52,8 +52,6 @@ type Body = (onFailure: OnFailure) => unknown;
 /** @internal One call of `saga`. `OpenSaga` documents the members that this class implements. */
 export class Saga implements OpenSaga {
   readonly block = new Block(runningBlock());
-  readonly #enclosingStep = enclosingStep();
-  readonly isNested = this.#enclosingStep !== undefined;
   /** The reason why the SDK has made the saga compensate, such as a cancellation or a lost race. */
   #interruption: string | undefined;
   #wake = (): void => undefined;
@@ -101,7 +99,7 @@ export class Saga implements OpenSaga {
   }
 
   get isAbandoned(): boolean {
-    return !this.isNested && (this.#isCancelled || this.#interruption !== undefined || (this.#hasLost && !this.wasLeftBehind));
+    return this.#isCancelled || this.#interruption !== undefined || (this.#hasLost && !this.wasLeftBehind);
   }
 
   get isProvisional(): boolean {
@@ -113,7 +111,7 @@ export class Saga implements OpenSaga {
   }
 
   get #hasLost(): boolean {
-    return !this.#hasSettled && !this.isNested && this.promise.abandoned;
+    return !this.#hasSettled && this.promise.abandoned;
   }
 
   noteOperation(name: string | undefined): void {
@@ -125,7 +123,7 @@ export class Saga implements OpenSaga {
     if (this.#name !== undefined && !block.stopped && this.#hasLost) {
       this.#frontier ??= new Frontier(session, replay.signals);
     }
-    if (name !== undefined && this.#name === undefined && !this.isNested) {
+    if (name !== undefined && this.#name === undefined) {
       this.#name = sagas.claimName(name);
       this.#markerPosition = this.#findMarker(block, this.#name);
       this.#followMarker(block, this.#markerPosition);
@@ -164,7 +162,7 @@ export class Saga implements OpenSaga {
     }
     this.#hasSettled = true;
     sagas.remove(this);
-    if (this.#isCancelled || (sagas.closing && !this.isNested && attempt.running)) {
+    if (this.#isCancelled || (sagas.closing && attempt.running)) {
       return never();
     }
     if ("error" in ending) {
@@ -227,7 +225,7 @@ export class Saga implements OpenSaga {
       this.#wake = () => resolve(undefined);
       // In the replay of a failed saga, the function may never finish, because it awaits steps that must not start.
       block.resume = () => void unobserved(() => this.#awaitCompensationsAdded().then(() => this.#wake()));
-      insideBlock(block, () => (running && !this.isNested ? running.sagaIo.watch(call) : call())).then(
+      insideBlock(block, () => (running ? running.sagaIo.watch(call) : call())).then(
         (value) => resolve({ value }),
         (error: unknown) => resolve({ error }),
       );
@@ -248,7 +246,7 @@ export class Saga implements OpenSaga {
   async #stayOpen(ending: Ending): Promise<void> {
     const { block, promise } = this;
     const { sagas, attempt, session } = this.flow;
-    if (this.isNested || !attempt.running) {
+    if (!attempt.running) {
       return;
     }
     while (this.#hasLost && !block.stopped && !this.#isTakenOver) {
@@ -354,11 +352,8 @@ export class Saga implements OpenSaga {
       // A step may have been interrupted, and has to run again first.
       return this.#leaveToNextAttempt(flow.attempt.stopping);
     }
-    if (block.unfinishedStepError) {
-      return block.unfinishedStepError;
-    }
     await this.#recordFailure(own ?? "");
-    if (block.undos.size === 0 && flow.cancelling && !this.isNested) {
+    if (block.undos.size === 0 && flow.cancelling) {
       // If a child task has succeeded in the meantime, the replay adds its compensation.
       await flow.applyCancels("saga");
     }
@@ -383,9 +378,6 @@ export class Saga implements OpenSaga {
         }
         texts.push(`compensation "${name}" failed: ${permanent.message}`);
         flow.sagas.failedCompensations.set(name, texts.at(-1)!);
-        if (this.#enclosingStep) {
-          (this.#enclosingStep.failedCompensations ??= []).push(texts.at(-1)!);
-        }
         failed.push(name);
         block.undos.delete(name);
       }
@@ -429,7 +421,7 @@ export class Saga implements OpenSaga {
   /** Whether no branch will receive the saga's outcome, because the handler has abandoned the saga or has ended. */
   get #isUnawaited(): boolean {
     const { admission, draining } = this.flow;
-    return this.#isCancelled || this.#hasLost || admission.isEnding || (draining && !this.isNested);
+    return this.#isCancelled || this.#hasLost || admission.isEnding || draining;
   }
 
   #leaveToNextAttempt(reason: StopReason): Stopped {
@@ -449,7 +441,7 @@ export class Saga implements OpenSaga {
       if (this.block.outwards[1]?.closed && !this.#isRecorded(name) && !this.#hasOuterSagaContinued) {
         return never();
       }
-      const call = new CompensationCall(this.block, this.#enclosingStep?.call);
+      const call = new CompensationCall();
       started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, call)));
     }
     return started.get(name)!;
@@ -493,13 +485,10 @@ export class Saga implements OpenSaga {
       if ((this.block.isCompensating && !again) || passedBefore) {
         return true;
       }
-      if (this.isNested) {
-        return replay.stalled(patience); // the replay is never quiet while the enclosing step runs
-      }
       return quiet && (!gap || replay.passesGaps()) && isBlockIdle();
     });
     const { recordedAt } = this.block;
-    if (recordedAt === undefined || this.isNested || !session.mayCompensateLate) {
+    if (recordedAt === undefined || !session.mayCompensateLate) {
       return added;
     }
     // A failed compensation leaves no gap that would show where the saga has begun to compensate, so the marker does.
@@ -521,9 +510,7 @@ export class Saga implements OpenSaga {
       await replay.until(() => true);
     }
     block.waits.forEach((wait) => wait.abandon());
-    if (!this.isNested) {
-      await this.#awaitCompensationsAdded();
-    }
+    await this.#awaitCompensationsAdded();
     block.waits.forEach((wait) => wait.cancel());
     block.isCompensating = true;
     // Only a replay finds out whether a cancelled child task has succeeded after all.

@@ -73,6 +73,7 @@ export interface StepHost {
   readonly sagas: Sagas;
   readonly markers: {
     failedAt(step: string): number | undefined;
+    markFailure(compensation: string): Promise<void>;
     ofOwed(): string[];
     record(marker: Json): Promise<void>;
     start(name: string): Promise<void>;
@@ -91,7 +92,6 @@ export interface StepHost {
 
 /** @internal One call of `step`, with all its tries. `StepScope` documents the members that this class implements. */
 export class Step implements StepScope {
-  failedCompensations: string[] | undefined;
   readonly #outer = enclosingStep();
   readonly #nested = this.#outer !== undefined;
   /** The content type to record for the step's result, or undefined for plain JSON. */
@@ -185,12 +185,13 @@ export class Step implements StepScope {
     const recorded = positions.get(key);
     asked.add(key);
     this.#rerunMarker = this.#nested ? undefined : flow.session.reruns.markerOf(name);
-    const from = Math.min(flow.markers.failedAt(name) ?? Infinity, this.#rerunMarker ?? Infinity);
+    const failedAt = flow.markers.failedAt(name);
+    if (this.compensation && failedAt !== undefined) {
+      return this.#replayLate(this.compensation, failedAt, recorded, () => this.#runTries(index, first));
+    }
+    const from = Math.min(failedAt ?? Infinity, this.#rerunMarker ?? Infinity);
     if (from < Infinity && !(this.promise.block && flow.session.history.compensates)) {
       flow.replay.detours.set(name, { from, to: recorded ?? Infinity });
-    }
-    if (this.compensation && !this.#nested && flow.session.mayCompensateLate) {
-      return this.#replayCompensation(this.compensation, recorded, index, first);
     }
     if (recorded !== undefined) {
       this.#releaseRejection(steps[recorded]!);
@@ -208,36 +209,26 @@ export class Step implements StepScope {
   }
 
   /**
-   * Replays or runs a compensation that may be late (see compensation.ts). A late compensation takes its turn at its
-   * first recorded failure. If a manual retry has dropped that entry, only a gap shows that the compensation is late.
+   * Replays or runs a compensation at the position `place`, where it has failed in an earlier run (see
+   * compensation.ts). `recorded` is the position of its result, if it has succeeded since.
    */
-  async #replayCompensation(call: CompensationCall, recorded: number | undefined, index: number, first: number): Promise<void> {
-    const { flow, name } = this;
-    const { replay } = flow;
+  async #replayLate(call: CompensationCall, place: number, recorded: number | undefined, runTries: () => Promise<unknown>): Promise<void> {
+    const { flow } = this;
     const { history } = flow.session;
-    const failedAt = history.positions.get(keyOf({ kind: "STEP_FAILURE", name, index: first }));
-    if (recorded === undefined) {
-      await flow.checkType("STEP_RUN", [name]);
-    }
-    const gap = await replay.compensationTurn(failedAt ?? recorded ?? history.steps.length, (step) => call.block.undos.has(step.name));
-    const place = gap === undefined ? failedAt : gap - 1;
+    await flow.replay.turn(place);
     // A late compensation cannot suspend the task, which a cancelled child task and a replay test both need.
-    if (recorded === undefined && (place === undefined || flow.cancelling || flow.attempt.host.skipsStep)) {
-      await this.#runTries(index, first);
+    if (recorded === undefined && (flow.cancelling || flow.attempt.host.skipsStep)) {
+      await runTries();
       return;
     }
-    if (place !== undefined) {
-      call.markLate();
-    }
+    call.isLate = true;
     if (recorded === undefined) {
-      await replay.holdOthers(this.#runTries(index, first));
+      await flow.replay.holdOthers(runTries());
     } else {
       history.see(history.steps[recorded]!, this.#source);
       this.#read(history.steps[recorded]!);
     }
-    if (place !== undefined) {
-      history.advance(place, "compensation");
-    }
+    history.advance(place, "compensation");
   }
 
   /**
@@ -528,18 +519,9 @@ export class Step implements StepScope {
     flow.attempt.noteStep(name, true);
     try {
       const value = await (policy ? this.#callWithTimeout(policy.timeout) : insideStep(this, this.act as () => unknown));
-      if (this.failedCompensations) {
-        throw new Permanent("the function has caught the error of a failed compensation");
-      }
       returned = true;
       step = this.#encode(value);
-    } catch (thrown) {
-      const e = this.failedCompensations ? new Permanent(this.failedCompensations.join("\n")) : thrown;
-      if (this.failedCompensations && !this.compensation) {
-        flow.attempt.noteStepError({ name, began }, this.#outer?.name, e);
-        this.#leaveUnfinished(e as Permanent);
-        throw e;
-      }
+    } catch (e) {
       const intention = intentionIn(e);
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
@@ -574,41 +556,32 @@ export class Step implements StepScope {
   }
 
   /**
-   * Records that this compensation has failed permanently, unless an earlier run has recorded the same failure.
-   * `concurrentFailures` is the number of failed tries that were recorded while the compensation ran.
+   * Records that this compensation has failed permanently, and marks the place of the failure. It leaves out the entries
+   * that an earlier run has recorded. `concurrentFailures` is the number of failed tries that were recorded while the
+   * compensation ran.
    */
   async #recordFailedCompensation(entry: Json, concurrentFailures: number): Promise<void> {
-    const { session } = this.flow;
+    const { session, markers } = this.flow;
     const { history } = session;
-    const latest = history.positions.get(keyOf({ kind: "STEP_FAILURE", name: this.name, index: entry.index - 1 }));
-    if (!session.knows(COMPENSATIONS) || history.steps[latest ?? -1]?.result === entry.result) {
+    if (!session.knows(COMPENSATIONS)) {
       return;
     }
-    history.count++;
+    const latest = history.positions.get(keyOf({ kind: "STEP_FAILURE", name: this.name, index: entry.index - 1 }));
     try {
-      entry.concurrent_failures = concurrentFailures || undefined;
-      const { turn } = await record(this.flow, entry, () => this.#endDeferral(), this.#isLate);
-      await turn;
+      if (history.steps[latest ?? -1]?.result !== entry.result) {
+        history.count++;
+        entry.concurrent_failures = concurrentFailures || undefined;
+        const { turn } = await record(this.flow, entry, () => this.#endDeferral(), this.#isLate);
+        await turn;
+      }
+      if (markers.failedAt(this.name) === undefined) {
+        this.#endDeferral();
+        await markers.markFailure(this.name);
+      }
     } catch (e) {
       if (!permanentIn(e)) {
         throw e; // a full history, in contrast, must not keep the other compensations from running
       }
-    }
-  }
-
-  /**
-   * Leaves this step without an outcome, because a compensation has failed permanently inside it. A manual retry then
-   * runs the step and the compensation again. The failure passes to the enclosing step, or else fails the attempt.
-   */
-  #leaveUnfinished(error: Permanent): void {
-    const { session, sagas, replay } = this.flow;
-    session.history.count--;
-    this.promise.block?.outwards.forEach((block) => (block.unfinishedStepError ??= error));
-    if (this.#outer) {
-      (this.#outer.failedCompensations ??= []).push(error.message);
-    } else {
-      sagas.failure = { error };
-      replay.suspender.mustReplay = true; // the next wait fails the attempt
     }
   }
 
@@ -660,8 +633,8 @@ export class Step implements StepScope {
     if (!this.policy) {
       flow.replay.detours.delete(name);
     }
-    // A saga outside the enclosing compensation must not record the error, because a retry has to run the step again.
-    if (permanentIn(error) && !this.compensation && (!this.call || promise.block)) {
+    // A saga must not record an error from a compensation, because a retry has to run that step again.
+    if (permanentIn(error) && !this.call) {
       flow.permanent.set(name, failure);
     }
     if (frontier && promise.block && flow.attempt.stopReason) {

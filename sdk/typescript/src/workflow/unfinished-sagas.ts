@@ -17,8 +17,6 @@ export const LOST = "the saga has lost a race";
 /** @internal The members of `Saga` that `Sagas` uses. */
 export interface OpenSaga {
   readonly block: Block;
-  /** Whether the saga runs inside a step, and so ends with that step. */
-  readonly isNested: boolean;
   /** Whether the saga was cancelled or has lost a race, and has to compensate before the handler continues. */
   readonly isAbandoned: boolean;
   /**
@@ -121,15 +119,15 @@ export class Sagas {
     return this.#open.values().find((saga) => saga.unreportedAt !== undefined);
   }
 
-  /** Reports whether all sagas other than `saga` have completed or compensated. Sagas inside steps are ignored. */
+  /** Reports whether all sagas other than `saga` have completed or compensated. */
   isOnlyUnfinished(saga: OpenSaga): boolean {
-    return !this.#some((other) => other !== saga && !other.isNested && !other.isProvisional);
+    return !this.#some((other) => other !== saga && !other.isProvisional);
   }
 
   add(saga: OpenSaga): void {
     const { unreported } = this;
     this.#open.add(saga);
-    if (unreported && !saga.isNested) {
+    if (unreported) {
       unreported.unreportedAt = undefined;
       unreported.confirm();
     }
@@ -160,7 +158,7 @@ export class Sagas {
   noteWhetherOpen(): void {
     if (this.session.knows(COMPENSATIONS)) {
       const { history } = this.session;
-      history.inSaga = (history.inSaga === true && this.failedCompensations.size > 0) || this.#some((saga) => !saga.isNested);
+      history.inSaga = (history.inSaga === true && this.failedCompensations.size > 0) || this.#open.size > 0;
     }
   }
 
@@ -250,5 +248,5 @@ function mustCompensateFirst(saga: OpenSaga): boolean {
 }
 
 function isClosable(saga: OpenSaga): boolean {
-  return !saga.isNested && !saga.block.closed && !saga.wasLeftBehind;
+  return !saga.block.closed && !saga.wasLeftBehind;
 }

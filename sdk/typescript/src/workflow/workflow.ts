@@ -31,6 +31,7 @@ import type { WorkflowAttempt } from "./protocols.js";
 import { Publisher, VALIDATOR } from "./published.js";
 import { Replay } from "./replay.js";
 import { checkRestart } from "./restarts.js";
+import { sagaInStepError } from "./replay-errors.js";
 import { type OnFailure, Saga } from "./saga.js";
 import { Session } from "./session.js";
 import type { Decoded } from "./signals.js";
@@ -698,6 +699,12 @@ export class Workflow {
   }
 
   saga(body: (onFailure: OnFailure) => unknown): Durable<any> {
+    const step = runningStep();
+    if (step) {
+      const error = sagaInStepError(step);
+      this.session.fail(error);
+      return this.#operation(() => Promise.reject(error));
+    }
     const saga = this.#operation((promise) => new Saga(this, promise).run(body));
     this.branches.noteWork(saga, "a saga");
     return saga;
