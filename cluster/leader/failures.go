@@ -26,10 +26,10 @@ func RecordedFailure(ev *fsm.Event) *fsm.Step {
 	return step
 }
 
-// FailedTry returns the failure of a workflow step that an event has recorded, or nil if there is
+// failedTry returns the failure of a workflow step that an event has recorded, or nil if there is
 // none. Unlike RecordedFailure, it also returns nil if the step failed only because a step nested
 // in it had failed.
-func FailedTry(ev *fsm.Event) *fsm.Step {
+func failedTry(ev *fsm.Event) *fsm.Step {
 	step, done := RecordedFailure(ev), ev.Task.Steps().Done
 	if step == nil || findNamedFailure(done[:len(done)-1], step.Error) != nil {
 		return nil
@@ -37,21 +37,16 @@ func FailedTry(ev *fsm.Event) *fsm.Step {
 	return step
 }
 
-// FailedAttempt reports whether the attempt that an event has ended should be counted as a failure.
+// failedAttempt reports whether the attempt a, which has just ended, should be counted as a failure.
 // It avoids counting one error twice: if a workflow step failed and that error made the task DEAD,
 // the step's failure has already been counted, and the attempt is not. origin is the result of
 // FailureOrigin for the attempt's error.
-func FailedAttempt(ev *fsm.Event) (failed bool, origin *fsm.Step) {
-	n := len(ev.Task.Ended)
-	if ev.Fence == 0 || n == 0 {
-		return false, nil
-	}
-	a := &ev.Task.Ended[n-1]
+func failedAttempt(t *fsm.Task, a *fsm.EndedAttempt) (failed bool, origin *fsm.Step) {
 	if a.Cause != fsm.CauseFailed && a.Cause != fsm.CauseTimedOut {
 		return false, nil
 	}
-	origin = FailureOrigin(ev.Task, cmp.Or(ev.Task.Error, a.Error))
-	counted := origin != nil && origin.Kind == fsm.StepFailure && ev.Task.State == fsm.Dead
+	origin = FailureOrigin(t, cmp.Or(t.Error, a.Error))
+	counted := origin != nil && origin.Kind == fsm.StepFailure && t.State == fsm.Dead
 	return !counted, origin
 }
 

@@ -2,7 +2,6 @@ package leader
 
 import (
 	"math"
-	"slices"
 	"sync"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -53,7 +52,7 @@ type QueueLatencies struct {
 	// Wait is the time from when an attempt could start until it started. Run is the duration of
 	// ended attempts. Total is the time from submit until the task finished.
 	Wait, Run, Total Histogram
-	// FailedAttempts and FailedTries count the failures that FailedAttempt and FailedTry report.
+	// FailedAttempts and FailedTries count the samples with HasFailed and with a FailedTry.
 	FailedAttempts, FailedTries uint64
 	// Ended counts finished tasks by kind and terminal state.
 	Ended map[string]*[fsm.Cancelled + 1]uint64
@@ -77,6 +76,7 @@ type latencyRecorder struct {
 	numKinds  int
 	kinds     kindIndex
 	commit    Histogram
+	samples   []Sample // a buffer for one entry
 }
 
 // QueueLatencies calls f with each queue's latencies. f must be fast, because it blocks the apply
@@ -98,13 +98,6 @@ func (e *Engine) CommitLatencies() Histogram {
 	return e.latencies.commit
 }
 
-// WasSuspended reports whether a task has been suspended since it became eligible. A suspended task
-// keeps its position in the queue, so the time since EligibleAt then includes sleeps and waits for
-// signals, and does not measure queueing.
-func WasSuspended(t *fsm.Task) bool {
-	return slices.ContainsFunc(t.Ended, func(a fsm.EndedAttempt) bool { return a.Cause == fsm.CauseParked && a.At > t.EligibleAt })
-}
-
 // recordEntry records the commit latency and the events of an applied entry.
 func (l *latencyRecorder) recordEntry(a *fsm.Applied, now int64) {
 	l.mu.Lock()
@@ -112,31 +105,40 @@ func (l *latencyRecorder) recordEntry(a *fsm.Applied, now int64) {
 	if len(a.Results) > 0 {
 		l.commit.add(now - a.Stamp)
 	}
-	l.recordKinds(a.Events, a.Stamp)
-	for i := range a.Events {
-		ev := &a.Events[i]
-		switch ev.Kind {
-		case fsm.TaskAssigned:
-			if ev.Cause == fsm.CauseNone && !WasSuspended(ev.Task) {
-				l.queueLatencies(ev.Task.Queue).Wait.add(ev.Task.StartedAt - ev.Task.EligibleAt)
-			}
-		case fsm.TaskFinished:
-			l.recordFinishedTask(ev)
-		case fsm.TaskReady, fsm.TaskScheduled:
-			l.recordAttempt(ev)
-		case fsm.StepRecorded:
-			if FailedTry(ev) != nil {
-				l.queueLatencies(ev.Task.Queue).FailedTries++
-			}
-		}
+	l.expireKinds(a.Stamp)
+	l.samples = AppendSamples(l.samples[:0], a.Events)
+	for i := range l.samples {
+		l.recordSample(&l.samples[i], a.Stamp)
+	}
+	clear(l.samples) // frees the tasks
+}
+
+// recordSample counts a sample for its queue and its kind. now is the entry's stamp.
+func (l *latencyRecorder) recordSample(s *Sample, now int64) {
+	q := l.queueLatencies(s.Task.Queue)
+	if s.HasStarted {
+		q.Wait.add(s.Wait)
+		l.kindLatencies(s.Task.Options, now).Wait.add(s.Wait)
+	}
+	if s.Attempt != nil {
+		q.Run.add(s.RunTime())
+		l.kindLatencies(s.Task.Options, now).Run.add(s.RunTime())
+	}
+	if s.HasFailed {
+		q.FailedAttempts++
+		l.kindLatencies(s.Task.Options, now).Failures++
+	}
+	if s.FailedTry != nil {
+		q.FailedTries++
+		l.kindLatencies(s.Task.Options, now).Failures++
+	}
+	if s.HasFinished {
+		l.recordFinishedTask(q, s.Task)
 	}
 }
 
-func (l *latencyRecorder) recordFinishedTask(ev *fsm.Event) {
-	t := ev.Task
-	q := l.queueLatencies(t.Queue)
+func (l *latencyRecorder) recordFinishedTask(q *QueueLatencies, t *fsm.Task) {
 	q.Total.add(t.FinishedAt - t.SubmittedAt)
-	l.recordAttempt(ev)
 	states := q.Ended[t.Kind]
 	if states == nil {
 		kind := t.Kind
@@ -151,18 +153,6 @@ func (l *latencyRecorder) recordFinishedTask(ev *fsm.Event) {
 		}
 	}
 	states[t.State]++
-}
-
-// recordAttempt records the attempt that an event has ended, if any.
-func (l *latencyRecorder) recordAttempt(ev *fsm.Event) {
-	if n := len(ev.Task.Ended); ev.Fence != 0 && n > 0 {
-		e := &ev.Task.Ended[n-1]
-		q := l.queueLatencies(ev.Task.Queue)
-		q.Run.add(e.At - e.StartedAt)
-		if failed, _ := FailedAttempt(ev); failed {
-			q.FailedAttempts++
-		}
-	}
 }
 
 func (l *latencyRecorder) queueLatencies(queue string) *QueueLatencies {

@@ -18,9 +18,9 @@ const (
 
 // KindLatencies holds the latencies and failures of one kind in one queue.
 type KindLatencies struct {
-	// Wait has the QueueWait of attempts, and Run the duration of each EndedAttempt.
+	// Wait and Run are as in QueueLatencies.
 	Wait, Run Histogram
-	// Failures counts the failures that FailedAttempt and FailedTry report.
+	// Failures counts failed attempts and failed tries.
 	Failures uint64
 
 	usedAt int64 // the stamp of the last entry that concerned the kind
@@ -34,35 +34,6 @@ type kindIndex struct {
 	// A cache, because consecutive events usually concern tasks that share their options.
 	lastOptions *fsm.Options
 	last        *KindLatencies
-}
-
-// recordKinds records the events of an applied entry by kind. now is the entry's stamp.
-func (l *latencyRecorder) recordKinds(events []fsm.Event, now int64) {
-	if l.kinds.count >= MaxKindLatencies && now >= l.kinds.nextExpiry {
-		l.removeIdleKinds(now)
-	}
-	for i := range events {
-		switch ev := &events[i]; ev.Kind {
-		case fsm.TaskAssigned:
-			if wait, ok := QueueWait(ev); ok {
-				l.kindLatencies(ev.Task.Options, now).Wait.add(wait)
-			}
-		case fsm.TaskFinished, fsm.TaskReady, fsm.TaskScheduled, fsm.AttemptVoid:
-			attempt := EndedAttempt(ev)
-			if attempt == nil {
-				continue
-			}
-			k := l.kindLatencies(ev.Task.Options, now)
-			k.Run.add(attempt.At - attempt.StartedAt)
-			if failed, _ := FailedAttempt(ev); failed {
-				k.Failures++
-			}
-		case fsm.StepRecorded:
-			if FailedTry(ev) != nil {
-				l.kindLatencies(ev.Task.Options, now).Failures++
-			}
-		}
-	}
 }
 
 // kindLatencies returns the latencies that count the tasks with the options o, and marks them as
@@ -94,9 +65,13 @@ func (l *latencyRecorder) findOrAddKind(o *fsm.Options) *KindLatencies {
 	return k
 }
 
-// removeIdleKinds removes the pairs that have been unused for kindIdleTimeout. Their counts are not
-// moved to OverflowName, because Prometheus would take the increase for new attempts.
-func (l *latencyRecorder) removeIdleKinds(now int64) {
+// expireKinds removes the pairs that have been unused for kindIdleTimeout, if there is no room for
+// another pair. Their counts are not moved to OverflowName, because Prometheus would take the
+// increase for new attempts.
+func (l *latencyRecorder) expireKinds(now int64) {
+	if l.kinds.count < MaxKindLatencies || now < l.kinds.nextExpiry {
+		return
+	}
 	l.kinds.nextExpiry = now + kindExpiryInterval
 	l.kinds.lastOptions = nil
 	for _, q := range l.queues {

@@ -71,6 +71,7 @@ type Applier struct {
 	archive   *archive.Archive // nil in unit tests
 	output    outputNotifier
 	erased    erasure.Set
+	samples   []leader.Sample // a buffer for one entry
 	attempts  attemptCounter
 	kinds     kindstats.Collector // guarded by the state's lock
 	recorder  applyRecorder
@@ -259,8 +260,10 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 			a.archive.Record(done, m.Archive(), now)
 		}
 		a.output.entryApplied(done.Events, m.Archive(), now)
-		a.attempts.countEvents(done.Events)
-		a.kinds.Record(done.Events, now)
+		a.samples = leader.AppendSamples(a.samples[:0], done.Events)
+		a.attempts.count(a.samples)
+		a.kinds.Record(a.samples, now)
+		clear(a.samples) // frees the tasks
 		a.recorder.record(l, done)
 		a.callApplyHook(m, l, done)
 		done.Release()

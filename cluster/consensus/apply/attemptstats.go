@@ -15,12 +15,12 @@ type AttemptStats struct {
 	Queue, Kind string // both are empty in the overflow record, which counts all pairs beyond maxStatsKeys
 	// Succeeded, Dead and Cancelled count tasks.
 	Succeeded, Dead, Cancelled uint32
-	// Runs is a histogram of the run times of attempts that succeeded, were suspended, failed or
-	// timed out. Runs[0] counts those below a millisecond, and Runs[i] those from 2^(i-1) up to 2^i
-	// ms. The last bucket also counts all longer attempts.
+	// Runs is a histogram of the run times of the attempts that have ended. Runs[0] counts those
+	// below a millisecond, and Runs[i] those from 2^(i-1) up to 2^i ms. The last bucket also counts
+	// all longer attempts.
 	Runs [RunBuckets]uint32
-	// Waits is a histogram of how long finished tasks waited for their last attempt to start. It
-	// has the same buckets as Runs.
+	// Waits is a histogram of how long the attempts that have started had waited in their queue.
+	// It has the same buckets as Runs.
 	Waits [RunBuckets]uint32
 	// Failures lists the attempts that failed or timed out, and the failed tries of steps, oldest
 	// first, whether or not they are retried. If there are more than maxFailureSamples, it is a
@@ -74,7 +74,7 @@ func (s *AttemptStats) addFailure(f Failure) {
 
 // durationBucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
 func durationBucket(d int64) int {
-	return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1)
+	return min(bits.Len64(uint64(d)/fsm.Millisecond), RunBuckets-1)
 }
 
 // RunBuckets is the number of buckets in AttemptStats.Runs. The last bucket begins at 70 minutes.
@@ -86,7 +86,7 @@ const maxStatsKeys = 4096
 // statsKey is the key by which attempts are grouped.
 type statsKey struct{ queue, kind string }
 
-// attemptCounter accumulates AttemptStats from the events of applied entries, until take is called.
+// attemptCounter accumulates AttemptStats from the samples of applied entries, until take is called.
 // It does not share the counters of the exported metrics, because those start only when a master
 // becomes the leader.
 type attemptCounter struct {
@@ -98,60 +98,39 @@ type attemptCounter struct {
 	indexByOptions map[*fsm.Options]int
 }
 
-// countEvents counts the events of an applied entry.
-func (c *attemptCounter) countEvents(events []fsm.Event) {
+// count counts the samples of an applied entry.
+func (c *attemptCounter) count(samples []leader.Sample) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for i := range events {
-		switch ev := &events[i]; ev.Kind {
-		case fsm.TaskFinished:
-			stats := c.statsFor(ev.Task.Options)
-			switch ev.Task.State {
-			case fsm.Succeeded:
-				stats.Succeeded++
-			case fsm.Dead:
-				stats.Dead++
-			default:
-				stats.Cancelled++
-			}
-			c.countAttempt(ev)
-		case fsm.TaskReady, fsm.TaskScheduled:
-			c.countAttempt(ev)
-		case fsm.StepRecorded:
-			if try := leader.FailedTry(ev); try != nil {
-				c.statsFor(ev.Task.Options).addFailure(Failure{Task: ev.Task.ID, At: try.At, Worker: ev.Task.Worker, Error: try.Error, Step: try.Name})
-			}
-		}
+	for i := range samples {
+		c.statsFor(samples[i].Task.Options).add(&samples[i])
 	}
 }
 
-// countAttempt counts the attempt that an event has ended, if the attempt completed, failed, timed
-// out or was suspended.
-func (c *attemptCounter) countAttempt(ev *fsm.Event) {
-	n := len(ev.Task.Ended)
-	if ev.Fence == 0 || n == 0 {
-		return
+func (s *AttemptStats) add(sample *leader.Sample) {
+	t, attempt := sample.Task, sample.Attempt
+	if sample.HasStarted {
+		s.Waits[durationBucket(sample.Wait)]++
 	}
-	a := &ev.Task.Ended[n-1]
-	switch a.Cause {
-	// An attempt that ends because its workflow is suspended counts as a run too. Otherwise, of the
-	// attempts of workflows that wait, only the failed ones would be counted.
-	case fsm.CauseParked:
-		c.statsFor(ev.Task.Options).Runs[durationBucket(a.At-a.StartedAt)]++
-	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
-		stats := c.statsFor(ev.Task.Options)
-		stats.Runs[durationBucket(a.At-a.StartedAt)]++
-		// Record the wait only if the task has finished. If the task will be retried, EligibleAt
-		// already refers to its next attempt.
-		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) {
-			stats.Waits[durationBucket(a.StartedAt-ev.Task.EligibleAt)]++
-		}
-		switch failed, origin := leader.FailedAttempt(ev); {
-		case failed && origin != nil:
-			stats.PassedOn++
-		case failed:
-			stats.addFailure(Failure{Task: ev.Task.ID, At: a.At, Worker: a.Worker, Error: cmp.Or(ev.Task.Error, a.Error)})
-		}
+	if attempt != nil {
+		s.Runs[durationBucket(sample.RunTime())]++
+	}
+	switch try := sample.FailedTry; {
+	case try != nil:
+		s.addFailure(Failure{Task: t.ID, At: try.At, Worker: t.Worker, Error: try.Error, Step: try.Name})
+	case sample.HasFailed && sample.Origin != nil:
+		s.PassedOn++
+	case sample.HasFailed:
+		s.addFailure(Failure{Task: t.ID, At: attempt.At, Worker: attempt.Worker, Error: cmp.Or(t.Error, attempt.Error)})
+	}
+	switch {
+	case !sample.HasFinished:
+	case t.State == fsm.Succeeded:
+		s.Succeeded++
+	case t.State == fsm.Dead:
+		s.Dead++
+	default:
+		s.Cancelled++
 	}
 }
 

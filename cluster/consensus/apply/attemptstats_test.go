@@ -9,24 +9,30 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 )
 
 // taskWithAttempt returns a task with one past attempt, which ran for took and ended with cause.
 func taskWithAttempt(o *fsm.Options, state fsm.State, took time.Duration, cause fsm.Cause) *fsm.Task {
-	return &fsm.Task{Options: o, State: state, ResultFields: new(fsm.ResultFields), Ended: []fsm.EndedAttempt{{Cause: cause, StartedAt: 1000, At: 1000 + int64(took)}}}
+	return &fsm.Task{Options: o, State: state, ResultFields: new(fsm.ResultFields), Ended: []fsm.EndedAttempt{{Cause: cause, Verb: fsm.VerbFail, StartedAt: 1000, At: 1000 + int64(took)}}}
 }
+
+func (c *attemptCounter) countEvents(events []fsm.Event) { c.count(leader.AppendSamples(nil, events)) }
 
 func TestAttemptStats(t *testing.T) {
 	mail := &fsm.Options{Queue: "mail", Kind: "send"}
 	bill := &fsm.Options{Queue: "bill", Kind: "send"}
+	lost := &fsm.Task{Options: bill, State: fsm.Ready, Attempt: &fsm.Attempt{Redeemable: true}, Ended: []fsm.EndedAttempt{{Cause: fsm.CauseExpired, At: fsm.Hour}}}
+	restarted := &fsm.Task{Options: mail, Attempt: &fsm.Attempt{StartedAt: fsm.Hour + 3*fsm.Millisecond}, Ended: lost.Ended}
 	var e attemptCounter
 	e.countEvents([]fsm.Event{
 		{Kind: fsm.TaskFinished, Fence: 1, Task: taskWithAttempt(mail, fsm.Succeeded, 300*time.Microsecond, fsm.CauseCompleted)},
 		{Kind: fsm.TaskFinished, Fence: 2, Task: taskWithAttempt(mail, fsm.Dead, 5*time.Millisecond, fsm.CauseFailed)},
 		{Kind: fsm.TaskFinished, Task: taskWithAttempt(bill, fsm.Cancelled, time.Hour, fsm.CauseFailed)}, // its attempt had ended earlier
 		{Kind: fsm.TaskScheduled, Fence: 3, Task: taskWithAttempt(bill, fsm.Scheduled, 30*24*time.Hour, fsm.CauseTimedOut)},
-		{Kind: fsm.TaskReady, Fence: 4, Task: taskWithAttempt(bill, fsm.Ready, time.Second, fsm.CauseExpired)}, // its worker was lost
+		{Kind: fsm.TaskReady, Fence: 4, Session: 1, Task: lost}, // its worker may still resume it
+		{Kind: fsm.TaskAssigned, Fence: 6, Task: restarted},
 		{Kind: fsm.TaskScheduled, Fence: 5, Task: taskWithAttempt(mail, fsm.Scheduled, 5*time.Millisecond, fsm.CauseParked)},
 		{Kind: fsm.TaskSubmitted, Task: &fsm.Task{Options: bill, State: fsm.Ready}},
 	})
@@ -34,7 +40,7 @@ func TestAttemptStats(t *testing.T) {
 	want[0].Runs[0] = 1
 	want[0].Runs[3] = 2
 	want[1].Runs[RunBuckets-1] = 1
-	want[0].Waits[0] = 2
+	want[0].Waits[2] = 1 // the run time of the lost attempt is no wait
 	want[0].Failures = []Failure{{At: 1000 + 5*fsm.Millisecond, Count: 1}}
 	want[1].Failures = []Failure{{At: 1000 + 30*24*fsm.Hour, Count: 1}}
 	whole := cmp.AllowUnexported(AttemptStats{})
@@ -68,10 +74,12 @@ func BenchmarkAttemptStats(b *testing.B) {
 		events[i] = fsm.Event{Kind: fsm.TaskFinished, Fence: 1, Task: taskWithAttempt(o, fsm.Succeeded, time.Duration(i)*time.Millisecond, fsm.CauseCompleted)}
 	}
 	var e attemptCounter
+	var samples []leader.Sample
 	before := cpuTime()
 	for b.Loop() {
 		for i := range entries {
-			e.countEvents(events[i%2*tasks:][:tasks])
+			samples = leader.AppendSamples(samples[:0], events[i%2*tasks:][:tasks])
+			e.count(samples)
 		}
 		e.take()
 	}

@@ -5,7 +5,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Collector counts the events of applied entries. The zero value is ready for use. It has no lock:
+// Collector counts the samples of applied entries. The zero value is ready for use. It has no lock:
 // Record and Reset require the state's write lock, and Report requires its read lock.
 type Collector struct {
 	// coveredFrom is the time from which no entry is missing, or 0 before the first entry. Like all
@@ -21,37 +21,31 @@ type Collector struct {
 // statistics start with the next entry.
 func (c *Collector) Reset(now int64) { *c = Collector{coveredFrom: now} }
 
-// Record counts the events of an applied entry. now is the state machine's time after that entry.
-func (c *Collector) Record(events []fsm.Event, now int64) {
+// Record counts the samples of an applied entry. now is the state machine's time after that entry.
+func (c *Collector) Record(samples []leader.Sample, now int64) {
 	if c.coveredFrom == 0 {
 		c.coveredFrom = now
 	}
 	c.oldest = max(c.coveredFrom, oldestMinute(now))
-	for i := range events {
-		switch ev := &events[i]; ev.Kind {
-		case fsm.TaskAssigned:
-			if wait, ok := leader.QueueWait(ev); ok {
-				c.table.seriesFor(ev.Task.Options, now, 0).countsAt(now).Wait.add(wait)
-			}
-		case fsm.TaskFinished, fsm.TaskReady, fsm.TaskScheduled, fsm.AttemptVoid:
-			if attempt := leader.EndedAttempt(ev); attempt != nil {
-				c.recordAttempt(ev, attempt, now)
-			}
-		case fsm.StepRecorded:
-			if leader.FailedTry(ev) != nil {
-				c.table.seriesFor(ev.Task.Options, now, 0).countsAt(now).Failures++
-			}
+	for i := range samples {
+		switch s := &samples[i]; {
+		case s.HasStarted:
+			c.table.seriesFor(s.Task.Options, now, 0).countsAt(now).Wait.add(s.Wait)
+		case s.Attempt != nil:
+			c.recordAttempt(s, now)
+		case s.FailedTry != nil:
+			c.table.seriesFor(s.Task.Options, now, 0).countsAt(now).Failures++
 		}
 	}
 }
 
-// recordAttempt counts the attempt that the event ev has ended.
-func (c *Collector) recordAttempt(ev *fsm.Event, attempt *fsm.EndedAttempt, now int64) {
+// recordAttempt counts the attempt that has ended.
+func (c *Collector) recordAttempt(sample *leader.Sample, now int64) {
+	attempt, duration := sample.Attempt, sample.RunTime()
 	if attempt.At < c.oldest { // a lost attempt is reported only once its worker can no longer resume it
 		return
 	}
-	duration := max(attempt.At-attempt.StartedAt, 0)
-	s := c.table.seriesFor(ev.Task.Options, now, duration)
+	s := c.table.seriesFor(sample.Task.Options, now, duration)
 	s.addRunTime(max(attempt.StartedAt, c.oldest), attempt.At)
 	counts := s.countsAt(attempt.At)
 	counts.Run.add(duration)
@@ -59,7 +53,7 @@ func (c *Collector) recordAttempt(ev *fsm.Event, attempt *fsm.EndedAttempt, now 
 	case fsm.CauseCompleted:
 		counts.Succeeded++
 	case fsm.CauseFailed, fsm.CauseTimedOut:
-		if failed, _ := leader.FailedAttempt(ev); failed {
+		if sample.HasFailed {
 			counts.Failures++
 		}
 	case fsm.CauseExpired, fsm.CauseTakenOver, fsm.CauseClosed, fsm.CauseRemoved, fsm.CauseLeft, fsm.CauseRevoked:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -35,7 +36,7 @@ func (c *testCluster) apply(cmd *fsmpb.Command) fsm.Result {
 	c.t.Helper()
 	c.index++
 	done := c.m.Apply(c.index, 1, &fsm.Entry{Level: fsm.Level, Term: 1, Now: c.now, Commands: []*fsmpb.Command{cmd}})
-	c.collector.Record(done.Events, c.now)
+	c.collector.Record(leader.AppendSamples(nil, done.Events), c.now)
 	if done.Results[0].Outcome != fsm.Accepted {
 		c.t.Fatalf("%v: %v", cmd, done.Results[0].Outcome)
 	}
@@ -370,8 +371,10 @@ func BenchmarkRecord(b *testing.B) {
 			}
 			var c Collector
 			c.Reset(testStart)
+			var samples []leader.Sample
 			for b.Loop() {
-				c.Record(events, now)
+				samples = leader.AppendSamples(samples[:0], events)
+				c.Record(samples, now)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*tasks), "ns/task")
 		})

@@ -40,7 +40,7 @@ type Counts struct {
 	// because the sum over a large cluster could overflow a count of nanoseconds.
 	RunSeconds float64
 	// Run has the whole duration of each attempt that ended in the period, for whatever cause.
-	// Wait has the leader.QueueWait of the attempts that started in the period.
+	// Wait has the queue wait of the attempts that started in the period.
 	Run, Wait Histogram
 }
 
