@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
@@ -52,6 +53,23 @@ func (m *Machine) checkDeclaration(old, s *Schedule, replace bool) Outcome {
 		return ScheduleExists
 	}
 	return Accepted
+}
+
+// StoredAsDeclared returns the schedule that a command declares, if applying the command without Replace
+// would change nothing, whoever sends it. Otherwise it returns nil. It reads only the command's name,
+// application, revision, queue and kind.
+func (m *Machine) StoredAsDeclared(c *fsmpb.SetSchedule) *Schedule {
+	s := m.Schedule(m.StoredScheduleName(c))
+	if s == nil || !m.atLevel(feature.CodeOwners) {
+		return nil
+	}
+	hasSameTask := s.queue() == queueName(c.GetTask().GetQueue()) && s.Task.GetKind() == c.GetTask().GetKind()
+	hasSameDeclaration := s.declaredName() == c.GetSchedule() && s.App == c.GetApp() && s.Revision == c.GetRevision()
+	isOrphan := s.Maker != 0 && m.allTokens.Numbered(s.Maker) == nil
+	if hasSameTask && hasSameDeclaration && s.InNewestCode && s.DormantSince == 0 && !isOrphan {
+		return s
+	}
+	return nil
 }
 
 // prepareEdit is checkReplacement for an operator's edit of an application's schedule. It gives s the

@@ -82,6 +82,8 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.ScheduleService/BackfillSchedule": {role: rights.Operate, authorize: authorizeSchedule},
 	"/taskraft.v1.ScheduleService/DeleteSchedule":   {role: rights.Operate, authorize: authorizeScheduleOrCreator},
 
+	"/taskraft.v1.ScheduleService/CheckDeclarations": {role: rights.Work, authorize: authorizeList},
+
 	"/taskraft.v1.DeadService/ListDead":       {role: rights.Read, authorize: authorizeList},
 	"/taskraft.v1.DeadService/ListDeadGroups": {role: rights.Read, authorize: authorizeList},
 	"/taskraft.v1.DeadService/RetryDead":      {role: rights.Operate, authorize: authorizeDeadFilter},

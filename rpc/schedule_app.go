@@ -77,6 +77,37 @@ func (s *Server) findAppliedSchedule(ctx context.Context, set *fsmpb.SetSchedule
 	return resp, nil
 }
 
+// CheckDeclarations reports which of a worker's schedules are stored as declared. It saves each
+// worker of a deployment a log entry for each unchanged schedule.
+func (s *Server) CheckDeclarations(ctx context.Context, req *taskraftv1.CheckDeclarationsRequest) (*taskraftv1.CheckDeclarationsResponse, error) {
+	var v violations
+	app := cmp.Or(req.GetApp(), fsm.CodeOwner)
+	if isNamedApp(app) {
+		v.checkAppName(app)
+	}
+	v.checkDeclarationList("schedules", req.GetSchedules())
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	resp, visible := new(taskraftv1.CheckDeclarationsResponse), newRowFilter(ctx, rights.Work)
+	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		for _, d := range req.GetSchedules() {
+			set := &fsmpb.SetSchedule{
+				Schedule: d.GetName(), App: app, Revision: d.GetRevision(),
+				Task: &fsmpb.TaskSpec{Queue: queueOrDefault(d.GetQueue()), Kind: d.GetKind()},
+			}
+			if stored := m.StoredAsDeclared(set); stored != nil && visible.allowsQueue(set.Task.Queue) {
+				resp.Stored = append(resp.Stored, &taskraftv1.StoredDeclaration{Name: d.GetName(), StoredName: stored.Name, Cron: stored.Cron})
+			}
+		}
+	})
+	if err != nil {
+		return nil, s.toStatus(err)
+	}
+	resp.Position = s.position(pos)
+	return resp, nil
+}
+
 // checkDeclarations validates a worker's application, and the revisions of the schedules that the
 // worker declares by name.
 func (v *violations) checkDeclarations(app string, revisions map[string]string) {
@@ -100,19 +131,29 @@ func (v *violations) parseDeclarations(app string, in *taskraftv1.Declarations) 
 	if in == nil {
 		return nil
 	}
-	if n := len(in.GetSchedules()); n > fsm.MaxSchedules {
-		v.add("declarations", "got %d, want at most %d", n, fsm.MaxSchedules)
+	v.checkDeclarationList("declarations", in.GetSchedules())
+	if v.err() != nil {
 		return nil
 	}
 	revisions := make(map[string]string, len(in.GetSchedules()))
 	for _, d := range in.GetSchedules() {
-		v.checkScheduleName("declarations.name", d.GetName())
-		v.checkQueueName("declarations.queue", queueOrDefault(d.GetQueue()))
-		v.text("declarations.kind", d.GetKind(), tasklimit.MaxKind)
-		v.checkRevision("declarations.revision", d.GetRevision())
 		revisions[fsm.DeclarationKey(cmp.Or(app, fsm.CodeOwner), d.GetName(), d.GetQueue(), d.GetKind())] = d.GetRevision()
 	}
 	return revisions
+}
+
+func (v *violations) checkDeclarationList(field string, all []*taskraftv1.Declaration) {
+	if len(all) > fsm.MaxSchedules {
+		v.add(field, "got %d, want at most %d", len(all), fsm.MaxSchedules)
+		return
+	}
+	name, queue, kind, revision := field+".name", field+".queue", field+".kind", field+".revision"
+	for _, d := range all {
+		v.checkScheduleName(name, d.GetName())
+		v.checkQueueName(queue, queueOrDefault(d.GetQueue()))
+		v.text(kind, d.GetKind(), tasklimit.MaxKind)
+		v.checkRevision(revision, d.GetRevision())
+	}
 }
 
 // revisionsByName converts the keys of a session's declarations to the names of their schedules.

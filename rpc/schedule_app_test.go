@@ -49,3 +49,31 @@ func TestWorkerThatMayNotStoreItsSchedule(t *testing.T) {
 	_, err = worker.CreateSchedule(ctx, newDeclaration("pay", "@daily"))
 	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
 }
+
+func TestCheckDeclarations(t *testing.T) {
+	k, ctx := startKeyedMaster(t), t.Context()
+	for _, queue := range []string{"shop", "blog"} {
+		if _, err := k.CreateSchedule(ctx, newDeclaration(queue, "@daily")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	worker := scheduleClient(k.dialWithTokenCert(k.createToken("worker", "work:blog")))
+	for name, tt := range map[string]struct{ app, name, queue, kind, revision, want string }{
+		"unchanged":           {"", "nightly", "blog", "k", "@daily", "nightly blog.nightly @daily"},
+		"another revision":    {"", "nightly", "blog", "k", "@hourly", ""},
+		"another kind":        {"", "nightly", "blog", "x", "@daily", ""},
+		"another application": {"crm", "nightly", "blog", "k", "@daily", ""},
+		"the stored name":     {"", "blog.nightly", "blog", "k", "@daily", ""},
+		"a forbidden queue":   {"", "nightly", "shop", "k", "@daily", ""},
+	} {
+		declarations := []*taskraftv1.Declaration{{Name: tt.name, Queue: tt.queue, Kind: tt.kind, Revision: tt.revision}}
+		resp, err := worker.CheckDeclarations(ctx, &taskraftv1.CheckDeclarationsRequest{App: tt.app, Schedules: declarations})
+		got := ""
+		for _, s := range resp.GetStored() {
+			got += s.GetName() + " " + s.GetStoredName() + " " + s.GetCron()
+		}
+		if err != nil || got != tt.want {
+			t.Errorf("%s: got %q, %v, want %q", name, got, err, tt.want)
+		}
+	}
+}

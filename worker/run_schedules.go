@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -70,11 +71,13 @@ func newScheduleDeclarer(cfg *Config, announces bool) *scheduleDeclarer {
 	d.declarations = new(taskraftv1.Declarations)
 	for _, s := range cfg.Schedules {
 		d.revisions[s.Name] = s.Revision()
-		d.declarations.Schedules = append(d.declarations.Schedules, &taskraftv1.Declaration{
-			Name: s.Name, Queue: cmp.Or(s.Task.Queue, "default"), Kind: s.Task.Kind, Revision: d.revisions[s.Name],
-		})
+		d.declarations.Schedules = append(d.declarations.Schedules, d.toDeclaration(s))
 	}
 	return d
+}
+
+func (d *scheduleDeclarer) toDeclaration(s client.Schedule) *taskraftv1.Declaration {
+	return &taskraftv1.Declaration{Name: s.Name, Queue: cmp.Or(s.Task.Queue, "default"), Kind: s.Task.Kind, Revision: d.revisions[s.Name]}
 }
 
 // onSessionOpened makes the declarer send all schedules. It never blocks.
@@ -143,7 +146,7 @@ func (d *scheduleDeclarer) declareAll(ctx context.Context, schedules []client.Sc
 		return schedules, nil
 	}
 	defer clusters.Close()
-	for _, s := range schedules {
+	for _, s := range d.withoutStored(ctx, clusters, schedules) {
 		isFinal, err := d.declare(ctx, clusters.For(s.Task.Queue), s)
 		switch {
 		case ctx.Err() != nil:
@@ -163,6 +166,28 @@ func (d *scheduleDeclarer) declareAll(ctx context.Context, schedules []client.Sc
 	return pending, nil
 }
 
+// withoutStored returns the schedules that the masters do not have as they are declared.
+func (d *scheduleDeclarer) withoutStored(ctx context.Context, clusters *client.Clusters, schedules []client.Schedule) []client.Schedule {
+	byCluster := make(map[*client.Client][]*taskraftv1.Declaration)
+	for _, s := range schedules {
+		c := clusters.For(s.Task.Queue)
+		byCluster[c] = append(byCluster[c], d.toDeclaration(s))
+	}
+	isStored := make(map[string]bool)
+	for c, declarations := range byCluster {
+		stored, _ := c.CheckDeclarations(ctx, d.cfg.App, declarations) // after an error, CreateSchedule reports its cause
+		for _, s := range stored {
+			isStored[s.GetName()], d.isAccepted[s.GetName()] = true, true
+			d.logStored(ctx, s.GetStoredName(), s.GetCron())
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(schedules), func(s client.Schedule) bool { return isStored[s.Name] })
+}
+
+func (d *scheduleDeclarer) logStored(ctx context.Context, name, cron string) {
+	d.logOnce(ctx, slog.LevelInfo, "schedule stored", slog.String("schedule", name), slog.String("cron", cron))
+}
+
 // declare sends one schedule. isFinal is false if it must be sent again.
 func (d *scheduleDeclarer) declare(ctx context.Context, c *client.Client, s client.Schedule) (isFinal bool, err error) {
 	s.App = cmp.Or(d.cfg.App, unnamedApp)
@@ -174,7 +199,7 @@ func (d *scheduleDeclarer) declare(ctx context.Context, c *client.Client, s clie
 	if err != nil || receipt.Schedule.GetRevision() != d.revisions[s.Name] {
 		return false, err
 	}
-	d.logOnce(ctx, slog.LevelInfo, "schedule stored", slog.String("schedule", receipt.Schedule.GetName()), slog.String("cron", s.Cron))
+	d.logStored(ctx, receipt.Schedule.GetName(), receipt.Schedule.GetSpec().GetCron())
 	return true, nil
 }
 

@@ -775,6 +775,173 @@ func (x *CreateScheduleResponse) GetWarnings() []string {
 	return nil
 }
 
+type CheckDeclarationsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`             // As in Attach.
+	Schedules     []*Declaration         `protobuf:"bytes,2,rep,name=schedules,proto3" json:"schedules,omitempty"` // At most 10,000.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckDeclarationsRequest) Reset() {
+	*x = CheckDeclarationsRequest{}
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckDeclarationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckDeclarationsRequest) ProtoMessage() {}
+
+func (x *CheckDeclarationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckDeclarationsRequest.ProtoReflect.Descriptor instead.
+func (*CheckDeclarationsRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CheckDeclarationsRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *CheckDeclarationsRequest) GetSchedules() []*Declaration {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+type CheckDeclarationsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The declarations for which CreateSchedule would change nothing. It omits the queues in which the caller may not
+	// work, and is empty below feature level 8.
+	Stored        []*StoredDeclaration `protobuf:"bytes,1,rep,name=stored,proto3" json:"stored,omitempty"`
+	Position      *Position            `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckDeclarationsResponse) Reset() {
+	*x = CheckDeclarationsResponse{}
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckDeclarationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckDeclarationsResponse) ProtoMessage() {}
+
+func (x *CheckDeclarationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckDeclarationsResponse.ProtoReflect.Descriptor instead.
+func (*CheckDeclarationsResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CheckDeclarationsResponse) GetStored() []*StoredDeclaration {
+	if x != nil {
+		return x.Stored
+	}
+	return nil
+}
+
+func (x *CheckDeclarationsResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+// StoredDeclaration is a schedule that is stored as a worker declares it.
+type StoredDeclaration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // As declared.
+	StoredName    string                 `protobuf:"bytes,2,opt,name=stored_name,json=storedName,proto3" json:"stored_name,omitempty"`
+	Cron          string                 `protobuf:"bytes,3,opt,name=cron,proto3" json:"cron,omitempty"` // As stored, which may be an operator's edit.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredDeclaration) Reset() {
+	*x = StoredDeclaration{}
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredDeclaration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredDeclaration) ProtoMessage() {}
+
+func (x *StoredDeclaration) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredDeclaration.ProtoReflect.Descriptor instead.
+func (*StoredDeclaration) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *StoredDeclaration) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StoredDeclaration) GetStoredName() string {
+	if x != nil {
+		return x.StoredName
+	}
+	return ""
+}
+
+func (x *StoredDeclaration) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
 type GetScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -787,7 +954,7 @@ type GetScheduleRequest struct {
 
 func (x *GetScheduleRequest) Reset() {
 	*x = GetScheduleRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[5]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +966,7 @@ func (x *GetScheduleRequest) String() string {
 func (*GetScheduleRequest) ProtoMessage() {}
 
 func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[5]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +979,7 @@ func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleRequest.ProtoReflect.Descriptor instead.
 func (*GetScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetScheduleRequest) GetName() string {
@@ -853,7 +1020,7 @@ type GetScheduleResponse struct {
 
 func (x *GetScheduleResponse) Reset() {
 	*x = GetScheduleResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[6]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1032,7 @@ func (x *GetScheduleResponse) String() string {
 func (*GetScheduleResponse) ProtoMessage() {}
 
 func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[6]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1045,7 @@ func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleResponse.ProtoReflect.Descriptor instead.
 func (*GetScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetScheduleResponse) GetSchedule() *Schedule {
@@ -907,7 +1074,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[7]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1086,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[7]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1099,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListSchedulesRequest) GetPageSize() int32 {
@@ -974,7 +1141,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[8]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1153,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[8]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1166,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
@@ -1033,7 +1200,7 @@ type PauseScheduleRequest struct {
 
 func (x *PauseScheduleRequest) Reset() {
 	*x = PauseScheduleRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[9]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1212,7 @@ func (x *PauseScheduleRequest) String() string {
 func (*PauseScheduleRequest) ProtoMessage() {}
 
 func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[9]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1225,7 @@ func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PauseScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PauseScheduleRequest) GetName() string {
@@ -1085,7 +1252,7 @@ type PauseScheduleResponse struct {
 
 func (x *PauseScheduleResponse) Reset() {
 	*x = PauseScheduleResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[10]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1264,7 @@ func (x *PauseScheduleResponse) String() string {
 func (*PauseScheduleResponse) ProtoMessage() {}
 
 func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[10]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1277,7 @@ func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PauseScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PauseScheduleResponse) GetSchedule() *Schedule {
@@ -1137,7 +1304,7 @@ type ResumeScheduleRequest struct {
 
 func (x *ResumeScheduleRequest) Reset() {
 	*x = ResumeScheduleRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[11]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1316,7 @@ func (x *ResumeScheduleRequest) String() string {
 func (*ResumeScheduleRequest) ProtoMessage() {}
 
 func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[11]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1329,7 @@ func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResumeScheduleRequest) GetName() string {
@@ -1189,7 +1356,7 @@ type ResumeScheduleResponse struct {
 
 func (x *ResumeScheduleResponse) Reset() {
 	*x = ResumeScheduleResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[12]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1368,7 @@ func (x *ResumeScheduleResponse) String() string {
 func (*ResumeScheduleResponse) ProtoMessage() {}
 
 func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[12]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1381,7 @@ func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResumeScheduleResponse) GetSchedule() *Schedule {
@@ -1243,7 +1410,7 @@ type TriggerScheduleRequest struct {
 
 func (x *TriggerScheduleRequest) Reset() {
 	*x = TriggerScheduleRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[13]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1422,7 @@ func (x *TriggerScheduleRequest) String() string {
 func (*TriggerScheduleRequest) ProtoMessage() {}
 
 func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[13]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1435,7 @@ func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleRequest.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TriggerScheduleRequest) GetName() string {
@@ -1302,7 +1469,7 @@ type TriggerScheduleResponse struct {
 
 func (x *TriggerScheduleResponse) Reset() {
 	*x = TriggerScheduleResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[14]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1481,7 @@ func (x *TriggerScheduleResponse) String() string {
 func (*TriggerScheduleResponse) ProtoMessage() {}
 
 func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[14]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1494,7 @@ func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleResponse.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TriggerScheduleResponse) GetTask() uint64 {
@@ -1358,7 +1525,7 @@ type BackfillScheduleRequest struct {
 
 func (x *BackfillScheduleRequest) Reset() {
 	*x = BackfillScheduleRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[15]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1537,7 @@ func (x *BackfillScheduleRequest) String() string {
 func (*BackfillScheduleRequest) ProtoMessage() {}
 
 func (x *BackfillScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[15]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1550,7 @@ func (x *BackfillScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillScheduleRequest.ProtoReflect.Descriptor instead.
 func (*BackfillScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackfillScheduleRequest) GetName() string {
@@ -1432,7 +1599,7 @@ type BackfillScheduleResponse struct {
 
 func (x *BackfillScheduleResponse) Reset() {
 	*x = BackfillScheduleResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[16]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1611,7 @@ func (x *BackfillScheduleResponse) String() string {
 func (*BackfillScheduleResponse) ProtoMessage() {}
 
 func (x *BackfillScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[16]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1624,7 @@ func (x *BackfillScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillScheduleResponse.ProtoReflect.Descriptor instead.
 func (*BackfillScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackfillScheduleResponse) GetFireTimes() []*timestamppb.Timestamp {
@@ -1491,7 +1658,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[17]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1503,7 +1670,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[17]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1516,7 +1683,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteScheduleRequest) GetName() string {
@@ -1542,7 +1709,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[18]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1721,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_schedule_proto_msgTypes[18]
+	mi := &file_taskraft_v1_schedule_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1734,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_schedule_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteScheduleResponse) GetPosition() *Position {
@@ -1581,7 +1748,7 @@ var File_taskraft_v1_schedule_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\n" +
-	"\x1ataskraft/v1/schedule.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xc2\x03\n" +
+	"\x1ataskraft/v1/schedule.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\x1a\x18taskraft/v1/worker.proto\"\xc2\x03\n" +
 	"\fScheduleSpec\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12)\n" +
@@ -1649,7 +1816,18 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x18\n" +
 	"\awarning\x18\x03 \x01(\tR\awarning\x121\n" +
 	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x95\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"d\n" +
+	"\x18CheckDeclarationsRequest\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x126\n" +
+	"\tschedules\x18\x02 \x03(\v2\x18.taskraft.v1.DeclarationR\tschedules\"\x86\x01\n" +
+	"\x19CheckDeclarationsResponse\x126\n" +
+	"\x06stored\x18\x01 \x03(\v2\x1e.taskraft.v1.StoredDeclarationR\x06stored\x121\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\\\n" +
+	"\x11StoredDeclaration\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
+	"\vstored_name\x18\x02 \x01(\tR\n" +
+	"storedName\x12\x12\n" +
+	"\x04cron\x18\x03 \x01(\tR\x04cron\"\x95\x01\n" +
 	"\x12GetScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x05R\x04next\x12:\n" +
@@ -1715,9 +1893,10 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\fOVERLAP_SKIP\x10\x02\x12\x16\n" +
 	"\x12OVERLAP_CANCEL_OLD\x10\x03\x12\x11\n" +
 	"\rOVERLAP_QUEUE\x10\x04\x12\x12\n" +
-	"\x0eOVERLAP_LATEST\x10\x052\xe3\x05\n" +
+	"\x0eOVERLAP_LATEST\x10\x052\xc7\x06\n" +
 	"\x0fScheduleService\x12Y\n" +
-	"\x0eCreateSchedule\x12\".taskraft.v1.CreateScheduleRequest\x1a#.taskraft.v1.CreateScheduleResponse\x12P\n" +
+	"\x0eCreateSchedule\x12\".taskraft.v1.CreateScheduleRequest\x1a#.taskraft.v1.CreateScheduleResponse\x12b\n" +
+	"\x11CheckDeclarations\x12%.taskraft.v1.CheckDeclarationsRequest\x1a&.taskraft.v1.CheckDeclarationsResponse\x12P\n" +
 	"\vGetSchedule\x12\x1f.taskraft.v1.GetScheduleRequest\x1a .taskraft.v1.GetScheduleResponse\x12V\n" +
 	"\rListSchedules\x12!.taskraft.v1.ListSchedulesRequest\x1a\".taskraft.v1.ListSchedulesResponse\x12V\n" +
 	"\rPauseSchedule\x12!.taskraft.v1.PauseScheduleRequest\x1a\".taskraft.v1.PauseScheduleResponse\x12Y\n" +
@@ -1740,103 +1919,112 @@ func file_taskraft_v1_schedule_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_schedule_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_taskraft_v1_schedule_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_taskraft_v1_schedule_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_taskraft_v1_schedule_proto_goTypes = []any{
-	(MisfirePolicy)(0),               // 0: taskraft.v1.MisfirePolicy
-	(OverlapPolicy)(0),               // 1: taskraft.v1.OverlapPolicy
-	(*ScheduleSpec)(nil),             // 2: taskraft.v1.ScheduleSpec
-	(*ScheduleRun)(nil),              // 3: taskraft.v1.ScheduleRun
-	(*Schedule)(nil),                 // 4: taskraft.v1.Schedule
-	(*CreateScheduleRequest)(nil),    // 5: taskraft.v1.CreateScheduleRequest
-	(*CreateScheduleResponse)(nil),   // 6: taskraft.v1.CreateScheduleResponse
-	(*GetScheduleRequest)(nil),       // 7: taskraft.v1.GetScheduleRequest
-	(*GetScheduleResponse)(nil),      // 8: taskraft.v1.GetScheduleResponse
-	(*ListSchedulesRequest)(nil),     // 9: taskraft.v1.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),    // 10: taskraft.v1.ListSchedulesResponse
-	(*PauseScheduleRequest)(nil),     // 11: taskraft.v1.PauseScheduleRequest
-	(*PauseScheduleResponse)(nil),    // 12: taskraft.v1.PauseScheduleResponse
-	(*ResumeScheduleRequest)(nil),    // 13: taskraft.v1.ResumeScheduleRequest
-	(*ResumeScheduleResponse)(nil),   // 14: taskraft.v1.ResumeScheduleResponse
-	(*TriggerScheduleRequest)(nil),   // 15: taskraft.v1.TriggerScheduleRequest
-	(*TriggerScheduleResponse)(nil),  // 16: taskraft.v1.TriggerScheduleResponse
-	(*BackfillScheduleRequest)(nil),  // 17: taskraft.v1.BackfillScheduleRequest
-	(*BackfillScheduleResponse)(nil), // 18: taskraft.v1.BackfillScheduleResponse
-	(*DeleteScheduleRequest)(nil),    // 19: taskraft.v1.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),   // 20: taskraft.v1.DeleteScheduleResponse
-	(*TaskSpec)(nil),                 // 21: taskraft.v1.TaskSpec
-	(*durationpb.Duration)(nil),      // 22: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 23: google.protobuf.Timestamp
-	(TaskState)(0),                   // 24: taskraft.v1.TaskState
-	(*Call)(nil),                     // 25: taskraft.v1.Call
-	(*Position)(nil),                 // 26: taskraft.v1.Position
-	(Consistency)(0),                 // 27: taskraft.v1.Consistency
+	(MisfirePolicy)(0),                // 0: taskraft.v1.MisfirePolicy
+	(OverlapPolicy)(0),                // 1: taskraft.v1.OverlapPolicy
+	(*ScheduleSpec)(nil),              // 2: taskraft.v1.ScheduleSpec
+	(*ScheduleRun)(nil),               // 3: taskraft.v1.ScheduleRun
+	(*Schedule)(nil),                  // 4: taskraft.v1.Schedule
+	(*CreateScheduleRequest)(nil),     // 5: taskraft.v1.CreateScheduleRequest
+	(*CreateScheduleResponse)(nil),    // 6: taskraft.v1.CreateScheduleResponse
+	(*CheckDeclarationsRequest)(nil),  // 7: taskraft.v1.CheckDeclarationsRequest
+	(*CheckDeclarationsResponse)(nil), // 8: taskraft.v1.CheckDeclarationsResponse
+	(*StoredDeclaration)(nil),         // 9: taskraft.v1.StoredDeclaration
+	(*GetScheduleRequest)(nil),        // 10: taskraft.v1.GetScheduleRequest
+	(*GetScheduleResponse)(nil),       // 11: taskraft.v1.GetScheduleResponse
+	(*ListSchedulesRequest)(nil),      // 12: taskraft.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),     // 13: taskraft.v1.ListSchedulesResponse
+	(*PauseScheduleRequest)(nil),      // 14: taskraft.v1.PauseScheduleRequest
+	(*PauseScheduleResponse)(nil),     // 15: taskraft.v1.PauseScheduleResponse
+	(*ResumeScheduleRequest)(nil),     // 16: taskraft.v1.ResumeScheduleRequest
+	(*ResumeScheduleResponse)(nil),    // 17: taskraft.v1.ResumeScheduleResponse
+	(*TriggerScheduleRequest)(nil),    // 18: taskraft.v1.TriggerScheduleRequest
+	(*TriggerScheduleResponse)(nil),   // 19: taskraft.v1.TriggerScheduleResponse
+	(*BackfillScheduleRequest)(nil),   // 20: taskraft.v1.BackfillScheduleRequest
+	(*BackfillScheduleResponse)(nil),  // 21: taskraft.v1.BackfillScheduleResponse
+	(*DeleteScheduleRequest)(nil),     // 22: taskraft.v1.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),    // 23: taskraft.v1.DeleteScheduleResponse
+	(*TaskSpec)(nil),                  // 24: taskraft.v1.TaskSpec
+	(*durationpb.Duration)(nil),       // 25: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),     // 26: google.protobuf.Timestamp
+	(TaskState)(0),                    // 27: taskraft.v1.TaskState
+	(*Call)(nil),                      // 28: taskraft.v1.Call
+	(*Position)(nil),                  // 29: taskraft.v1.Position
+	(*Declaration)(nil),               // 30: taskraft.v1.Declaration
+	(Consistency)(0),                  // 31: taskraft.v1.Consistency
 }
 var file_taskraft_v1_schedule_proto_depIdxs = []int32{
-	21, // 0: taskraft.v1.ScheduleSpec.task:type_name -> taskraft.v1.TaskSpec
+	24, // 0: taskraft.v1.ScheduleSpec.task:type_name -> taskraft.v1.TaskSpec
 	0,  // 1: taskraft.v1.ScheduleSpec.misfire:type_name -> taskraft.v1.MisfirePolicy
 	1,  // 2: taskraft.v1.ScheduleSpec.overlap:type_name -> taskraft.v1.OverlapPolicy
-	22, // 3: taskraft.v1.ScheduleSpec.jitter:type_name -> google.protobuf.Duration
-	23, // 4: taskraft.v1.ScheduleSpec.start_time:type_name -> google.protobuf.Timestamp
-	23, // 5: taskraft.v1.ScheduleSpec.end_time:type_name -> google.protobuf.Timestamp
-	23, // 6: taskraft.v1.ScheduleRun.fire_time:type_name -> google.protobuf.Timestamp
-	24, // 7: taskraft.v1.ScheduleRun.state:type_name -> taskraft.v1.TaskState
-	23, // 8: taskraft.v1.ScheduleRun.finish_time:type_name -> google.protobuf.Timestamp
+	25, // 3: taskraft.v1.ScheduleSpec.jitter:type_name -> google.protobuf.Duration
+	26, // 4: taskraft.v1.ScheduleSpec.start_time:type_name -> google.protobuf.Timestamp
+	26, // 5: taskraft.v1.ScheduleSpec.end_time:type_name -> google.protobuf.Timestamp
+	26, // 6: taskraft.v1.ScheduleRun.fire_time:type_name -> google.protobuf.Timestamp
+	27, // 7: taskraft.v1.ScheduleRun.state:type_name -> taskraft.v1.TaskState
+	26, // 8: taskraft.v1.ScheduleRun.finish_time:type_name -> google.protobuf.Timestamp
 	2,  // 9: taskraft.v1.Schedule.spec:type_name -> taskraft.v1.ScheduleSpec
-	23, // 10: taskraft.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
-	23, // 11: taskraft.v1.Schedule.last_time:type_name -> google.protobuf.Timestamp
-	23, // 12: taskraft.v1.Schedule.create_time:type_name -> google.protobuf.Timestamp
-	23, // 13: taskraft.v1.Schedule.update_time:type_name -> google.protobuf.Timestamp
+	26, // 10: taskraft.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
+	26, // 11: taskraft.v1.Schedule.last_time:type_name -> google.protobuf.Timestamp
+	26, // 12: taskraft.v1.Schedule.create_time:type_name -> google.protobuf.Timestamp
+	26, // 13: taskraft.v1.Schedule.update_time:type_name -> google.protobuf.Timestamp
 	3,  // 14: taskraft.v1.Schedule.last_run:type_name -> taskraft.v1.ScheduleRun
 	3,  // 15: taskraft.v1.Schedule.history:type_name -> taskraft.v1.ScheduleRun
 	3,  // 16: taskraft.v1.Schedule.active_runs:type_name -> taskraft.v1.ScheduleRun
-	23, // 17: taskraft.v1.Schedule.dormant_since:type_name -> google.protobuf.Timestamp
+	26, // 17: taskraft.v1.Schedule.dormant_since:type_name -> google.protobuf.Timestamp
 	2,  // 18: taskraft.v1.CreateScheduleRequest.spec:type_name -> taskraft.v1.ScheduleSpec
-	25, // 19: taskraft.v1.CreateScheduleRequest.call:type_name -> taskraft.v1.Call
+	28, // 19: taskraft.v1.CreateScheduleRequest.call:type_name -> taskraft.v1.Call
 	4,  // 20: taskraft.v1.CreateScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 21: taskraft.v1.CreateScheduleResponse.position:type_name -> taskraft.v1.Position
-	27, // 22: taskraft.v1.GetScheduleRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 23: taskraft.v1.GetScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 24: taskraft.v1.GetScheduleResponse.position:type_name -> taskraft.v1.Position
-	27, // 25: taskraft.v1.ListSchedulesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 26: taskraft.v1.ListSchedulesResponse.schedules:type_name -> taskraft.v1.Schedule
-	26, // 27: taskraft.v1.ListSchedulesResponse.position:type_name -> taskraft.v1.Position
-	25, // 28: taskraft.v1.PauseScheduleRequest.call:type_name -> taskraft.v1.Call
-	4,  // 29: taskraft.v1.PauseScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 30: taskraft.v1.PauseScheduleResponse.position:type_name -> taskraft.v1.Position
-	25, // 31: taskraft.v1.ResumeScheduleRequest.call:type_name -> taskraft.v1.Call
-	4,  // 32: taskraft.v1.ResumeScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 33: taskraft.v1.ResumeScheduleResponse.position:type_name -> taskraft.v1.Position
-	25, // 34: taskraft.v1.TriggerScheduleRequest.call:type_name -> taskraft.v1.Call
-	23, // 35: taskraft.v1.TriggerScheduleRequest.fire_time:type_name -> google.protobuf.Timestamp
-	26, // 36: taskraft.v1.TriggerScheduleResponse.position:type_name -> taskraft.v1.Position
-	23, // 37: taskraft.v1.BackfillScheduleRequest.start_time:type_name -> google.protobuf.Timestamp
-	23, // 38: taskraft.v1.BackfillScheduleRequest.end_time:type_name -> google.protobuf.Timestamp
-	25, // 39: taskraft.v1.BackfillScheduleRequest.call:type_name -> taskraft.v1.Call
-	23, // 40: taskraft.v1.BackfillScheduleResponse.fire_times:type_name -> google.protobuf.Timestamp
-	26, // 41: taskraft.v1.BackfillScheduleResponse.position:type_name -> taskraft.v1.Position
-	25, // 42: taskraft.v1.DeleteScheduleRequest.call:type_name -> taskraft.v1.Call
-	26, // 43: taskraft.v1.DeleteScheduleResponse.position:type_name -> taskraft.v1.Position
-	5,  // 44: taskraft.v1.ScheduleService.CreateSchedule:input_type -> taskraft.v1.CreateScheduleRequest
-	7,  // 45: taskraft.v1.ScheduleService.GetSchedule:input_type -> taskraft.v1.GetScheduleRequest
-	9,  // 46: taskraft.v1.ScheduleService.ListSchedules:input_type -> taskraft.v1.ListSchedulesRequest
-	11, // 47: taskraft.v1.ScheduleService.PauseSchedule:input_type -> taskraft.v1.PauseScheduleRequest
-	13, // 48: taskraft.v1.ScheduleService.ResumeSchedule:input_type -> taskraft.v1.ResumeScheduleRequest
-	15, // 49: taskraft.v1.ScheduleService.TriggerSchedule:input_type -> taskraft.v1.TriggerScheduleRequest
-	17, // 50: taskraft.v1.ScheduleService.BackfillSchedule:input_type -> taskraft.v1.BackfillScheduleRequest
-	19, // 51: taskraft.v1.ScheduleService.DeleteSchedule:input_type -> taskraft.v1.DeleteScheduleRequest
-	6,  // 52: taskraft.v1.ScheduleService.CreateSchedule:output_type -> taskraft.v1.CreateScheduleResponse
-	8,  // 53: taskraft.v1.ScheduleService.GetSchedule:output_type -> taskraft.v1.GetScheduleResponse
-	10, // 54: taskraft.v1.ScheduleService.ListSchedules:output_type -> taskraft.v1.ListSchedulesResponse
-	12, // 55: taskraft.v1.ScheduleService.PauseSchedule:output_type -> taskraft.v1.PauseScheduleResponse
-	14, // 56: taskraft.v1.ScheduleService.ResumeSchedule:output_type -> taskraft.v1.ResumeScheduleResponse
-	16, // 57: taskraft.v1.ScheduleService.TriggerSchedule:output_type -> taskraft.v1.TriggerScheduleResponse
-	18, // 58: taskraft.v1.ScheduleService.BackfillSchedule:output_type -> taskraft.v1.BackfillScheduleResponse
-	20, // 59: taskraft.v1.ScheduleService.DeleteSchedule:output_type -> taskraft.v1.DeleteScheduleResponse
-	52, // [52:60] is the sub-list for method output_type
-	44, // [44:52] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	29, // 21: taskraft.v1.CreateScheduleResponse.position:type_name -> taskraft.v1.Position
+	30, // 22: taskraft.v1.CheckDeclarationsRequest.schedules:type_name -> taskraft.v1.Declaration
+	9,  // 23: taskraft.v1.CheckDeclarationsResponse.stored:type_name -> taskraft.v1.StoredDeclaration
+	29, // 24: taskraft.v1.CheckDeclarationsResponse.position:type_name -> taskraft.v1.Position
+	31, // 25: taskraft.v1.GetScheduleRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 26: taskraft.v1.GetScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	29, // 27: taskraft.v1.GetScheduleResponse.position:type_name -> taskraft.v1.Position
+	31, // 28: taskraft.v1.ListSchedulesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 29: taskraft.v1.ListSchedulesResponse.schedules:type_name -> taskraft.v1.Schedule
+	29, // 30: taskraft.v1.ListSchedulesResponse.position:type_name -> taskraft.v1.Position
+	28, // 31: taskraft.v1.PauseScheduleRequest.call:type_name -> taskraft.v1.Call
+	4,  // 32: taskraft.v1.PauseScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	29, // 33: taskraft.v1.PauseScheduleResponse.position:type_name -> taskraft.v1.Position
+	28, // 34: taskraft.v1.ResumeScheduleRequest.call:type_name -> taskraft.v1.Call
+	4,  // 35: taskraft.v1.ResumeScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	29, // 36: taskraft.v1.ResumeScheduleResponse.position:type_name -> taskraft.v1.Position
+	28, // 37: taskraft.v1.TriggerScheduleRequest.call:type_name -> taskraft.v1.Call
+	26, // 38: taskraft.v1.TriggerScheduleRequest.fire_time:type_name -> google.protobuf.Timestamp
+	29, // 39: taskraft.v1.TriggerScheduleResponse.position:type_name -> taskraft.v1.Position
+	26, // 40: taskraft.v1.BackfillScheduleRequest.start_time:type_name -> google.protobuf.Timestamp
+	26, // 41: taskraft.v1.BackfillScheduleRequest.end_time:type_name -> google.protobuf.Timestamp
+	28, // 42: taskraft.v1.BackfillScheduleRequest.call:type_name -> taskraft.v1.Call
+	26, // 43: taskraft.v1.BackfillScheduleResponse.fire_times:type_name -> google.protobuf.Timestamp
+	29, // 44: taskraft.v1.BackfillScheduleResponse.position:type_name -> taskraft.v1.Position
+	28, // 45: taskraft.v1.DeleteScheduleRequest.call:type_name -> taskraft.v1.Call
+	29, // 46: taskraft.v1.DeleteScheduleResponse.position:type_name -> taskraft.v1.Position
+	5,  // 47: taskraft.v1.ScheduleService.CreateSchedule:input_type -> taskraft.v1.CreateScheduleRequest
+	7,  // 48: taskraft.v1.ScheduleService.CheckDeclarations:input_type -> taskraft.v1.CheckDeclarationsRequest
+	10, // 49: taskraft.v1.ScheduleService.GetSchedule:input_type -> taskraft.v1.GetScheduleRequest
+	12, // 50: taskraft.v1.ScheduleService.ListSchedules:input_type -> taskraft.v1.ListSchedulesRequest
+	14, // 51: taskraft.v1.ScheduleService.PauseSchedule:input_type -> taskraft.v1.PauseScheduleRequest
+	16, // 52: taskraft.v1.ScheduleService.ResumeSchedule:input_type -> taskraft.v1.ResumeScheduleRequest
+	18, // 53: taskraft.v1.ScheduleService.TriggerSchedule:input_type -> taskraft.v1.TriggerScheduleRequest
+	20, // 54: taskraft.v1.ScheduleService.BackfillSchedule:input_type -> taskraft.v1.BackfillScheduleRequest
+	22, // 55: taskraft.v1.ScheduleService.DeleteSchedule:input_type -> taskraft.v1.DeleteScheduleRequest
+	6,  // 56: taskraft.v1.ScheduleService.CreateSchedule:output_type -> taskraft.v1.CreateScheduleResponse
+	8,  // 57: taskraft.v1.ScheduleService.CheckDeclarations:output_type -> taskraft.v1.CheckDeclarationsResponse
+	11, // 58: taskraft.v1.ScheduleService.GetSchedule:output_type -> taskraft.v1.GetScheduleResponse
+	13, // 59: taskraft.v1.ScheduleService.ListSchedules:output_type -> taskraft.v1.ListSchedulesResponse
+	15, // 60: taskraft.v1.ScheduleService.PauseSchedule:output_type -> taskraft.v1.PauseScheduleResponse
+	17, // 61: taskraft.v1.ScheduleService.ResumeSchedule:output_type -> taskraft.v1.ResumeScheduleResponse
+	19, // 62: taskraft.v1.ScheduleService.TriggerSchedule:output_type -> taskraft.v1.TriggerScheduleResponse
+	21, // 63: taskraft.v1.ScheduleService.BackfillSchedule:output_type -> taskraft.v1.BackfillScheduleResponse
+	23, // 64: taskraft.v1.ScheduleService.DeleteSchedule:output_type -> taskraft.v1.DeleteScheduleResponse
+	56, // [56:65] is the sub-list for method output_type
+	47, // [47:56] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_schedule_proto_init() }
@@ -1845,13 +2033,14 @@ func file_taskraft_v1_schedule_proto_init() {
 		return
 	}
 	file_taskraft_v1_task_proto_init()
+	file_taskraft_v1_worker_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_schedule_proto_rawDesc), len(file_taskraft_v1_schedule_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

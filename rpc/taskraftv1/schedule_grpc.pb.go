@@ -21,14 +21,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ScheduleService_CreateSchedule_FullMethodName   = "/taskraft.v1.ScheduleService/CreateSchedule"
-	ScheduleService_GetSchedule_FullMethodName      = "/taskraft.v1.ScheduleService/GetSchedule"
-	ScheduleService_ListSchedules_FullMethodName    = "/taskraft.v1.ScheduleService/ListSchedules"
-	ScheduleService_PauseSchedule_FullMethodName    = "/taskraft.v1.ScheduleService/PauseSchedule"
-	ScheduleService_ResumeSchedule_FullMethodName   = "/taskraft.v1.ScheduleService/ResumeSchedule"
-	ScheduleService_TriggerSchedule_FullMethodName  = "/taskraft.v1.ScheduleService/TriggerSchedule"
-	ScheduleService_BackfillSchedule_FullMethodName = "/taskraft.v1.ScheduleService/BackfillSchedule"
-	ScheduleService_DeleteSchedule_FullMethodName   = "/taskraft.v1.ScheduleService/DeleteSchedule"
+	ScheduleService_CreateSchedule_FullMethodName    = "/taskraft.v1.ScheduleService/CreateSchedule"
+	ScheduleService_CheckDeclarations_FullMethodName = "/taskraft.v1.ScheduleService/CheckDeclarations"
+	ScheduleService_GetSchedule_FullMethodName       = "/taskraft.v1.ScheduleService/GetSchedule"
+	ScheduleService_ListSchedules_FullMethodName     = "/taskraft.v1.ScheduleService/ListSchedules"
+	ScheduleService_PauseSchedule_FullMethodName     = "/taskraft.v1.ScheduleService/PauseSchedule"
+	ScheduleService_ResumeSchedule_FullMethodName    = "/taskraft.v1.ScheduleService/ResumeSchedule"
+	ScheduleService_TriggerSchedule_FullMethodName   = "/taskraft.v1.ScheduleService/TriggerSchedule"
+	ScheduleService_BackfillSchedule_FullMethodName  = "/taskraft.v1.ScheduleService/BackfillSchedule"
+	ScheduleService_DeleteSchedule_FullMethodName    = "/taskraft.v1.ScheduleService/DeleteSchedule"
 )
 
 // ScheduleServiceClient is the client API for ScheduleService service.
@@ -40,6 +41,9 @@ const (
 type ScheduleServiceClient interface {
 	// CreateSchedule creates a schedule. Creating an identical schedule again is not an error.
 	CreateSchedule(ctx context.Context, in *CreateScheduleRequest, opts ...grpc.CallOption) (*CreateScheduleResponse, error)
+	// CheckDeclarations reports which schedules of a worker's code are stored as declared, so that the worker need not
+	// create them. It changes nothing.
+	CheckDeclarations(ctx context.Context, in *CheckDeclarationsRequest, opts ...grpc.CallOption) (*CheckDeclarationsResponse, error)
 	// GetSchedule returns a schedule and its next fire times.
 	GetSchedule(ctx context.Context, in *GetScheduleRequest, opts ...grpc.CallOption) (*GetScheduleResponse, error)
 	// ListSchedules returns a page of schedules.
@@ -70,6 +74,16 @@ func (c *scheduleServiceClient) CreateSchedule(ctx context.Context, in *CreateSc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CreateScheduleResponse)
 	err := c.cc.Invoke(ctx, ScheduleService_CreateSchedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scheduleServiceClient) CheckDeclarations(ctx context.Context, in *CheckDeclarationsRequest, opts ...grpc.CallOption) (*CheckDeclarationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckDeclarationsResponse)
+	err := c.cc.Invoke(ctx, ScheduleService_CheckDeclarations_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -155,6 +169,9 @@ func (c *scheduleServiceClient) DeleteSchedule(ctx context.Context, in *DeleteSc
 type ScheduleServiceServer interface {
 	// CreateSchedule creates a schedule. Creating an identical schedule again is not an error.
 	CreateSchedule(context.Context, *CreateScheduleRequest) (*CreateScheduleResponse, error)
+	// CheckDeclarations reports which schedules of a worker's code are stored as declared, so that the worker need not
+	// create them. It changes nothing.
+	CheckDeclarations(context.Context, *CheckDeclarationsRequest) (*CheckDeclarationsResponse, error)
 	// GetSchedule returns a schedule and its next fire times.
 	GetSchedule(context.Context, *GetScheduleRequest) (*GetScheduleResponse, error)
 	// ListSchedules returns a page of schedules.
@@ -183,6 +200,9 @@ type UnimplementedScheduleServiceServer struct{}
 
 func (UnimplementedScheduleServiceServer) CreateSchedule(context.Context, *CreateScheduleRequest) (*CreateScheduleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateSchedule not implemented")
+}
+func (UnimplementedScheduleServiceServer) CheckDeclarations(context.Context, *CheckDeclarationsRequest) (*CheckDeclarationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckDeclarations not implemented")
 }
 func (UnimplementedScheduleServiceServer) GetSchedule(context.Context, *GetScheduleRequest) (*GetScheduleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetSchedule not implemented")
@@ -240,6 +260,24 @@ func _ScheduleService_CreateSchedule_Handler(srv interface{}, ctx context.Contex
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ScheduleServiceServer).CreateSchedule(ctx, req.(*CreateScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ScheduleService_CheckDeclarations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckDeclarationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScheduleServiceServer).CheckDeclarations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScheduleService_CheckDeclarations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScheduleServiceServer).CheckDeclarations(ctx, req.(*CheckDeclarationsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -380,6 +418,10 @@ var ScheduleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateSchedule",
 			Handler:    _ScheduleService_CreateSchedule_Handler,
+		},
+		{
+			MethodName: "CheckDeclarations",
+			Handler:    _ScheduleService_CheckDeclarations_Handler,
 		},
 		{
 			MethodName: "GetSchedule",

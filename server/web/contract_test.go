@@ -203,6 +203,7 @@ func callBatches(m *testMaster) {
 func callSchedules(m *testMaster) {
 	m.wantStatus(201, "POST", "/v1/schedules", `{"name": "s", "spec": {"cron": "0 3 * * *", "task": {"cmd": "echo night"}}}`)
 	m.wantStatus(200, "POST", "/v1/schedules", `{"name": "s", "spec": {"cron": "0 3 * * *", "task": {"cmd": "echo night"}}}`)
+	m.wantStatus(200, "POST", "/v1/schedules:check", `{"schedules": [{"name": "s", "revision": "1"}]}`)
 	m.wantStatus(200, "GET", "/v1/schedules", "")
 	m.wantStatus(200, "GET", "/v1/schedules/s?next=2", "")
 	m.wantStatus(200, "POST", "/v1/schedules/s:pause", "")

@@ -231,6 +231,9 @@ http:
     - selector: taskraft.v1.ScheduleService.CreateSchedule
       post: /v1/schedules
       body: "*"
+    - selector: taskraft.v1.ScheduleService.CheckDeclarations
+      post: /v1/schedules:check
+      body: "*"
     - selector: taskraft.v1.ScheduleService.PauseSchedule
       post: /v1/schedules/{name}:pause
       body: "*"

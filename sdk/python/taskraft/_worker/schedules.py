@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import logging
 import threading
@@ -60,6 +61,7 @@ class Declaration:
         self._spec = schedule_spec(schedule.cron, self._call, **options)
         self.queue: str = self._spec["task"].get("queue") or "default"
         self.revision = revision_of(self._spec)
+        self.summary = {"name": self.name, "queue": self.queue, "kind": self.kind, "revision": self.revision}
 
     def masters(self, client: Client) -> Masters:
         """Returns the masters of the cluster that has the schedule's queue."""
@@ -94,6 +96,14 @@ def storable_app(app: str, level: int) -> str:
     return "" if app == ANY_APP and level < DECLARATIONS else app
 
 
+def _check_declarations(masters: Masters, app: str, asked: list[Declaration]) -> dict[str, dict[str, str]]:
+    """Returns the schedules that a cluster has as they are declared, by their declared names."""
+    if feature_level(masters) < DECLARATIONS:
+        return {}
+    answer = masters.call("POST", "/v1/schedules:check", {"app": app, "schedules": [one.summary for one in asked]})
+    return {schedule["name"]: schedule for schedule in answer.json().get("stored", [])}
+
+
 class Declarer:
     """Sends one worker's schedules to the masters when the worker starts.
 
@@ -110,7 +120,7 @@ class Declarer:
         # declared, even for tasks that it does not handle. Those schedules then keep firing while their own workers are
         # scaled to zero.
         known = [_encoded(schedule) for schedule in declared.values() if app or schedule.kind in kinds]
-        self.announced = [{"name": one.name, "queue": one.queue, "kind": one.kind, "revision": one.revision} for one in known]
+        self.announced = [one.summary for one in known]
         self._declarations = [one for one in known if one.kind in kinds]
         self._pending = self._declarations
         self._accepted: set[str] = set()  # the schedules that the masters have accepted at least once
@@ -160,15 +170,34 @@ class Declarer:
                 return
 
     def _send_pending(self, timeout: float | None) -> None:
-        """Sends the pending schedules until a master fails to respond. timeout is for each schedule."""
-        for declaration in self._pending:
-            try:
+        """Sends the pending schedules until a master fails to respond. timeout is for each request."""
+        with contextlib.suppress(NoMaster, CallTimeout, TooOld):  # the worker logs these errors elsewhere
+            self._drop_stored(timeout)
+            for declaration in self._pending:
                 with timeouts.timeout(timeout):
                     is_done = not self._closed and self._try(declaration)
-            except (NoMaster, CallTimeout, TooOld):  # the worker logs these errors elsewhere
-                return
-            if is_done:
-                self._pending = [one for one in self._pending if one is not declaration]
+                if is_done:
+                    self._pending = [one for one in self._pending if one is not declaration]
+
+    def _drop_stored(self, timeout: float | None) -> None:
+        """Removes the pending schedules that the masters already have as they are declared."""
+        by_cluster: dict[Masters, list[Declaration]] = {}
+        stored: dict[str, dict[str, str]] = {}
+        try:
+            for one in self._pending:
+                by_cluster.setdefault(one.masters(self._client), []).append(one)
+            for masters, asked in by_cluster.items():
+                with timeouts.timeout(timeout):
+                    stored |= {} if self._closed else _check_declarations(masters, self._app, asked)
+        except (NoMaster, CallTimeout, TooOld):
+            raise
+        except (TaskraftError, ValueError):  # creating the schedules reports the cause
+            return
+        for one in self._pending:
+            if schedule := stored.get(one.name):
+                self._accepted.add(one.name)
+                self._log_once(one, logging.INFO, f"schedule {schedule['stored_name']} runs at {schedule['cron']}")
+        self._pending = [one for one in self._pending if one.name not in stored]
 
     def _try(self, declaration: Declaration) -> bool:
         """Sends a schedule. Returns False if the schedule must be sent again."""

@@ -5,6 +5,7 @@ import { InvalidInput, NoMaster, Refused, TaskraftError } from "../core/errors.j
 import { DECLARATIONS } from "../core/feature.js";
 import { onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
+import type { Masters } from "../transport/masters.js";
 import type { RequestOptions } from "../transport/timeouts.js";
 import { ANY_APP, type Declaration, declarations, featureLevel, storableApp, store } from "./periodic.js";
 
@@ -44,7 +45,7 @@ export class Declarer {
     readonly log: (text: string) => void,
   ) {
     const known = [...declarations().values()].filter(({ call }) => app || handles(call.kind));
-    this.announced = known.map(({ name, call, revision }) => ({ name, queue: call.options.queue || "default", kind: call.kind, revision }));
+    this.announced = known.map(summarize);
     this.#own = known.filter(({ call }) => handles(call.kind));
     this.#pending = this.#own;
   }
@@ -82,6 +83,15 @@ export class Declarer {
 
   /** Sends the pending schedules, and stops early if no master responds. */
   async #sendPending(request: RequestOptions): Promise<void> {
+    try {
+      for (const [masters, asked] of Map.groupBy(this.#pending, ({ call }) => this.client.mastersFor(call))) {
+        await this.#dropStored(masters, asked, request);
+      }
+    } catch (e) {
+      if (e instanceof NoMaster || request.signal?.aborted) {
+        return; // creating the schedules reports any other error
+      }
+    }
     for (const declaration of this.#pending) {
       let level = 0;
       let isDone: boolean;
@@ -104,6 +114,21 @@ export class Declarer {
         this.#pending = this.#pending.filter((one) => one !== declaration);
       }
     }
+  }
+
+  /** Removes those of `asked` from the pending schedules that a cluster already has as they are declared. */
+  async #dropStored(masters: Masters, asked: Declaration[], request: RequestOptions): Promise<void> {
+    if ((await featureLevel(masters, request)) < DECLARATIONS) {
+      return;
+    }
+    const answer = await masters.change("POST", "/v1/schedules:check", { app: this.app, schedules: asked.map(summarize) }, request);
+    const names = new Set<string>();
+    for (const stored of answer.stored ?? []) {
+      names.add(stored.name);
+      this.#accepted.add(stored.name);
+      this.#logOnce(stored, `schedule ${stored.stored_name} runs at ${stored.cron}`);
+    }
+    this.#pending = this.#pending.filter(({ name }) => !names.has(name));
   }
 
   /** Reports whether an error means that the schedule would never run. */
@@ -144,10 +169,15 @@ export class Declarer {
     return true;
   }
 
-  #logOnce({ name }: Declaration, text: string): void {
+  #logOnce({ name }: { name: string }, text: string): void {
     if (this.#logged.get(name) !== text) {
       this.#logged.set(name, text);
       this.log(text);
     }
   }
+}
+
+/** Returns a schedule as the masters identify a declaration. */
+function summarize({ name, call, revision }: Declaration): Json {
+  return { name, queue: call.options.queue || "default", kind: call.kind, revision };
 }
