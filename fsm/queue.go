@@ -9,21 +9,27 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
+// QueueLoad is the part of a Queue that is cheap enough to read for all queues at once.
+type QueueLoad struct {
+	Name           string
+	Paused         bool
+	Counts         [Cancelled + 1]int64 // tasks by State
+	SubmittedTotal uint64
+	OldestReadyAt  int64 // EligibleAt of the oldest ready task at the front of the queue, or 0
+}
+
 // Queue is a copy of a queue's settings and counters.
 type Queue struct {
-	Name     string
-	Paused   bool
+	QueueLoad
 	Settings *fsmpb.QueueSettings // never nil; must not be modified
-	Counts   [Cancelled + 1]int64 // tasks by State
 	// the size of the blobs that the tasks own, by State; a blob counts once for each owner
 	BlobBytes [Cancelled + 1]int64
 	// BlobCharge is the size of the blobs that count towards the queue's limit on blob storage.
 	// Each blob counts once.
-	BlobCharge     int64
-	TerminalBytes  int64
-	LiveBytes      int64 // the bytes of unfinished tasks that count towards max_bytes
-	SubmittedTotal uint64
-	TrimmedTotal   uint64
+	BlobCharge    int64
+	TerminalBytes int64
+	LiveBytes     int64 // the bytes of unfinished tasks that count towards max_bytes
+	TrimmedTotal  uint64
 	// TrimmedBy breaks TrimmedTotal down by TrimReason. Records removed below feature level 2 all
 	// count as TrimAge.
 	TrimmedBy     [TrimDeleted + 1]uint64
@@ -31,7 +37,6 @@ type Queue struct {
 	DeadEvictedAt int64      // when DeadEvicted last increased, or 0
 	Named         bool       // monitoring reports the queue's counters by name; see UnnamedTotals
 	IdleSince     int64      // when the queue became unused, or 0 if it is in use
-	OldestReadyAt int64      // EligibleAt of the oldest ready task at the front of the queue, or 0
 	HeldBy        HoldReason // the reason why none of the queue's tasks can start now
 	Wanted        int64      // the number of worker slots that the queue could use now
 	BlockedKeys   int64      // in an ordered queue, the keys whose first task has failed
@@ -229,19 +234,27 @@ func (q *queueState) countScheduled(t *Task, delta int64) {
 // viewQueue returns an exported copy of the queue.
 func (m *Machine) viewQueue(q *queueState) *Queue {
 	v := &Queue{
-		Name: q.rec.name, Paused: q.rec.isPaused, Settings: q.rec.settings, Counts: q.taskCountByState, BlobBytes: q.blobBytes,
+		QueueLoad: m.queueLoad(q), Settings: q.rec.settings, BlobBytes: q.blobBytes,
 		BlobCharge:    m.blobs.accounts.chargedBytes(q.rec.name),
-		TerminalBytes: q.retainedBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submittedCount, TrimmedTotal: q.rec.removedTaskCount,
+		TerminalBytes: q.retainedBytes(), LiveBytes: q.liveBytes, TrimmedTotal: q.rec.removedTaskCount,
 		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.isReportedByName,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
 		BlockedKeys: int64(q.blockingTasks.Len()), DeadKeys: q.deadBlockingCount, RetentionPaused: q.rec.retentionPaused,
 		RequestIDs: m.requests.countInQueue(q.rec.name), PausedAt: q.rec.pausedAt, ResumeAt: q.rec.resumeAt, Hold: m.currentHold(q),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
-	v.Counts[Scheduled] += q.uncreatedBatchTaskCount
 	v.ScheduledFor = q.scheduledCounts
 	v.ScheduledFor[ForDelay] += q.uncreatedBatchTaskCount
+	return v
+}
+
+func (m *Machine) queueLoad(q *queueState) QueueLoad {
+	v := QueueLoad{Name: q.rec.name, Paused: q.rec.isPaused, Counts: q.taskCountByState, SubmittedTotal: q.rec.submittedCount}
+	v.Counts[Scheduled] += q.uncreatedBatchTaskCount
 	v.SubmittedTotal += uint64(q.uncreatedBatchTaskCount)
+	if v.Counts[Ready] == 0 {
+		return v
+	}
 	oldest := func(p *readyPool) {
 		for _, it := range p.nextConcurrentAndSoloTasks(q) {
 			if at := m.eligibleSince(q, it); it.ID != 0 && (v.OldestReadyAt == 0 || at < v.OldestReadyAt) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
@@ -94,17 +95,24 @@ func (m *Machine) nextSubmitTime(id uint64) (at int64, ok bool) {
 	return at, ok
 }
 
-// Find yields the matching tasks whose id is less than before, newest first. If before is 0, it
-// starts at the newest task. The cost depends on the number of results, and hardly on the number of
-// tasks.
-func (m *Machine) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*Task] {
+// Find yields the tasks that match f, are in all subsets, and have an id less than before, newest
+// first. If before is 0, it starts at the newest task. The cost depends on the number of results,
+// and hardly on the number of tasks.
+func (m *Machine) Find(f *fsmpb.TaskFilter, before uint64, subsets ...Subset) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		s := m.buildQuery(f)
 		if before > 0 {
 			s.UpTo(before - 1)
 		}
+		for _, subset := range subsets {
+			subset(m, &s)
+		}
+		read := m.tasks.Reader(packed.WithPayload)
 		s.Descending(func(id uint64) bool {
-			t, _ := m.Task(id)
+			t := read(id)
+			if t == nil {
+				t = m.previewDeferredTask(id)
+			}
 			return yield(t)
 		})
 	}

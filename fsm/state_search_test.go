@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strconv"
@@ -87,6 +88,7 @@ func retryGroup(t *Task) uint64 { return GroupID(t.Queue, t.Kind, traceback.Titl
 // every log index.
 func checkSearches(tb reporter, m *Machine) {
 	tb.Helper()
+	checkSubsets(tb, m)
 	c := &commandGenerator{seed: m.index, m: m}
 	filters := []*fsmpb.TaskFilter{{}, c.filter(), c.filter()}
 	if key, _, ok := m.deadLetters.groups.Min(); ok {
@@ -117,6 +119,77 @@ func checkSearches(tb reporter, m *Machine) {
 				}
 				break
 			}
+		}
+	}
+}
+
+// checkSubsets checks that each subset selects the same tasks as a scan.
+func checkSubsets(tb reporter, m *Machine) {
+	tb.Helper()
+	var workflows, dependents []uint64
+	idsByKey := make(map[string][]uint64)
+	for t := range m.TasksBefore(0) {
+		if (t.IsWorkflow() || t.Steps().Len() > 0) && !t.IsChild() {
+			workflows = append(workflows, t.ID)
+		}
+		if t.Extras != nil && len(t.Extras.After) > 0 && m.tasks.Head(t.ID) != nil {
+			dependents = append(dependents, t.ID)
+		}
+		if t.Extras != nil && t.Extras.UniqueKey != "" {
+			idsByKey[t.Extras.UniqueKey] = append(idsByKey[t.Extras.UniqueKey], t.ID)
+		}
+	}
+	check := func(name string, subset Subset, want []uint64) {
+		if got := findIDs(m, subset); !slices.Equal(got, want) {
+			tb.Fatalf("the subset of %s has %v, want %v", name, got, want)
+		}
+	}
+	check("workflows", Workflows(), workflows)
+	check("dependents", Dependents(), dependents)
+	for key, ids := range idsByKey {
+		check("the unique key "+key, CandidatesForUniqueKey(key), ids)
+	}
+}
+
+func findIDs(m *Machine, subsets ...Subset) (ids []uint64) {
+	for t := range m.Find(new(fsmpb.TaskFilter), 0, subsets...) {
+		ids = append(ids, t.ID)
+	}
+	return ids
+}
+
+func TestACommonUniqueKeyIsLeftToAScan(t *testing.T) {
+	w := newTestMachine(t)
+	w.raiseLevel()
+	for i := range maxIDsOfUniqueKey + 2 {
+		spec := &fsmpb.TaskSpec{Kind: strconv.Itoa(i), UniqueKey: "common"}
+		if i == 0 {
+			spec.UniqueKey = "rare"
+		}
+		w.applyDecoded(&Entry{Level: Level, Term: 1, Now: w.now, Commands: []*fsmpb.Command{submitCmd(spec)}})
+	}
+	rare, common := findIDs(w.m, CandidatesForUniqueKey("rare")), findIDs(w.m, CandidatesForUniqueKey("common"))
+	if !slices.Equal(rare, []uint64{1}) || len(common) != maxIDsOfUniqueKey+2 {
+		t.Errorf("the rare key has the candidates %v, and the common key %d", rare, len(common))
+	}
+}
+
+func TestFindReadsPayloadsFromDiskBackwards(t *testing.T) {
+	w, disk := newTestMachine(t), new(fakeDisk)
+	w.raiseLevel()
+	w.m.Spill(disk.spill(0))
+	payload := func(id uint64) []byte { return bytes.Repeat([]byte{byte(id)}, int(id*id%9001)) }
+	specs := benchSpecs(1000)
+	for i, s := range specs {
+		s.Payload, s.Kind = payload(uint64(i+1)), strconv.Itoa(i%7)
+	}
+	w.applyDecoded(&Entry{Level: Level, Term: 1, Now: w.now, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+	packAll(w.m)
+	m := disk.restore(t, w.m, 0)
+	for kind, want := range map[string]int{"": 1000, "3": 143} {
+		found := slices.Collect(m.Find(&fsmpb.TaskFilter{Kind: kind}, 0))
+		if len(found) != want || slices.ContainsFunc(found, func(t *Task) bool { return !bytes.Equal(t.Payload, payload(t.ID)) }) {
+			t.Errorf("kind %q: got %d tasks, want %d with their own payloads", kind, len(found), want)
 		}
 	}
 }

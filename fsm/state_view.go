@@ -172,6 +172,17 @@ func (m *Machine) QueuesAfter(after string) iter.Seq[*Queue] {
 	}
 }
 
+// QueueLoads yields the load of every queue, in an order that differs between calls.
+func (m *Machine) QueueLoads() iter.Seq[QueueLoad] {
+	return func(yield func(QueueLoad) bool) {
+		for _, q := range m.queueStates { // order-free: only readers call it, and they do not rely on the order
+			if !yield(m.queueLoad(q)) {
+				return
+			}
+		}
+	}
+}
+
 // Batch returns a batch's progress, or nil.
 func (m *Machine) Batch(id uint64) *Batch {
 	if b := m.batches.states[id]; b != nil {

@@ -4,6 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // Relation is the way in which an operation reaches a task.
@@ -76,7 +77,7 @@ type candidate struct {
 func (m *Machine) ContinueForecast(f *Forecast, limit int, report func(Effect)) (done bool) {
 	action := SweepAction(f.Operation.GetAction())
 	f.IsIrreversible = f.IsIrreversible || action != SweepCancel || f.Operation.GetKill() || !m.atLevel(feature.KeptTimes)
-	readHead := m.tasks.HeadsReader()
+	readHead := m.tasks.Reader(packed.WithoutPayload)
 	for ; limit > 0; limit-- {
 		var next candidate
 		switch {

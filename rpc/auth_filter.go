@@ -42,8 +42,8 @@ func canSeeTask(ctx context.Context, t *fsm.Task) bool {
 
 func (rf rowFilter) allowsQueue(name string) bool { return rf.scope().Queue(name) }
 
-func (rf rowFilter) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
-	return rf.scope().Find(m, f, before)
+func (rf rowFilter) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, subsets ...fsm.Subset) iter.Seq[*fsm.Task] {
+	return rf.scope().Find(m, f, before, subsets...)
 }
 
 // redact removes from a response the data that the caller may not read: the payloads, results,

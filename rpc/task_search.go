@@ -153,6 +153,10 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 	match := q.filter.matcher()
 	start := time.Now()
 	large := &largeValueSearch{filter: f, read: s.readValue}
+	var subsets []fsm.Subset
+	if f.uniqueKey.Key != "" {
+		subsets = append(subsets, fsm.CandidatesForUniqueKey(f.uniqueKey.Key))
+	}
 	for read, before := q.read, q.before; ; read = (leader.ReadOptions{Level: leader.Stale}) {
 		paused := false
 		var unread []largeValue // values to read outside the lock, for the task at which the scan paused
@@ -165,7 +169,7 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 			bytes := 0
 			explainer := waitExplainer{m: m}
 			histories := 0
-			for t := range q.visible.find(m, f.TaskFilter, before) {
+			for t := range q.visible.find(m, f.TaskFilter, before, subsets...) {
 				batchFull := (q.alwaysScanInBatches || f.needsScan()) && (tasks >= scanBatchTasks || bytes >= scanBatchBytes)
 				paused = batchFull || histories >= stateview.HistoryBytes
 				if paused {

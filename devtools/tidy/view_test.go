@@ -27,7 +27,7 @@ var unfiltered = map[string][]string{
 	"(*server/web/dashboard.Handler).allDeadGroups":      {"scope.go deadGroups"},
 	"(*server/web/dashboard.Handler).queueTrends":        {"scope.go scopedTrend", "health_alerts.go findAlerts", "chart_coverage.go trendCoverage"},
 	"(*server/web/dashboard.Handler).withMasterIdentity": {"health_snapshot.go takeHealthSnapshot"},
-	"internal/explain/healthcheck.List":                  {"health_snapshot.go takeHealthSnapshot", "health_banner.go newHealthBanner"},
+	"internal/explain/healthcheck.List":                  {"health_snapshot.go takeHealthSnapshot", "health_banner.go rankedFindings"},
 }
 
 // TestPortsReadThroughTheView checks that the front ends use the data of all tenants only where

@@ -17,13 +17,13 @@ const maxSkippedTasks = 64
 
 // Find is m.Find restricted to the scope's queues. Its cost does not grow with the backlog of other
 // queues.
-func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
+func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, subsets ...fsm.Subset) iter.Seq[*fsm.Task] {
 	if s.Queue(f.GetQueue()) {
-		return m.Find(f, before)
+		return m.Find(f, before, subsets...)
 	}
 	return func(yield func(*fsm.Task) bool) {
 		skipped := 0
-		for t := range m.Find(f, before) {
+		for t := range m.Find(f, before, subsets...) {
 			if s.Queue(t.Queue) {
 				if !yield(t) {
 					return
@@ -31,7 +31,7 @@ func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq
 			} else {
 				skipped++
 				if skipped == maxSkippedTasks {
-					s.mergeQueues(m, f, t.ID, yield)
+					s.mergeQueues(m, f, t.ID, subsets, yield)
 					return
 				}
 			}
@@ -40,7 +40,7 @@ func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq
 }
 
 // mergeQueues yields the matching tasks of the scope's queues, newest first.
-func (s Scope) mergeQueues(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, yield func(*fsm.Task) bool) {
+func (s Scope) mergeQueues(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, subsets []fsm.Subset, yield func(*fsm.Task) bool) {
 	type head struct {
 		// task is the next task to yield from this queue: the newest one that has not been yielded
 		// yet.
@@ -49,7 +49,7 @@ func (s Scope) mergeQueues(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, y
 	}
 	var heads []head
 	for _, one := range s.splitFilter(m, f) {
-		next, stop := iter.Pull(m.Find(one, before))
+		next, stop := iter.Pull(m.Find(one, before, subsets...))
 		defer stop()
 		if t, ok := next(); ok {
 			heads = append(heads, head{t, next})

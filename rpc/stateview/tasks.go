@@ -40,8 +40,8 @@ func (v View) isHidden(id uint64) bool {
 }
 
 // Find yields the matching tasks with id < before (0: from the newest), newest first.
-func (v View) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
-	return v.filterTasks(v.scope.Find(v.m, f, before))
+func (v View) Find(f *fsmpb.TaskFilter, before uint64, subsets ...fsm.Subset) iter.Seq[*fsm.Task] {
+	return v.filterTasks(v.scope.Find(v.m, f, before, subsets...))
 }
 
 // TasksBefore is Find without a filter.

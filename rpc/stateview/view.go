@@ -55,6 +55,16 @@ func (v View) Queue(name string) *fsm.Queue {
 // Queues yields the queues, sorted by name.
 func (v View) Queues() iter.Seq[*fsm.Queue] { return v.scope.queues(v.m) }
 
+// QueueLoads yields the load of each queue, in any order.
+func (v View) QueueLoads() iter.Seq[fsm.QueueLoad] {
+	if v.scope.All() {
+		return v.m.QueueLoads()
+	}
+	return func(yield func(fsm.QueueLoad) bool) {
+		v.Queues()(func(q *fsm.Queue) bool { return yield(q.QueueLoad) })
+	}
+}
+
 // DeadLossOfQueue returns the dead letters that a change of a queue would remove.
 func (v View) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) fsm.DeadLoss {
 	if !v.scope.Queue(c.GetQueue()) {

@@ -220,3 +220,21 @@ func TestWatchersSeeOnlyTheNamesOfSteps(t *testing.T) {
 	wantAll(t, "the page", page, "published status", "child task mail ( 2 ) finished", "step send failed")
 	wantNone(t, "the page", page, "secret")
 }
+
+func TestWorkflowListPagesPastOrdinaryTasks(t *testing.T) {
+	const workflows, pageSize = 51, 50
+	m := startMaster(t)
+	for range workflows {
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "w", "kind": "order"}`)
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "plain"}`)
+		m.startWorkflowAttempt("w").failOrSuspend(`"park": {"kind": "STEP_SIGNAL", "name": "approve"}`)
+	}
+	first := m.mustGetPage("/ui/workflows")
+	if rows := strings.Count(first, `<tr id="t`); rows != pageSize {
+		t.Errorf("the first page has %d rows, want %d", rows, pageSize)
+	}
+	wantAll(t, "the first page", first, `id="t101"`, `id="t3"`, "before=2&")
+	second := m.mustGetPage("/ui/workflows?before=2")
+	wantAll(t, "the second page", second, `id="t1"`)
+	wantNone(t, "the second page", second, `id="t3"`, `rel="next"`)
+}

@@ -14,7 +14,8 @@ const (
 	// fields except the payload) of most items.
 	minReadBytes = 320
 	// readAheadBytes is the size of a read during sequential access. Access counts as sequential if
-	// an item starts at most maxReadGapBytes after the cached range.
+	// an item starts at most maxReadGapBytes after the cached range, or before it, because lists read
+	// the newest item first.
 	readAheadBytes  = 32 << 10
 	maxReadGapBytes = 8 << 10
 	// readCostBytes is the fixed overhead of one disk read, expressed as the number of bytes that
@@ -196,11 +197,15 @@ func (c *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
 		switch {
 		case at > w.offset && at <= w.offset+len(w.cachedBytes)+maxReadGapBytes:
 			n = readAheadBytes
+		case at < w.offset && len(w.cachedBytes) > 0 && at+maxReadGapBytes >= w.offset:
+			to := max(w.offset, at+size)
+			from = max(begin, min(at, to-readAheadBytes))
+			n = to - from
 		case (w.cacheMissCount-2)*readCostBytes >= end-begin:
 			from = begin
 			n = end - begin
 		}
-		n = max(size, min(n, end-from))
+		n = max(at+size-from, min(n, end-from))
 		w.offset = from
 		w.cachedBytes = slices.Grow(w.cachedBytes[:0], n)[:n]
 		if err := ReadFull(w.block.diskReader, w.cachedBytes, int64(from)); err != nil {

@@ -32,11 +32,13 @@ func (c *itemCache[T]) evict(id uint64) {
 	}
 }
 
+// hasLargeHeads reports whether the block's items are cached once they are decoded.
+func (b *block) hasLargeHeads() bool { return b.headBytes >= minCachedHeadBytes*uint32(b.itemCount) }
+
 // decodeWithCache is like mustUnpack, but caches the decoded item if the items of its block are large
 // (see minCachedHeadBytes).
 func (s *itemStore[T]) decodeWithCache(id uint64, loc location, part Part) *T {
-	b := s.blocks[loc.block]
-	if b.headBytes < minCachedHeadBytes*uint32(b.itemCount) || !s.lockCache() {
+	if !s.blocks[loc.block].hasLargeHeads() || !s.lockCache() {
 		return s.mustUnpack(s.reader(), id, loc, part)
 	}
 	found := s.cache.items[id]

@@ -26,7 +26,7 @@ type Store[T any] interface {
 	Len() int
 	Get(id uint64) (item *T, ok bool)
 	Head(id uint64) *T
-	HeadsReader() func(id uint64) *T
+	Reader(part Part) func(id uint64) *T
 	Hold(id uint64) Held[T]
 	ReadWith(decoder Decoder[T], id uint64, part Part) *T
 	Next(from uint64) (next *T)

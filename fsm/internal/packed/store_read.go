@@ -45,16 +45,21 @@ func (s *itemStore[T]) Get(id uint64) (item *T, ok bool) {
 // not store the returned item.
 func (s *itemStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 
-// HeadsReader returns a function like Head, whose calls share what they have read from disk. It suits many
-// items with neighbouring IDs, and is valid only until the store changes.
-func (s *itemStore[T]) HeadsReader() func(id uint64) *T {
-	r := s.reader()
+// Reader returns a function like Get or Head, whose calls share what they have read from disk. It
+// suits many items with neighbouring IDs, and is valid only until the store changes.
+func (s *itemStore[T]) Reader(part Part) func(id uint64) *T {
+	var r *itemReader[T]
 	return func(id uint64) *T {
 		item, loc, packed := s.find(id)
-		if packed {
-			return s.mustUnpack(r, id, loc, WithoutPayload)
+		switch {
+		case !packed:
+			return item
+		case s.blocks[loc.block].hasLargeHeads():
+			return s.decodeWithCache(id, loc, part)
+		case r == nil:
+			r = s.reader()
 		}
-		return item
+		return s.mustUnpack(r, id, loc, part)
 	}
 }
 

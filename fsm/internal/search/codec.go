@@ -9,6 +9,9 @@ func (x *Index) Freeze() *Index {
 	for state := range x.idsByState {
 		frozen.idsByState[state] = x.idsByState[state].Freeze()
 	}
+	for trait := range x.idsByTrait {
+		frozen.idsByTrait[trait] = x.idsByTrait[trait].Freeze()
+	}
 	return frozen
 }
 
@@ -21,6 +24,9 @@ func (x *Index) Encode(e *index.Encoder) {
 	x.idsByWorker.encode(e)
 	x.labels.Encode(e)
 	x.scheduled.encode(e)
+	for trait := range x.idsByTrait {
+		x.idsByTrait[trait].Encode(e)
+	}
 }
 
 // Decode reads an index that [Index.Encode] has written.
@@ -33,6 +39,9 @@ func Decode(d *index.Decoder) Index {
 	x.idsByWorker.decode(d)
 	x.labels = index.DecodeTermIndex(d)
 	x.scheduled.decode(d)
+	for trait := range x.idsByTrait {
+		x.idsByTrait[trait] = index.DecodeIDSet(d)
+	}
 	return x
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Index has a set of task IDs for each state, kind, worker, label, awaited step and reason to be
-// Scheduled. Each queue owns the set of its own tasks, so the methods that add or remove a task
+// Index has a set of task IDs for each state, kind, worker, label, trait, awaited step and reason
+// to be Scheduled. Each queue owns the set of its own tasks, so the methods that add or remove a task
 // take that set as an argument.
 type Index struct {
 	idsByState       [record.Cancelled + 1]index.IDSet
@@ -19,6 +19,7 @@ type Index struct {
 	idsByAwaitedStep idSets          // keyed by the step that a suspended task waits for
 	emptySet         index.IDSet     // always empty
 	scheduled        scheduledIndex
+	idsByTrait       [numTraits]index.IDSet
 }
 
 // NewIndex returns an empty index.
@@ -45,6 +46,9 @@ func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	if t.State == record.Scheduled {
 		x.scheduled.add(t)
 	}
+	if before, after := traitsOf(old), traitsOf(t); before != after {
+		x.updateTraits(t.ID, before, after)
+	}
 	if before, after := old.LastWorker(), t.LastWorker(); before != after {
 		x.idsByWorker.remove(before, t.ID)
 		x.idsByWorker.add(after, t.ID)
@@ -65,6 +69,7 @@ func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
 	x.removeQueueAndKind(queue, t.ID, t.Kind)
 	x.idsByWorker.remove(t.LastWorker(), t.ID)
 	x.scheduled.remove(t)
+	x.updateTraits(t.ID, traitsOf(t), traitSet{})
 }
 
 // AddStaged indexes a task whose batch has been committed, but whose record has not been created
@@ -106,6 +111,7 @@ func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 			sets[prefix+key] = set
 		}
 	}
+	sets["workflows"], sets["dependents"] = x.WithTrait(Workflow), x.WithTrait(Dependent)
 	add("kind ", x.idsByKind)
 	add("worker ", x.idsByWorker)
 	add("waits for ", x.idsByAwaitedStep)

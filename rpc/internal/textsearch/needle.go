@@ -2,6 +2,7 @@ package textsearch
 
 import (
 	"bytes"
+	"encoding/binary"
 	"strconv"
 	"strings"
 	"unicode"
@@ -53,13 +54,21 @@ func (n *Needle) inLiteral(data []byte) bool {
 	if !n.isASCII {
 		return bytes.Contains(bytes.ToLower(data), n.lowercaseText)
 	}
-	n.folded = append(n.folded[:0], data...)
-	for i, c := range n.folded {
-		if c-'A' < 26 {
-			n.folded[i] = c + 'a' - 'A'
-		}
+	n.folded = append(append(n.folded[:0], data...), 0, 0, 0, 0, 0, 0, 0)
+	for rest := n.folded; len(rest) >= 8; rest = rest[8:] {
+		binary.LittleEndian.PutUint64(rest, lowerASCII(binary.LittleEndian.Uint64(rest)))
 	}
-	return bytes.Contains(n.folded, n.lowercaseText)
+	return bytes.Contains(n.folded[:len(data)], n.lowercaseText)
+}
+
+// lowerASCII converts the ASCII letters among eight bytes to lower case.
+func lowerASCII(word uint64) uint64 {
+	const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
+	lowBits := word &^ highBits
+	fromA := lowBits + (0x80-'A')*eachByte // a byte's high bit is set if the byte is at least 'A'
+	afterZ := lowBits + (0x7f-'Z')*eachByte
+	isUpper := fromA &^ afterZ &^ word & highBits
+	return word | isUpper>>2 // 0x80>>2 is the difference between the cases
 }
 
 // unescape appends data to out, with JSON's escape sequences decoded. It leaves all other bytes

@@ -26,3 +26,18 @@ func TestIn(t *testing.T) {
 		}
 	}
 }
+
+func TestLowerASCIIChangesOnlyCapitalLetters(t *testing.T) {
+	for pair := range uint64(1 << 16) {
+		want := pair
+		for _, shift := range []int{0, 8} {
+			if c := byte(pair >> shift); 'A' <= c && c <= 'Z' {
+				want += ('a' - 'A') << shift
+			}
+		}
+		const everyPair = 0x0001000100010001
+		if got := lowerASCII(pair * everyPair); got != want*everyPair {
+			t.Fatalf("%04x: got %016x, want %04x in each quarter", pair, got, want)
+		}
+	}
+}

@@ -38,7 +38,6 @@ type bannerFinding struct {
 	// are in plainer words. The page collapses it, together with the advice.
 	Internals string
 	To, At    string // the URL and label of the link
-	rank      int
 	// Key identifies the finding, so that the browser can remember that the user has dismissed it.
 	// It stays the same when numbers in the text change.
 	Key string
@@ -98,48 +97,76 @@ func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 		return healthBanner{}
 	}
 	var t healthBanner
-	for _, f := range s.results.Findings {
-		m := lookupImpact(f)
-		if (f.Queue != "" || strings.HasPrefix(m.linkURL, workersPath)) && !stateview.For(who.caller, rights.Watch).Queue(f.Queue) {
+	scope := stateview.For(who.caller, rights.Watch)
+	for _, f := range s.rankedFindings() {
+		if f.needsWatchRole && !scope.Queue(f.Queue) {
 			continue
 		}
-		a := bannerFinding{rank: m.rank, Bad: f.Severity == healthcheck.Problem || f.Check == healthcheck.StuckWorker, Text: f.Text, Means: m.explanation, Do: splitCommands(capitalize(cmp.Or(adviceByCheck[f.Check], f.Do))), To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue}
-		if f.Who != "" {
-			a.Text = f.Who + " " + f.Text
-		} else {
-			a.Text = capitalize(f.Text)
+		if len(t.Shown) < maxBannerFindings {
+			t.Shown = append(t.Shown, describeFinding(*f.Finding, f.isBad))
 		}
-		if plain, ok := lookupPlainWording(f); ok {
-			a.Internals = a.Text + ". " + a.Means
-			a.Means = plain.means
-			if plain.fact != "" {
-				a.Text = capitalize(plain.fact)
-			}
-			if plain.fact != "" && f.Who != "" {
-				a.Text = f.Who + " " + plain.fact
-			}
-		}
-		t.Shown = append(t.Shown, a)
-		if a.Bad {
+		if f.isBad {
 			t.Bad++
 		} else {
 			t.Notes++
 		}
 	}
-	slices.SortStableFunc(t.Shown, compareFindings)
-	t.Shown = t.Shown[:min(len(t.Shown), maxBannerFindings)]
 	return t
 }
 
-// compareFindings orders problems before notes, and each of them by rank.
-func compareFindings(a, b bannerFinding) int {
-	switch {
-	case a.Bad == b.Bad:
-		return a.rank - b.rank
-	case a.Bad:
-		return -1
+// rankedFinding is a finding with the facts that decide whether and where a banner shows it.
+type rankedFinding struct {
+	*healthcheck.Finding
+	rank           int
+	isBad          bool
+	needsWatchRole bool // for the finding's queue, or for all queues if it has none
+}
+
+// rankedFindings returns the problems before the notes, and each of them by rank. It sorts them
+// once, because every page has a banner, and every queue can have a finding.
+func (s *healthSnapshot) rankedFindings() []rankedFinding {
+	s.rankOnce.Do(func() {
+		var problems, notes []rankedFinding
+		for i, f := range s.results.Findings {
+			m := lookupImpact(f)
+			r := rankedFinding{
+				Finding: &s.results.Findings[i], rank: m.rank, isBad: f.Severity == healthcheck.Problem || f.Check == healthcheck.StuckWorker,
+				needsWatchRole: f.Queue != "" || strings.HasPrefix(m.linkURL, workersPath),
+			}
+			if r.isBad {
+				problems = append(problems, r)
+			} else {
+				notes = append(notes, r)
+			}
+		}
+		for _, group := range [][]rankedFinding{problems, notes} {
+			slices.SortStableFunc(group, func(a, b rankedFinding) int { return a.rank - b.rank })
+			s.ranked = append(s.ranked, group...)
+		}
+	})
+	return s.ranked
+}
+
+func describeFinding(f healthcheck.Finding, isBad bool) bannerFinding {
+	m := lookupImpact(f)
+	a := bannerFinding{
+		Bad: isBad, Text: capitalize(f.Text), Means: m.explanation, Do: splitCommands(capitalize(cmp.Or(adviceByCheck[f.Check], f.Do))),
+		To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue,
 	}
-	return 1
+	if f.Who != "" {
+		a.Text = f.Who + " " + f.Text
+	}
+	if plain, ok := lookupPlainWording(f); ok {
+		a.Internals = a.Text + ". " + a.Means
+		a.Means = plain.means
+		if plain.fact != "" {
+			a.Text = capitalize(plain.fact)
+		}
+		if plain.fact != "" && f.Who != "" {
+			a.Text = f.Who + " " + plain.fact
+		}
+	}
+	return a
 }
 
 // advicePart is a part of a finding's advice: plain text, or a command to copy.

@@ -23,7 +23,7 @@ const peerStatusTimeout = 500 * time.Millisecond
 // connRefusedText is the error that is shown for a master whose process has exited.
 const connRefusedText = "connection refused"
 
-// healthSnapshot is the result of one health check of the cluster by this master. It is immutable.
+// healthSnapshot is the result of one health check of the cluster by this master. Its results never change.
 type healthSnapshot struct {
 	takenAt      time.Time
 	cluster      healthcheck.Cluster
@@ -35,6 +35,9 @@ type healthSnapshot struct {
 	// fingerprint changes when a master or a worker changes its state. It leaves out figures that
 	// change all the time, such as a master's free disk space.
 	fingerprint uint64
+
+	rankOnce sync.Once
+	ranked   []rankedFinding // set by rankedFindings
 }
 
 // takeHealthSnapshot requests the status of every master and the leader's list of workers, and

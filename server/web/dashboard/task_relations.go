@@ -187,11 +187,8 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 	for child := range b.m.AwaitedBy(t.GetId()) {
 		waiting = append(waiting, child.ID)
 	}
-	for other := range b.m.Sample().TasksBefore(t.GetId() + nearbyIDRange) {
-		if other.ID <= t.GetId() {
-			break
-		}
-		if x := other.Extras; x != nil && slices.ContainsFunc(x.After, func(p fsm.Parent) bool { return p.Task == t.GetId() }) {
+	for other := range b.m.Sample().Find(&fsmpb.TaskFilter{First: t.GetId()}, t.GetId()+nearbyIDRange, fsm.Dependents()) {
+		if slices.ContainsFunc(other.Extras.After, func(p fsm.Parent) bool { return p.Task == t.GetId() }) {
 			waiting = append(waiting, other.ID)
 		}
 	}

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -10,20 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
-)
-
-// No index distinguishes workflows from other tasks, so the list scans the tasks in the selected
-// states.
-const (
-	workflowScanTimeout = time.Second
-	// slowScanThreshold is the scan duration above which the page stops refreshing itself.
-	slowScanThreshold = workflowScanTimeout / 4
-	// workflowScanPerLock is the number of tasks that are scanned each time the state is locked.
-	workflowScanPerLock = 1000
 )
 
 // workflowTab is a tab of the workflow list, with the states that it selects.
@@ -43,8 +35,6 @@ type workflowListPage struct {
 	Queue, Kind string
 	Rows        []workflowRow
 	First, Next string // the URLs of the first and next page
-	SearchedTo  uint64 // the id at which the scan timed out
-	slow        bool
 }
 
 type workflowRow struct {
@@ -54,9 +44,6 @@ type workflowRow struct {
 	// read yet.
 	Unread []string
 }
-
-// Still disables automatic refresh after a slow scan.
-func (p *workflowListPage) Still() bool { return p.slow }
 
 // Took returns the time from the submit until the workflow finished, or until now.
 func (r workflowRow) Took() string {
@@ -115,42 +102,51 @@ type workflowCandidate struct {
 
 // findWorkflows fills a page with the workflows whose ids are below before.
 func (h *Handler) findWorkflows(ctx context.Context, p *workflowListPage, filter *fsmpb.TaskFilter, before uint64, running map[uint64][]*taskraftv1.RunningStep) error {
-	start := time.Now()
-	defer func() { p.slow = time.Since(start) > slowScanThreshold }()
-	for more := true; more; {
-		var found []workflowCandidate
-		more = false
-		h.readState(ctx, func(m stateview.View) {
-			for t := range takeFirst(m.Sample().Find(filter, before), workflowScanPerLock) {
-				before, more = t.ID, true
-				if (t.IsWorkflow() || len(t.Steps().Done) > 0 || running[t.ID] != nil) && !t.IsChild() {
-					found = append(found, workflowCandidate{t.ID, len(t.Steps().Calls)})
-				}
-			}
-		})
-		for _, c := range found {
-			if len(p.Rows) == pageSize || (len(p.Rows) > 0 && time.Since(start) > workflowScanTimeout) {
-				p.Next = p.tabURL(p.Tab, c.id+1)
-				return nil
-			}
-			if err := h.addWorkflow(ctx, p, c, running[c.id]); err != nil {
-				return err
-			}
+	found := h.indexedWorkflows(ctx, filter, before)
+	var nextID uint64 // the newest workflow that is left for the next page
+	if len(found) > pageSize {
+		found, nextID = found[:pageSize], found[pageSize].id
+	}
+	for id, steps := range running {
+		if steps != nil && id > nextID && !slices.ContainsFunc(found, func(c workflowCandidate) bool { return c.id == id }) {
+			found = append(found, workflowCandidate{id: id})
 		}
-		if more && time.Since(start) > workflowScanTimeout {
-			p.SearchedTo, p.Next = before, p.tabURL(p.Tab, before)
-			return nil
+	}
+	slices.SortFunc(found, func(a, b workflowCandidate) int { return cmp.Compare(b.id, a.id) })
+	for _, c := range found {
+		if len(p.Rows) == pageSize {
+			nextID = c.id
+			break
 		}
+		if err := h.addWorkflow(ctx, p, c, running[c.id]); err != nil {
+			return err
+		}
+	}
+	if nextID != 0 {
+		p.Next = p.tabURL(p.Tab, nextID+1)
 	}
 	return nil
 }
 
-// addWorkflow adds the row of a workflow that the scan has found. It reads the task through the
+// indexedWorkflows returns up to one more than a page of the workflows that have a history or
+// waits, newest first. It releases the state's lock between large histories.
+func (h *Handler) indexedWorkflows(ctx context.Context, filter *fsmpb.TaskFilter, before uint64) (found []workflowCandidate) {
+	for more := true; more && len(found) <= pageSize; {
+		more = false
+		h.readState(ctx, func(m stateview.View) {
+			for t := range takeFirst(m.Sample().Find(filter, before, fsm.Workflows()), pageSize+1-len(found)) {
+				before, more = t.ID, true
+				found = append(found, workflowCandidate{t.ID, len(t.Steps().Calls)})
+			}
+		})
+	}
+	return found
+}
+
+// addWorkflow adds the row of a workflow, unless it is a child task. It reads the task through the
 // API, so that the row has only what the viewer may see.
 func (h *Handler) addWorkflow(ctx context.Context, p *workflowListPage, c workflowCandidate, running []*taskraftv1.RunningStep) error {
 	tasks, err := h.newestTasks(ctx, fmt.Sprintf("id>=%d id<=%d", c.id, c.id), 1)
-	// Skip child tasks. The scan cannot always recognize them, because it hides a task's parent
-	// workflow from a viewer who has only the watch role.
 	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 {
 		return err
 	}
