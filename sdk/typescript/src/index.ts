@@ -60,7 +60,7 @@ export { applySchedules, periodic, type PeriodicOptions } from "./worker/periodi
 export { work } from "./worker/work.js";
 export { Worker, type WorkerOptions } from "./worker/worker.js";
 export type { Input } from "./workflow/inputs.js";
-export type { StepPolicy } from "./workflow/step-runner.js";
+export type { StepPolicy } from "./workflow/step-policy.js";
 export type { Wait } from "./workflow/wait.js";
 export type { OnFailure } from "./workflow/saga.js";
 export type { ChildOptions, FanOutOptions, IncomingRequest, Signal, SignalOptions } from "./workflow/workflow.js";

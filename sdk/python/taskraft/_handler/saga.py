@@ -23,7 +23,7 @@ from .._core.feature import COMPENSATIONS
 from .._core.sync_bridge import finish
 from .._transport.background import may_block
 from .._values.tracebacks import MAX_ERROR, cut, find_final_error, headline
-from .._workflow import compensation_runner, idle, replay_errors, step_runner, waits
+from .._workflow import compensation_runner, idle, replay_errors, step_records, waits
 from .._workflow.context import inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
 from .._workflow.saga_block import Block, Compensating, block_of
@@ -415,7 +415,7 @@ class Saga:
                 await steps.sagas.await_ending()
             steps.history.count += 1
             name, result = marker_name(next(iter(block.undos)), block.note), base64.b64encode(json.dumps(text).encode())
-            await step_runner.mark(steps, {"name": name, "result": result.decode(), "content_type": "application/json"}, blocking)
+            await step_records.mark(steps, {"name": name, "result": result.decode(), "content_type": "application/json"}, blocking)
 
 
 async def _await_compensations(steps: Steps, task: asyncio.Task[dict[str, str]]) -> dict[str, str]:
@@ -441,4 +441,4 @@ async def _record_failures(steps: Steps, failures: dict[str, Json], blocking: bo
         name, failure = failures.popitem()
         steps.history.permanent.pop(name, None)  # no other saga records it again
         with steps.running_step(name):
-            await step_runner.record(steps, failure, blocking)
+            await step_records.record(steps, failure, blocking)

@@ -16,6 +16,7 @@ terms for a history's entries, suspension.py explains kept handlers, and pending
     suspension.py         suspends a task, and keeps or unwinds its handler
     resources.py          provides hooks for database connections and transactions
     step_runner.py        runs a step, with its retry policy
+    step_records.py       sends the outcome of a step to the masters
     admission.py          checks whether a new step, wait or reply may start
     unrecorded_errors.py  tracks the step errors that a replay would not get
     unstarted.py          detects operations that were called without `await`

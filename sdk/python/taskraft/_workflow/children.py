@@ -14,7 +14,7 @@ from .._transport import blobs
 from .._transport.background import may_block
 from .._transport.size_limits import decoded_size
 from ..errors import Permanent, TaskCancelled, TaskDead, TaskFailed
-from . import step_runner, waits
+from . import step_records, waits
 from .digests import input_digest
 from .history import CALL, SIGNAL, Json
 from .postponement import postpone_cancellation
@@ -130,7 +130,7 @@ def read_child_result[R](done: Json, call: Child[R]) -> R:
     try:
         result: R = read_step(done, call.read)
     except ValueError as e:
-        raise step_runner.unreadable(done, e) from None
+        raise step_records.unreadable(done, e) from None
     return result
 
 

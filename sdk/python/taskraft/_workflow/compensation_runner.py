@@ -15,7 +15,8 @@ from ..errors import Permanent
 from .compensations import Compensation, compensation_of
 from .history import FAILURE, NESTED, RUN, RUNS_AGAIN, Json, marker_name
 from .state import Steps
-from .step_runner import describe_try, record, run
+from .step_records import record
+from .step_runner import describe_try, run
 
 # The most seconds for which a repeated compensation holds back the results of other branches. The compensation may be
 # waiting for a lock that one of those branches holds.

@@ -16,7 +16,7 @@ from .._core.convert import to_step_name
 from .._transport.size_limits import DEFAULT_SIZE, largest
 from .._values.tracebacks import MAX_ERROR, cut
 from ..errors import Permanent
-from . import admission, idle, replay_errors, reruns, step_runner
+from . import admission, idle, replay_errors, reruns, step_records
 from .context import VALIDATOR, inside
 from .history import RUN, Json, key_of, marker_name
 from .postponement import postpone_cancellation
@@ -124,7 +124,7 @@ class Reply:
             is_recorded = not _is_saga_ending(self._steps, blocking)
             if is_recorded:
                 await admission.check(self._steps, f"the validation of request {self._name!r}", blocking)
-                step_runner.check_branch(self._steps, blocking)
+                step_records.check_branch(self._steps, blocking)
             else:
                 self._steps.sagas.note_skipped_work()
             with _skipped_by_replays(self._steps, blocking):
@@ -173,7 +173,7 @@ class Reply:
         name = self._marker(reason is None)
         data, content_type = (b"", "") if steps.keys is None else steps.keys.seal_result(steps.attempt, b"", "")
         steps.reserve(name, 1)
-        await step_runner.mark(steps, {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}, blocking)
+        await step_records.mark(steps, {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}, blocking)
         steps.consume(name)
 
     def _is_repeatable(self, is_rejection: bool) -> bool:
@@ -218,7 +218,7 @@ class Reply:
             await steps.await_attempt(blocking=False)
         await steps.await_rejections(blocking)
         await admission.check(steps, f"the reply to request {self._name!r}", blocking)
-        step_runner.check_branch(steps, blocking)
+        step_records.check_branch(steps, blocking)
         with _skipped_by_replays(steps, blocking):
             if self._is_repeatable("error" in message):
                 message["binding"] = True
@@ -283,7 +283,7 @@ def _skipped_by_replays(steps: Steps, blocking: bool) -> Iterator[None]:
 async def _send(steps: Steps, message: Json, blocking: bool) -> None:
     if not blocking:
         await steps.await_attempt(blocking=False)
-    step_runner.check_branch(steps, blocking)
+    step_records.check_branch(steps, blocking)
     with _skipped_by_replays(steps, blocking):
         await _record(steps, message, blocking)
 
@@ -292,7 +292,7 @@ async def _record(steps: Steps, message: Json, blocking: bool) -> None:
     """Sends a published value or a reply to the masters, and raises if they do not record it."""
     with steps.lock:
         answer = steps.attempt.record(message)
-    outcome = await step_runner.outcome_of(steps, answer, blocking)
+    outcome = await step_records.outcome_of(steps, answer, blocking)
     if steps.saga_steps.postpones(outcome):
         if inside.get():  # a cancelled task publishes nothing, but the enclosing step has to finish
             return

@@ -10,7 +10,6 @@ import functools
 import inspect
 import logging
 import random
-import sys
 import time
 import weakref
 from collections.abc import Callable, Coroutine
@@ -21,13 +20,12 @@ from typing import Any, NoReturn, ParamSpec, TypeVar, overload
 from .. import _values as values
 from .._core.convert import to_function, to_number, to_step_name
 from .._core.durations import Duration, backoff_seconds, duration, to_seconds
-from .._core.io_waits import settle
 from .._core.sync_bridge import finish
-from .._transport.background import OnCancel, Threads, in_background, may_block
+from .._transport.background import Threads, in_background, may_block
 from .._transport.size_limits import largest
 from .._values.intentions import intention_in
 from .._values.tracebacks import MAX_ERROR, cut, describe, find_permanent, is_permanent, text_of
-from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
+from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, TaskraftError, Unwell
 from . import admission, cut_off, idle, resources, waits
 from .compensations import Compensation, compensation_of
 from .context import inside
@@ -35,9 +33,10 @@ from .failed_steps import Try
 from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
 from .postponement import postpone_cancellation
 from .reruns import RERUN
-from .saga_block import Compensating, awaiting_result, block_of
+from .saga_block import awaiting_result, block_of
 from .saga_steps import run_shielded
 from .state import Steps, current
+from .step_records import await_confirmation, check_branch, mark, open_result, outcome_of, unreadable
 from .unstarted import must_be_awaited
 
 log = logging.getLogger("taskraft")
@@ -534,7 +533,7 @@ class _Step:
         # Another branch is already recording a marker that covers these failures.
         if steps.last_marker is not None and steps.last_marker[0] >= failures:
             with contextlib.suppress(TaskraftError):
-                await _confirm(steps, self._name, steps.last_marker[1], self._blocking)
+                await await_confirmation(steps, self._name, steps.last_marker[1], self._blocking)
                 return
         steps.reserve(self._name, 1)
         with steps.lock:
@@ -817,99 +816,10 @@ class _Step:
             raise unreadable(step, e) from None
 
 
-def check_branch(steps: Steps, blocking: bool) -> None:
-    """Raises if the running branch must not continue.
-
-    That is the case if its saga or its handler has failed, or if the attempt has to stop.
-    """
-    if inside.get():
-        return
-    # Cleanup code, which runs while an exception is being handled, may continue.
-    if steps.attempt._stopping and steps.is_interrupted and sys.exc_info()[1] is None:
-        raise Stopped(steps.attempt.stopping) if blocking else asyncio.CancelledError
-    if (block := block_of.get()) is not None and block.closed:
-        raise Compensating
-    if not blocking and steps.replay().orphaned:
-        raise asyncio.CancelledError
-
-
-def open_result(steps: Steps, step: Json) -> tuple[bytes, str]:
-    """Returns the decrypted result of a step, and its content type."""
-    data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
-    if steps.keys is None:
-        return data, content_type
-    return steps.keys.open("result", steps.attempt.queue, steps.attempt.kind, data, content_type)
-
-
 def details_of(failure: Json) -> str:
     """Returns the details that were recorded with a failed try, or ""."""
     _, found, details = str(failure["error"]).rpartition(DETAILS)
     return details if found else ""
-
-
-async def record(steps: Steps, step: Json, blocking: bool) -> Json:
-    """Records a step, and returns it with its position.
-
-    The wait for the masters continues even if the caller is cancelled.
-    """
-    done, answer = steps.record(step)
-    await _confirm(steps, step["name"], answer, blocking)
-    return done
-
-
-async def mark(steps: Steps, marker: Json, blocking: bool) -> None:
-    """Records a marker, which is a step that the SDK adds to the history for itself.
-
-    In the history, the marker follows all failures that the handler has received so far.
-    """
-    failures = steps.history.failures
-    with steps.running_step(marker["name"]):
-        _, answer = steps.record(marker)
-        steps.last_marker = failures, answer
-        await _confirm(steps, marker["name"], answer, blocking)
-    steps.history.marked_failures = max(steps.history.marked_failures, failures)
-
-
-async def _confirm(steps: Steps, name: str, answer: Future[str], blocking: bool) -> None:
-    outcome = await outcome_of(steps, answer, blocking)
-    if steps.saga_steps.postpones(outcome):
-        if inside.get():
-            return
-        await steps.saga_steps.await_running(blocking)
-    steps.confirm(name, outcome)
-
-
-async def outcome_of(steps: Steps, answer: Future[str], blocking: bool, on_cancel: OnCancel | None = None) -> str:
-    """Waits for the masters' response to a step, and returns it.
-
-    If the caller is cancelled, this function calls `on_cancel`, and still waits for the response before it re-raises.
-    """
-    if blocking:
-        return steps.result(answer)
-    if answer.done():
-        return answer.result()
-    loop = asyncio.get_running_loop()
-    answered: asyncio.Future[None] = loop.create_future()
-    answer.add_done_callback(functools.partial(_wake, loop, answered))  # cheaper than a shield around wrap_future
-    try:
-        await answered
-        return answer.result()
-    except asyncio.CancelledError:
-        ended = asyncio.wrap_future(answer)
-        if on_cancel is not None:
-            await on_cancel(ended)
-        await asyncio.wait([ended])
-        raise
-
-
-def _wake(loop: asyncio.AbstractEventLoop, waiter: asyncio.Future[None], _: Future[str]) -> None:
-    if not loop.is_closed():
-        loop.call_soon_threadsafe(settle, waiter, None)
-
-
-def unreadable(step: Json, why: ValueError) -> Permanent:
-    """Returns the error for a recorded result that does not fit its type."""
-    return Permanent(f"read what step {step['name']!r} has left: {why}")
 
 
 def _return_annotation(do: Callable[..., Any]) -> Any:

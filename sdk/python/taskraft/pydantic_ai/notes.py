@@ -22,7 +22,8 @@ from typing import Any
 from .. import _values as values
 from .._workflow.history import FAILURE, Json
 from .._workflow.state import Steps
-from .._workflow.step_runner import MAX_DETAILS, details_of, open_result
+from .._workflow.step_records import open_result
+from .._workflow.step_runner import MAX_DETAILS, details_of
 
 _NOTES_KEY = "__taskraft__"  # The extra field of a result that holds the notes. Earlier SDK versions ignore the field.
 

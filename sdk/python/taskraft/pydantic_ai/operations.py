@@ -10,7 +10,7 @@ from typing import Any
 from pydantic_ai import RunContext, RunUsage, durable_exec
 
 from .. import _values as values
-from .._workflow import step_runner
+from .._workflow import step_records, step_runner
 from .._workflow.history import FAILURE, RUN, Json
 from .._workflow.state import current
 from .._workflow.step_runner import StepPolicy
@@ -160,7 +160,7 @@ class Operation:
         await self._steps.replay().await_turn(min(opened_at, position) - 1)
         relay.before_end = self.run
         durable_exec.record_durable_unit(executed=False)
-        result = values.decode(*step_runner.open_result(self._steps, history.steps[position]))
+        result = values.decode(*step_records.open_result(self._steps, history.steps[position]))
         notes.detach(result)
         return result
 

@@ -13,7 +13,7 @@ import { waitOptions } from "../workflow/options.js";
 import type { LateRequest, Run, SuspendAnswer, SuspendRequest } from "../workflow/protocols.js";
 import type { OnFailure } from "../workflow/saga.js";
 import { openStep, Sealer } from "../workflow/sealer.js";
-import type { Act, StepPolicy } from "../workflow/step-runner.js";
+import type { Act, StepPolicy } from "../workflow/step-policy.js";
 import type { Wait } from "../workflow/wait.js";
 import { type ChildOptions, type FanOutOptions, type IncomingRequest, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
 import { Deferral } from "./deferral.js";

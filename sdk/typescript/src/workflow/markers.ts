@@ -9,7 +9,7 @@ import type { Json } from "../core/values.js";
 import { runningStep } from "./context.js";
 import { AFTER_ERRORS, keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
-import { record, type StepHost } from "./step-runner.js";
+import { record, type StepHost } from "./step-records.js";
 
 const RUNS_AGAIN_NOTE = "runs again";
 

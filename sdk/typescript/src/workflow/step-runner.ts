@@ -6,89 +6,26 @@
  * called inside the function of another step.
  */
 
-import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { setImmediate } from "node:timers";
 
-import { type Duration, duration, toSeconds } from "../core/durations.js";
+import { duration } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { intentionIn, permanentIn } from "../core/intentions.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/size-limits.js";
-import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
-import type { Admission } from "./admission.js";
-import type { Cancellation } from "./cancellation.js";
+import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { CompensationCall } from "./compensation.js";
-import { enclosingStep, insideStep, runningStep, type StepScope } from "./context.js";
+import { enclosingStep, insideStep, type StepScope } from "./context.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED, type ResultSource } from "./history.js";
-import type { Leftovers } from "./leftovers.js";
 import { markerName } from "./marker-name.js";
-import type { WorkflowAttempt } from "./protocols.js";
-import type { Replay } from "./replay.js";
 import { RERUN } from "./reruns.js";
-import type { Session } from "./session.js";
-import type { Sagas } from "./unfinished-sagas.js";
+import { type Act, backoffSeconds, callWithTimeout, checkPolicy, type StepPolicy } from "./step-policy.js";
+import { keyOfOwn, read, record, type StepHost } from "./step-records.js";
 import { type Durable, never } from "./wait.js";
-
-
-/**
- * The retry policy and the timeout of one step. A try is one call of the step's function.
- *
- * Failed tries are recorded, and do not count as failed attempts of the task. The task is suspended during the backoff
- * between tries, unless the step is inside another step. The function can throw `RetryAfter` to override the backoff.
- * The step throws `StepFailed` after its last try, or as soon as the function throws `Permanent`.
- */
-export interface StepPolicy {
-  /** The maximum number of tries, including the first try. Default: 3. */
-  maxAttempts?: number | undefined;
-  /**
-   * The exponential backoff between tries, in seconds or as text such as `"5m"`. `base` is the first delay, which
-   * doubles after each failure up to `max`. Each delay gets ±20 % of jitter. Default: `base` is 1 s, and `max` is 10
-   * minutes, or `base` if that is longer.
-   */
-  backoff?: { base?: Duration | undefined; max?: Duration | undefined } | undefined;
-  /**
-   * The time limit for one try, in seconds or as text such as `"30s"`. When it expires, the try fails, the function's
-   * `signal` is aborted, and the function's result is ignored. Default: no limit.
-   */
-  timeout?: Duration | undefined;
-}
-
-/**
- * The function of a step. If the step has a retry policy, the function gets a `signal`, which is aborted when the try
- * times out or the attempt is stopped.
- */
-export type Act<Result> = (context: { signal: AbortSignal }) => Result | Promise<Result>;
-
-/** @internal The members of `Workflow` that a step uses. They are documented in `Workflow`. */
-export interface StepHost {
-  readonly attempt: WorkflowAttempt;
-  readonly session: Session;
-  readonly replay: Replay;
-  readonly admission: Admission;
-  readonly cancellation: Cancellation;
-  readonly leftovers: Leftovers;
-  readonly sagas: Sagas;
-  readonly markers: {
-    failedAt(step: string): number | undefined;
-    markFailure(compensation: string): Promise<void>;
-    ofOwed(): string[];
-    record(marker: Json): Promise<void>;
-    start(name: string): Promise<void>;
-  };
-  readonly tries: Map<string, number>;
-  readonly permanent: Map<string, Json>;
-  readonly cancelling: boolean;
-  readonly draining: boolean;
-  readonly stale: boolean;
-  failed: number;
-  catchUp(promise: Durable<any>, name: string, note: string): Promise<unknown>;
-  checkType(kind: "STEP_RUN" | "STEP_CALL", names: string[]): Promise<void>;
-  deliver(position: number, source?: ResultSource): Promise<Json>;
-  wait(promise: Durable<any>, name: string, parks: Json[], checked?: Promise<void>): Promise<Json[]>;
-}
 
 /** @internal One call of `step`, with all its tries. `StepScope` documents the members that this class implements. */
 export class Step implements StepScope {
@@ -198,12 +135,12 @@ export class Step implements StepScope {
       return this.#read(await flow.deliver(recorded, this.#source));
     }
     if (policy) {
-      check(name, policy);
+      checkPolicy(name, policy);
     }
     await flow.checkType("STEP_RUN", [name]); // during this await, a race around the step subscribes to its members
     if (policy && index > first) {
       await this.#waitUntilWanted();
-      await this.#backOff(index - 1, delay(policy, index - 1 - first));
+      await this.#backOff(index - 1, backoffSeconds(policy, index - 1 - first));
     }
     return this.#runTries(index, first);
   }
@@ -428,7 +365,7 @@ export class Step implements StepScope {
     this.#retried.push(step);
     const intention = intentionIn(error);
     const requested = intention instanceof RetryAfter ? retrySeconds(intention.seconds) : undefined;
-    await this.#backOff(index, requested ?? delay(policy!, index - first));
+    await this.#backOff(index, requested ?? backoffSeconds(policy!, index - first));
     return this.#runTries(index + 1, first);
   }
 
@@ -518,7 +455,7 @@ export class Step implements StepScope {
     const began = now();
     flow.attempt.noteStep(name, true);
     try {
-      const value = await (policy ? this.#callWithTimeout(policy.timeout) : insideStep(this, this.act as () => unknown));
+      const value = await (policy ? callWithTimeout(policy.timeout, session.attempt.signal, (signal) => insideStep(this, () => this.act({ signal }))) : insideStep(this, this.act as () => unknown));
       returned = true;
       step = this.#encode(value);
     } catch (e) {
@@ -647,36 +584,6 @@ export class Step implements StepScope {
     }
   }
 
-  async #callWithTimeout(timeout: Duration | undefined): Promise<unknown> {
-    const { signal: stopped } = this.flow.session.attempt;
-    const controller = new AbortController();
-    const stop = (): void => controller.abort(stopped.reason);
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => {
-      const arm = (seconds: number): void => {
-        timer = setTimeout(() => (seconds > 86400 ? arm(seconds - 86400) : expire()), 1000 * Math.min(seconds, 86400));
-      };
-      const expire = (): void => {
-        const error = new DOMException(`timed out after ${toSeconds(timeout!)} s`, "TimeoutError");
-        reject(error);
-        controller.abort(error);
-      };
-      if (timeout !== undefined) {
-        arm(toSeconds(timeout));
-      }
-    });
-    stopped.addEventListener("abort", stop);
-    if (stopped.aborted) {
-      stop();
-    }
-    try {
-      return await Promise.race([insideStep(this, () => this.act({ signal: controller.signal })), late]);
-    } finally {
-      clearTimeout(timer);
-      stopped.removeEventListener("abort", stop);
-    }
-  }
-
   #encode(value: unknown): Json {
     const { name } = this;
     let result: string;
@@ -739,71 +646,4 @@ export class Step implements StepScope {
     const backoff = flow.wait(this.promise, name, [{ kind: "STEP_BACKOFF", name, index, patience: duration(Math.max(seconds, 0)) }]);
     await flow.cancellation.awaitBackoff(this.promise, backoff);
   }
-}
-
-/**
- * @internal Sends a step to the masters to be recorded. The returned `turn` resolves when the handler may see the
- * step's outcome. `isLate` is true for a late compensation and the steps inside it.
- *
- * The masters record the step of a cancelled task, but respond as if the attempt were lost. That response must not stop
- * the running steps of sagas, so this function first waits for those steps. It calls `endDeferral` beforehand, so that
- * the calling step does not wait for itself.
- */
-export async function record(flow: StepHost, step: Json, endDeferral?: () => void, isLate = false): Promise<{ turn: Promise<void> }> {
-  const { session, replay } = flow;
-  const announcing = replay.over ? undefined : session.announceSaga();
-  if (announcing) {
-    await announcing.catch(() => undefined); // the step has had its effect, and must be recorded all the same
-  }
-  if (replay.over) {
-    return { turn: new Promise(() => undefined) };
-  }
-  const { attempt, history } = session;
-  const position = history.steps.length + history.recorded++;
-  history.asked.add(keyOfOwn(step));
-  flow.failed += step.error ? 1 : 0;
-  replay.unconfirmed.add(position);
-  try {
-    const sealed = step.error ? step : (attempt.sealer?.seal(step) ?? step);
-    const outcome = await attempt.request(history.countNewStep(sealed));
-    if (session.sagaSteps.mayBeCancellation(outcome)) {
-      if (runningStep()) {
-        return { turn: replay.turn(position, isLate) }; // the enclosing step has to run to its end
-      }
-      endDeferral?.();
-      replay.unconfirmed.delete(position); // the nested steps inside other running steps must still get their results
-      await session.sagaSteps.outlast();
-    }
-    session.confirm(step.name, outcome);
-    return { turn: replay.turn(position, isLate) };
-  } finally {
-    replay.unconfirmed.delete(position);
-  }
-}
-
-function keyOfOwn({ name, index, error }: Json): string {
-  return keyOf({ kind: error ? "STEP_FAILURE" : "STEP_RUN", name, index });
-}
-
-/** @internal Decodes the result of a recorded step. Throws `Permanent` if the result cannot be decoded. */
-export function read({ name, result, content_type, key }: Json): unknown {
-  try {
-    return decodeContent({ data: result, type: content_type, key });
-  } catch (e) {
-    throw new Permanent(`read what step "${name}" has left: ${(e as Error).message}`);
-  }
-}
-
-function check(name: string, { maxAttempts = 3, backoff = {}, timeout = 1, ...unknown }: StepPolicy): void {
-  const valid = Number.isInteger(maxAttempts) && maxAttempts >= 1 && toSeconds(timeout) > 0 && toSeconds(backoff.base ?? 0) >= 0 && toSeconds(backoff.max ?? 0) >= 0;
-  const dropsBackoff = typeof backoff !== "object" || Object.keys(backoff).some((key) => key !== "base" && key !== "max");
-  if (!valid || dropsBackoff || Object.keys(unknown).length > 0) {
-    throw new Permanent(`the policy of step "${name}" is invalid: want maxAttempts of 1 or more, backoff: { base, max } and a positive timeout`);
-  }
-}
-
-/** Returns the backoff in seconds, with jitter, for a try that has failed after `earlier` other failures. */
-function delay({ backoff = {} }: StepPolicy, earlier: number): number {
-  const base = toSeconds(backoff.base ?? 1);
-  return Math.min(base * 2 ** Math.min(earlier, 64), toSeconds(backoff.max ?? Math.max(base, 600))) * (0.8 + 0.4 * Math.random());
 }
