@@ -105,18 +105,18 @@ func (g *jsonFile) emitWriteMessage(m *protogen.Message) {
 			g.line("if v, ok := m.%s.(*%s); ok {", f.Oneof.GoName, f.GoIdent)
 			value = "v." + f.GoName
 		case f.Desc.IsList() || f.Desc.IsMap() || (f.Desc.Kind() == protoreflect.BytesKind && !f.Desc.HasPresence()):
-			g.line("if len(%s) > 0 {", value)
+			g.line("if len(%s) > 0 || w.defaults {", value)
 		case f.Desc.HasPresence():
 			g.line("if %s != nil {", value)
 			if f.Message == nil {
 				value = "m.Get" + f.GoName + "()"
 			}
 		case f.Desc.Kind() == protoreflect.StringKind:
-			g.line(`if %s != "" {`, value)
+			g.line(`if %s != "" || w.defaults {`, value)
 		case f.Desc.Kind() == protoreflect.BoolKind:
-			g.line("if %s {", value)
+			g.line("if %s || w.defaults {", value)
 		default:
-			g.line("if %s != 0 {", value)
+			g.line("if %s != 0 || w.defaults {", value)
 		}
 		g.line("w.key(`%q:`)\n%s\n}", f.Desc.Name(), g.writeValueStmt(f, value))
 	}
@@ -133,6 +133,10 @@ func (g *jsonFile) writeValueStmt(f *protogen.Field, value string) string {
 		return fmt.Sprintf("w.enum(%s_name, int32(%s))", g.QualifiedGoIdent(f.Enum.GoIdent), value)
 	case isAPIMessage(f):
 		kind = "message" + f.Message.GoIdent.GoName
+	case f.Desc.Kind() == protoreflect.Fixed64Kind: // only the writer has these two types
+		kind = "uint64"
+	case f.Desc.Kind() == protoreflect.DoubleKind:
+		kind = "double"
 	case kind == "":
 		return "w.failed = true"
 	}

@@ -37,15 +37,15 @@ func (w *writer) messageMasterMessage(m *taskraftv1.MasterMessage) {
 		w.key(`"attached":`)
 		w.messageAttached(m.Attached)
 	}
-	if len(m.Assignments) > 0 {
+	if len(m.Assignments) > 0 || w.defaults {
 		w.key(`"assignments":`)
 		writeList(w, m.Assignments, w.messageAssignment)
 	}
-	if len(m.Outcomes) > 0 {
+	if len(m.Outcomes) > 0 || w.defaults {
 		w.key(`"outcomes":`)
 		writeList(w, m.Outcomes, w.messageOutcomeReply)
 	}
-	if len(m.Aborts) > 0 {
+	if len(m.Aborts) > 0 || w.defaults {
 		w.key(`"aborts":`)
 		writeList(w, m.Aborts, w.messageAbort)
 	}
@@ -57,7 +57,7 @@ func (w *writer) messageMasterMessage(m *taskraftv1.MasterMessage) {
 		w.key(`"moved":`)
 		w.messageLeaderInfo(m.Moved)
 	}
-	if m.NoMoreTasks {
+	if m.NoMoreTasks || w.defaults {
 		w.key(`"no_more_tasks":`)
 		w.flag(m.NoMoreTasks)
 	}
@@ -68,7 +68,7 @@ func (w *writer) messageAttached(m *taskraftv1.Attached) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Session != 0 {
+	if m.Session != 0 || w.defaults {
 		w.key(`"session":`)
 		w.uint64(m.Session)
 	}
@@ -91,15 +91,15 @@ func (w *writer) messagePosition(m *taskraftv1.Position) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.ClusterId != "" {
+	if m.ClusterId != "" || w.defaults {
 		w.key(`"cluster_id":`)
 		w.text(m.ClusterId)
 	}
-	if m.Term != 0 {
+	if m.Term != 0 || w.defaults {
 		w.key(`"term":`)
 		w.uint64(m.Term)
 	}
-	if m.Index != 0 {
+	if m.Index != 0 || w.defaults {
 		w.key(`"index":`)
 		w.uint64(m.Index)
 	}
@@ -114,31 +114,31 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Task != 0 {
+	if m.Task != 0 || w.defaults {
 		w.key(`"task":`)
 		w.uint64(m.Task)
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.Queue != "" {
+	if m.Queue != "" || w.defaults {
 		w.key(`"queue":`)
 		w.text(m.Queue)
 	}
-	if m.Kind != "" {
+	if m.Kind != "" || w.defaults {
 		w.key(`"kind":`)
 		w.text(m.Kind)
 	}
-	if len(m.Payload) > 0 {
+	if len(m.Payload) > 0 || w.defaults {
 		w.key(`"payload":`)
 		w.blob(m.Payload)
 	}
-	if m.ContentType != "" {
+	if m.ContentType != "" || w.defaults {
 		w.key(`"content_type":`)
 		w.text(m.ContentType)
 	}
-	if m.Attempt != 0 {
+	if m.Attempt != 0 || w.defaults {
 		w.key(`"attempt":`)
 		w.uint32(m.Attempt)
 	}
@@ -150,11 +150,11 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"submit_time":`)
 		w.timestamp(m.SubmitTime)
 	}
-	if m.SelfFence {
+	if m.SelfFence || w.defaults {
 		w.key(`"self_fence":`)
 		w.flag(m.SelfFence)
 	}
-	if m.Schedule != "" {
+	if m.Schedule != "" || w.defaults {
 		w.key(`"schedule":`)
 		w.text(m.Schedule)
 	}
@@ -162,59 +162,59 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"fire_time":`)
 		w.timestamp(m.FireTime)
 	}
-	if m.Broadcast != 0 {
+	if m.Broadcast != 0 || w.defaults {
 		w.key(`"broadcast":`)
 		w.uint64(m.Broadcast)
 	}
-	if m.Traceparent != "" {
+	if m.Traceparent != "" || w.defaults {
 		w.key(`"traceparent":`)
 		w.text(m.Traceparent)
 	}
-	if m.Tracestate != "" {
+	if m.Tracestate != "" || w.defaults {
 		w.key(`"tracestate":`)
 		w.text(m.Tracestate)
 	}
-	if len(m.Steps) > 0 {
+	if len(m.Steps) > 0 || w.defaults {
 		w.key(`"steps":`)
 		writeList(w, m.Steps, w.messageStep)
 	}
-	if len(m.Waits) > 0 {
+	if len(m.Waits) > 0 || w.defaults {
 		w.key(`"waits":`)
 		writeList(w, m.Waits, w.messageStepWait)
 	}
-	if m.Round != 0 {
+	if m.Round != 0 || w.defaults {
 		w.key(`"round":`)
 		w.uint32(m.Round)
 	}
-	if len(m.Gpus) > 0 {
+	if len(m.Gpus) > 0 || w.defaults {
 		w.key(`"gpus":`)
 		writeList(w, m.Gpus, w.uint32)
 	}
-	if m.CompleteOutput {
+	if m.CompleteOutput || w.defaults {
 		w.key(`"complete_output":`)
 		w.flag(m.CompleteOutput)
 	}
-	if m.Revision != 0 {
+	if m.Revision != 0 || w.defaults {
 		w.key(`"revision":`)
 		w.uint32(m.Revision)
 	}
-	if m.Failures != 0 {
+	if m.Failures != 0 || w.defaults {
 		w.key(`"failures":`)
 		w.uint32(m.Failures)
 	}
-	if m.MaxAttempts != 0 {
+	if m.MaxAttempts != 0 || w.defaults {
 		w.key(`"max_attempts":`)
 		w.uint32(m.MaxAttempts)
 	}
-	if len(m.Labels) > 0 {
+	if len(m.Labels) > 0 || w.defaults {
 		w.key(`"labels":`)
 		writeMap(w, m.Labels, w.text)
 	}
-	if m.TimeoutIsFinal {
+	if m.TimeoutIsFinal || w.defaults {
 		w.key(`"timeout_is_final":`)
 		w.flag(m.TimeoutIsFinal)
 	}
-	if m.Resumes != 0 {
+	if m.Resumes != 0 || w.defaults {
 		w.key(`"resumes":`)
 		w.uint64(m.Resumes)
 	}
@@ -222,23 +222,23 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"keep":`)
 		w.duration(m.Keep)
 	}
-	if m.NoKeep {
+	if m.NoKeep || w.defaults {
 		w.key(`"no_keep":`)
 		w.flag(m.NoKeep)
 	}
-	if m.PayloadBlob != "" {
+	if m.PayloadBlob != "" || w.defaults {
 		w.key(`"payload_blob":`)
 		w.text(m.PayloadBlob)
 	}
-	if m.SecondRun {
+	if m.SecondRun || w.defaults {
 		w.key(`"second_run":`)
 		w.flag(m.SecondRun)
 	}
-	if len(m.Published) > 0 {
+	if len(m.Published) > 0 || w.defaults {
 		w.key(`"published":`)
 		writeList(w, m.Published, w.messagePublished)
 	}
-	if m.Retried {
+	if m.Retried || w.defaults {
 		w.key(`"retried":`)
 		w.flag(m.Retried)
 	}
@@ -246,19 +246,19 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"stop_grace":`)
 		w.duration(m.StopGrace)
 	}
-	if m.TimeoutIsDefault {
+	if m.TimeoutIsDefault || w.defaults {
 		w.key(`"timeout_is_default":`)
 		w.flag(m.TimeoutIsDefault)
 	}
-	if m.RunsAlone {
+	if m.RunsAlone || w.defaults {
 		w.key(`"runs_alone":`)
 		w.flag(m.RunsAlone)
 	}
-	if m.CutOff {
+	if m.CutOff || w.defaults {
 		w.key(`"cut_off":`)
 		w.flag(m.CutOff)
 	}
-	if m.IsChild {
+	if m.IsChild || w.defaults {
 		w.key(`"is_child":`)
 		w.flag(m.IsChild)
 	}
@@ -269,23 +269,23 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Kind != 0 {
+	if m.Kind != 0 || w.defaults {
 		w.key(`"kind":`)
 		w.enum(taskraftv1.StepKind_name, int32(m.Kind))
 	}
-	if m.Name != "" {
+	if m.Name != "" || w.defaults {
 		w.key(`"name":`)
 		w.text(m.Name)
 	}
-	if len(m.Result) > 0 {
+	if len(m.Result) > 0 || w.defaults {
 		w.key(`"result":`)
 		w.blob(m.Result)
 	}
-	if m.ContentType != "" {
+	if m.ContentType != "" || w.defaults {
 		w.key(`"content_type":`)
 		w.text(m.ContentType)
 	}
-	if m.Error != "" {
+	if m.Error != "" || w.defaults {
 		w.key(`"error":`)
 		w.text(m.Error)
 	}
@@ -293,19 +293,19 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 		w.key(`"time":`)
 		w.timestamp(m.Time)
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.Task != 0 {
+	if m.Task != 0 || w.defaults {
 		w.key(`"task":`)
 		w.uint64(m.Task)
 	}
-	if m.Index != 0 {
+	if m.Index != 0 || w.defaults {
 		w.key(`"index":`)
 		w.uint32(m.Index)
 	}
-	if m.Sender != "" {
+	if m.Sender != "" || w.defaults {
 		w.key(`"sender":`)
 		w.text(m.Sender)
 	}
@@ -313,47 +313,47 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 		w.key(`"since":`)
 		w.timestamp(m.Since)
 	}
-	if m.Omitted {
+	if m.Omitted || w.defaults {
 		w.key(`"omitted":`)
 		w.flag(m.Omitted)
 	}
-	if m.Unreceived {
+	if m.Unreceived || w.defaults {
 		w.key(`"unreceived":`)
 		w.flag(m.Unreceived)
 	}
-	if m.ResultBlob != "" {
+	if m.ResultBlob != "" || w.defaults {
 		w.key(`"result_blob":`)
 		w.text(m.ResultBlob)
 	}
-	if m.InputDigest != 0 {
+	if m.InputDigest != 0 || w.defaults {
 		w.key(`"input_digest":`)
-		w.failed = true
+		w.uint64(m.InputDigest)
 	}
-	if m.Bundle != "" {
+	if m.Bundle != "" || w.defaults {
 		w.key(`"bundle":`)
 		w.text(m.Bundle)
 	}
-	if m.BundleOffset != 0 {
+	if m.BundleOffset != 0 || w.defaults {
 		w.key(`"bundle_offset":`)
 		w.uint32(m.BundleOffset)
 	}
-	if m.RequestId != "" {
+	if m.RequestId != "" || w.defaults {
 		w.key(`"request_id":`)
 		w.text(m.RequestId)
 	}
-	if m.Answered {
+	if m.Answered || w.defaults {
 		w.key(`"answered":`)
 		w.flag(m.Answered)
 	}
-	if m.Outcome != 0 {
+	if m.Outcome != 0 || w.defaults {
 		w.key(`"outcome":`)
 		w.enum(taskraftv1.RequestOutcome_name, int32(m.Outcome))
 	}
-	if m.OutcomeBinding {
+	if m.OutcomeBinding || w.defaults {
 		w.key(`"outcome_binding":`)
 		w.flag(m.OutcomeBinding)
 	}
-	if m.PassesOn {
+	if m.PassesOn || w.defaults {
 		w.key(`"passes_on":`)
 		w.flag(m.PassesOn)
 	}
@@ -364,11 +364,11 @@ func (w *writer) messageStepWait(m *taskraftv1.StepWait) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Kind != 0 {
+	if m.Kind != 0 || w.defaults {
 		w.key(`"kind":`)
 		w.enum(taskraftv1.StepKind_name, int32(m.Kind))
 	}
-	if m.Name != "" {
+	if m.Name != "" || w.defaults {
 		w.key(`"name":`)
 		w.text(m.Name)
 	}
@@ -380,17 +380,17 @@ func (w *writer) messageStepWait(m *taskraftv1.StepWait) {
 		w.key(`"until":`)
 		w.timestamp(m.Until)
 	}
-	if m.Task != 0 {
+	if m.Task != 0 || w.defaults {
 		w.key(`"task":`)
 		w.uint64(m.Task)
 	}
-	if m.Index != 0 {
+	if m.Index != 0 || w.defaults {
 		w.key(`"index":`)
 		w.uint32(m.Index)
 	}
-	if m.InputDigest != 0 {
+	if m.InputDigest != 0 || w.defaults {
 		w.key(`"input_digest":`)
-		w.failed = true
+		w.uint64(m.InputDigest)
 	}
 	w.close('}')
 }
@@ -399,15 +399,15 @@ func (w *writer) messagePublished(m *taskraftv1.Published) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Name != "" {
+	if m.Name != "" || w.defaults {
 		w.key(`"name":`)
 		w.text(m.Name)
 	}
-	if m.Count != 0 {
+	if m.Count != 0 || w.defaults {
 		w.key(`"count":`)
 		w.uint32(m.Count)
 	}
-	if m.Position != 0 {
+	if m.Position != 0 || w.defaults {
 		w.key(`"position":`)
 		w.uint32(m.Position)
 	}
@@ -418,15 +418,15 @@ func (w *writer) messageOutcomeReply(m *taskraftv1.OutcomeReply) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Task != 0 {
+	if m.Task != 0 || w.defaults {
 		w.key(`"task":`)
 		w.uint64(m.Task)
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.Outcome != 0 {
+	if m.Outcome != 0 || w.defaults {
 		w.key(`"outcome":`)
 		w.enum(taskraftv1.Outcome_name, int32(m.Outcome))
 	}
@@ -437,15 +437,15 @@ func (w *writer) messageAbort(m *taskraftv1.Abort) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Task != 0 {
+	if m.Task != 0 || w.defaults {
 		w.key(`"task":`)
 		w.uint64(m.Task)
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.Reason != "" {
+	if m.Reason != "" || w.defaults {
 		w.key(`"reason":`)
 		w.text(m.Reason)
 	}
@@ -456,7 +456,7 @@ func (w *writer) messageHeartbeatAck(m *taskraftv1.HeartbeatAck) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Seq != 0 {
+	if m.Seq != 0 || w.defaults {
 		w.key(`"seq":`)
 		w.uint64(m.Seq)
 	}
@@ -464,7 +464,7 @@ func (w *writer) messageHeartbeatAck(m *taskraftv1.HeartbeatAck) {
 		w.key(`"position":`)
 		w.messagePosition(m.Position)
 	}
-	if m.AttachAgain {
+	if m.AttachAgain || w.defaults {
 		w.key(`"attach_again":`)
 		w.flag(m.AttachAgain)
 	}
@@ -475,27 +475,27 @@ func (w *writer) messageLeaderInfo(m *taskraftv1.LeaderInfo) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Name != "" {
+	if m.Name != "" || w.defaults {
 		w.key(`"name":`)
 		w.text(m.Name)
 	}
-	if m.Grpc != "" {
+	if m.Grpc != "" || w.defaults {
 		w.key(`"grpc":`)
 		w.text(m.Grpc)
 	}
-	if m.Http != "" {
+	if m.Http != "" || w.defaults {
 		w.key(`"http":`)
 		w.text(m.Http)
 	}
-	if m.Term != 0 {
+	if m.Term != 0 || w.defaults {
 		w.key(`"term":`)
 		w.uint64(m.Term)
 	}
-	if m.ClusterId != "" {
+	if m.ClusterId != "" || w.defaults {
 		w.key(`"cluster_id":`)
 		w.text(m.ClusterId)
 	}
-	if len(m.Masters) > 0 {
+	if len(m.Masters) > 0 || w.defaults {
 		w.key(`"masters":`)
 		writeList(w, m.Masters, w.text)
 	}
@@ -506,11 +506,11 @@ func (w *writer) messageRequestTaskResponse(m *taskraftv1.RequestTaskResponse) {
 	if !w.open(m != nil) {
 		return
 	}
-	if len(m.Assignments) > 0 {
+	if len(m.Assignments) > 0 || w.defaults {
 		w.key(`"assignments":`)
 		writeList(w, m.Assignments, w.messageAssignment)
 	}
-	if m.NoMoreTasks {
+	if m.NoMoreTasks || w.defaults {
 		w.key(`"no_more_tasks":`)
 		w.flag(m.NoMoreTasks)
 	}
@@ -522,7 +522,7 @@ func (w *writer) messageRequestTaskResponse(m *taskraftv1.RequestTaskResponse) {
 		w.key(`"position":`)
 		w.messagePosition(m.Position)
 	}
-	if m.Session != 0 {
+	if m.Session != 0 || w.defaults {
 		w.key(`"session":`)
 		w.uint64(m.Session)
 	}
@@ -533,7 +533,7 @@ func (w *writer) messageReportTasksResponse(m *taskraftv1.ReportTasksResponse) {
 	if !w.open(m != nil) {
 		return
 	}
-	if len(m.Outcomes) > 0 {
+	if len(m.Outcomes) > 0 || w.defaults {
 		w.key(`"outcomes":`)
 		writeList(w, m.Outcomes, w.messageOutcomeReply)
 	}
@@ -548,11 +548,11 @@ func (w *writer) messageSubmitTaskResponse(m *taskraftv1.SubmitTaskResponse) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Id != 0 {
+	if m.Id != 0 || w.defaults {
 		w.key(`"id":`)
 		w.uint64(m.Id)
 	}
-	if m.Existing {
+	if m.Existing || w.defaults {
 		w.key(`"existing":`)
 		w.flag(m.Existing)
 	}
@@ -560,11 +560,11 @@ func (w *writer) messageSubmitTaskResponse(m *taskraftv1.SubmitTaskResponse) {
 		w.key(`"position":`)
 		w.messagePosition(m.Position)
 	}
-	if m.Replaced {
+	if m.Replaced || w.defaults {
 		w.key(`"replaced":`)
 		w.flag(m.Replaced)
 	}
-	if len(m.Warnings) > 0 {
+	if len(m.Warnings) > 0 || w.defaults {
 		w.key(`"warnings":`)
 		writeList(w, m.Warnings, w.text)
 	}
@@ -575,11 +575,11 @@ func (w *writer) messageSubmitTasksResponse(m *taskraftv1.SubmitTasksResponse) {
 	if !w.open(m != nil) {
 		return
 	}
-	if len(m.Ids) > 0 {
+	if len(m.Ids) > 0 || w.defaults {
 		w.key(`"ids":`)
 		writeList(w, m.Ids, w.uint64)
 	}
-	if len(m.Existing) > 0 {
+	if len(m.Existing) > 0 || w.defaults {
 		w.key(`"existing":`)
 		writeList(w, m.Existing, w.flag)
 	}
@@ -587,11 +587,11 @@ func (w *writer) messageSubmitTasksResponse(m *taskraftv1.SubmitTasksResponse) {
 		w.key(`"position":`)
 		w.messagePosition(m.Position)
 	}
-	if len(m.Replaced) > 0 {
+	if len(m.Replaced) > 0 || w.defaults {
 		w.key(`"replaced":`)
 		writeList(w, m.Replaced, w.flag)
 	}
-	if len(m.Warnings) > 0 {
+	if len(m.Warnings) > 0 || w.defaults {
 		w.key(`"warnings":`)
 		writeList(w, m.Warnings, w.text)
 	}
@@ -602,15 +602,15 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Id != 0 {
+	if m.Id != 0 || w.defaults {
 		w.key(`"id":`)
 		w.uint64(m.Id)
 	}
-	if m.Generation != 0 {
+	if m.Generation != 0 || w.defaults {
 		w.key(`"generation":`)
 		w.uint32(m.Generation)
 	}
-	if m.State != 0 {
+	if m.State != 0 || w.defaults {
 		w.key(`"state":`)
 		w.enum(taskraftv1.TaskState_name, int32(m.State))
 	}
@@ -638,59 +638,59 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"attempt":`)
 		w.messageAttempt(m.Attempt)
 	}
-	if len(m.Ended) > 0 {
+	if len(m.Ended) > 0 || w.defaults {
 		w.key(`"ended":`)
 		writeList(w, m.Ended, w.messageEndedAttempt)
 	}
-	if m.Attempts != 0 {
+	if m.Attempts != 0 || w.defaults {
 		w.key(`"attempts":`)
 		w.uint32(m.Attempts)
 	}
-	if m.Failures != 0 {
+	if m.Failures != 0 || w.defaults {
 		w.key(`"failures":`)
 		w.uint32(m.Failures)
 	}
-	if m.Crashes != 0 {
+	if m.Crashes != 0 || w.defaults {
 		w.key(`"crashes":`)
 		w.uint32(m.Crashes)
 	}
-	if len(m.Result) > 0 {
+	if len(m.Result) > 0 || w.defaults {
 		w.key(`"result":`)
 		w.blob(m.Result)
 	}
-	if m.ResultContentType != "" {
+	if m.ResultContentType != "" || w.defaults {
 		w.key(`"result_content_type":`)
 		w.text(m.ResultContentType)
 	}
-	if m.Error != "" {
+	if m.Error != "" || w.defaults {
 		w.key(`"error":`)
 		w.text(m.Error)
 	}
-	if m.Reason != "" {
+	if m.Reason != "" || w.defaults {
 		w.key(`"reason":`)
 		w.text(m.Reason)
 	}
-	if len(m.Superseded) > 0 {
+	if len(m.Superseded) > 0 || w.defaults {
 		w.key(`"superseded":`)
 		writeList(w, m.Superseded, w.messageSuperseded)
 	}
-	if m.Batch != 0 {
+	if m.Batch != 0 || w.defaults {
 		w.key(`"batch":`)
 		w.uint64(m.Batch)
 	}
-	if m.WaitsFor != 0 {
+	if m.WaitsFor != 0 || w.defaults {
 		w.key(`"waits_for":`)
 		w.uint32(m.WaitsFor)
 	}
-	if m.Follows != 0 {
+	if m.Follows != 0 || w.defaults {
 		w.key(`"follows":`)
 		w.uint64(m.Follows)
 	}
-	if m.FollowsBatch != 0 {
+	if m.FollowsBatch != 0 || w.defaults {
 		w.key(`"follows_batch":`)
 		w.uint64(m.FollowsBatch)
 	}
-	if m.Schedule != "" {
+	if m.Schedule != "" || w.defaults {
 		w.key(`"schedule":`)
 		w.text(m.Schedule)
 	}
@@ -710,7 +710,7 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"progress":`)
 		w.messageProgress(m.Progress)
 	}
-	if len(m.Steps) > 0 {
+	if len(m.Steps) > 0 || w.defaults {
 		w.key(`"steps":`)
 		writeList(w, m.Steps, w.messageStep)
 	}
@@ -718,7 +718,7 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"parked_for":`)
 		w.messageStepWait(m.ParkedFor)
 	}
-	if len(m.Waits) > 0 {
+	if len(m.Waits) > 0 || w.defaults {
 		w.key(`"waits":`)
 		writeList(w, m.Waits, w.messageStepWait)
 	}
@@ -726,15 +726,15 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"deadline_time":`)
 		w.timestamp(m.DeadlineTime)
 	}
-	if m.Caller != 0 {
+	if m.Caller != 0 || w.defaults {
 		w.key(`"caller":`)
 		w.uint64(m.Caller)
 	}
-	if m.Held {
+	if m.Held || w.defaults {
 		w.key(`"held":`)
 		w.flag(m.Held)
 	}
-	if m.WaitsForWorker != "" {
+	if m.WaitsForWorker != "" || w.defaults {
 		w.key(`"waits_for_worker":`)
 		w.text(m.WaitsForWorker)
 	}
@@ -742,67 +742,67 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"kept_until":`)
 		w.timestamp(m.KeptUntil)
 	}
-	if m.WaitsBehind != 0 {
+	if m.WaitsBehind != 0 || w.defaults {
 		w.key(`"waits_behind":`)
 		w.uint64(m.WaitsBehind)
 	}
-	if m.ReplacedBy != 0 {
+	if m.ReplacedBy != 0 || w.defaults {
 		w.key(`"replaced_by":`)
 		w.uint64(m.ReplacedBy)
 	}
-	if m.HeldBy != "" {
+	if m.HeldBy != "" || w.defaults {
 		w.key(`"held_by":`)
 		w.text(m.HeldBy)
 	}
-	if m.FullQueue != "" {
+	if m.FullQueue != "" || w.defaults {
 		w.key(`"full_queue":`)
 		w.text(m.FullQueue)
 	}
-	if m.Summary != "" {
+	if m.Summary != "" || w.defaults {
 		w.key(`"summary":`)
 		w.text(m.Summary)
 	}
-	if m.Archived {
+	if m.Archived || w.defaults {
 		w.key(`"archived":`)
 		w.flag(m.Archived)
 	}
-	if m.PayloadRemoved {
+	if m.PayloadRemoved || w.defaults {
 		w.key(`"payload_removed":`)
 		w.flag(m.PayloadRemoved)
 	}
-	if m.ResultBlob != "" {
+	if m.ResultBlob != "" || w.defaults {
 		w.key(`"result_blob":`)
 		w.text(m.ResultBlob)
 	}
-	if m.UploadHeldBy != "" {
+	if m.UploadHeldBy != "" || w.defaults {
 		w.key(`"upload_held_by":`)
 		w.text(m.UploadHeldBy)
 	}
-	if m.ResultRestricted {
+	if m.ResultRestricted || w.defaults {
 		w.key(`"result_restricted":`)
 		w.flag(m.ResultRestricted)
 	}
-	if len(m.RunningSteps) > 0 {
+	if len(m.RunningSteps) > 0 || w.defaults {
 		w.key(`"running_steps":`)
 		writeList(w, m.RunningSteps, w.messageRunningStep)
 	}
-	if m.ScheduledFor != "" {
+	if m.ScheduledFor != "" || w.defaults {
 		w.key(`"scheduled_for":`)
 		w.text(m.ScheduledFor)
 	}
-	if m.ErrorGroup != "" {
+	if m.ErrorGroup != "" || w.defaults {
 		w.key(`"error_group":`)
 		w.text(m.ErrorGroup)
 	}
-	if m.Compensating {
+	if m.Compensating || w.defaults {
 		w.key(`"compensating":`)
 		w.flag(m.Compensating)
 	}
-	if m.InSaga {
+	if m.InSaga || w.defaults {
 		w.key(`"in_saga":`)
 		w.flag(m.InSaga)
 	}
-	if m.Successor != 0 {
+	if m.Successor != 0 || w.defaults {
 		w.key(`"successor":`)
 		w.uint64(m.Successor)
 	}
@@ -813,19 +813,19 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Queue != "" {
+	if m.Queue != "" || w.defaults {
 		w.key(`"queue":`)
 		w.text(m.Queue)
 	}
-	if m.Kind != "" {
+	if m.Kind != "" || w.defaults {
 		w.key(`"kind":`)
 		w.text(m.Kind)
 	}
-	if len(m.Payload) > 0 {
+	if len(m.Payload) > 0 || w.defaults {
 		w.key(`"payload":`)
 		w.blob(m.Payload)
 	}
-	if m.ContentType != "" {
+	if m.ContentType != "" || w.defaults {
 		w.key(`"content_type":`)
 		w.text(m.ContentType)
 	}
@@ -857,7 +857,7 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"expires_in":`)
 		w.duration(m.ExpiresIn)
 	}
-	if m.RequestId != "" {
+	if m.RequestId != "" || w.defaults {
 		w.key(`"request_id":`)
 		w.text(m.RequestId)
 	}
@@ -865,43 +865,43 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"retain":`)
 		w.duration(m.Retain)
 	}
-	if len(m.Require) > 0 {
+	if len(m.Require) > 0 || w.defaults {
 		w.key(`"require":`)
 		writeMap(w, m.Require, w.text)
 	}
-	if m.ConcurrencyKey != "" {
+	if m.ConcurrencyKey != "" || w.defaults {
 		w.key(`"concurrency_key":`)
 		w.text(m.ConcurrencyKey)
 	}
-	if m.UniqueKey != "" {
+	if m.UniqueKey != "" || w.defaults {
 		w.key(`"unique_key":`)
 		w.text(m.UniqueKey)
 	}
-	if m.UniqueUntil != 0 {
+	if m.UniqueUntil != 0 || w.defaults {
 		w.key(`"unique_until":`)
 		w.enum(taskraftv1.UniqueUntil_name, int32(m.UniqueUntil))
 	}
-	if len(m.Labels) > 0 {
+	if len(m.Labels) > 0 || w.defaults {
 		w.key(`"labels":`)
 		writeMap(w, m.Labels, w.text)
 	}
-	if len(m.After) > 0 {
+	if len(m.After) > 0 || w.defaults {
 		w.key(`"after":`)
 		writeList(w, m.After, w.uint64)
 	}
-	if len(m.AfterItems) > 0 {
+	if len(m.AfterItems) > 0 || w.defaults {
 		w.key(`"after_items":`)
 		writeList(w, m.AfterItems, w.uint32)
 	}
-	if m.AfterPolicy != 0 {
+	if m.AfterPolicy != 0 || w.defaults {
 		w.key(`"after_policy":`)
 		w.enum(taskraftv1.AfterPolicy_name, int32(m.AfterPolicy))
 	}
-	if len(m.OnSuccess) > 0 {
+	if len(m.OnSuccess) > 0 || w.defaults {
 		w.key(`"on_success":`)
 		writeList(w, m.OnSuccess, w.messageTaskSpec)
 	}
-	if len(m.OnDead) > 0 {
+	if len(m.OnDead) > 0 || w.defaults {
 		w.key(`"on_dead":`)
 		writeList(w, m.OnDead, w.messageTaskSpec)
 	}
@@ -909,19 +909,19 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"broadcast":`)
 		w.messageBroadcastSpec(m.Broadcast)
 	}
-	if m.Cmd != "" {
+	if m.Cmd != "" || w.defaults {
 		w.key(`"cmd":`)
 		w.text(m.Cmd)
 	}
-	if m.Traceparent != "" {
+	if m.Traceparent != "" || w.defaults {
 		w.key(`"traceparent":`)
 		w.text(m.Traceparent)
 	}
-	if m.Tracestate != "" {
+	if m.Tracestate != "" || w.defaults {
 		w.key(`"tracestate":`)
 		w.text(m.Tracestate)
 	}
-	if m.OnExisting != 0 {
+	if m.OnExisting != 0 || w.defaults {
 		w.key(`"on_existing":`)
 		w.enum(taskraftv1.OnExisting_name, int32(m.OnExisting))
 	}
@@ -929,7 +929,7 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"at_latest":`)
 		w.duration(m.AtLatest)
 	}
-	if len(m.Needs) > 0 {
+	if len(m.Needs) > 0 || w.defaults {
 		w.key(`"needs":`)
 		writeMap(w, m.Needs, w.uint64)
 	}
@@ -937,19 +937,19 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"deadline":`)
 		w.duration(m.Deadline)
 	}
-	if m.CompleteOutput {
+	if m.CompleteOutput || w.defaults {
 		w.key(`"complete_output":`)
 		w.flag(m.CompleteOutput)
 	}
-	if m.PayloadBlob != "" {
+	if m.PayloadBlob != "" || w.defaults {
 		w.key(`"payload_blob":`)
 		w.text(m.PayloadBlob)
 	}
-	if len(m.Attachments) > 0 {
+	if len(m.Attachments) > 0 || w.defaults {
 		w.key(`"attachments":`)
 		writeList(w, m.Attachments, w.text)
 	}
-	if m.SubmittedBy != 0 {
+	if m.SubmittedBy != 0 || w.defaults {
 		w.key(`"submitted_by":`)
 		w.uint64(m.SubmittedBy)
 	}
@@ -975,11 +975,11 @@ func (w *writer) messageBroadcastSpec(m *taskraftv1.BroadcastSpec) {
 	if !w.open(m != nil) {
 		return
 	}
-	if len(m.Selector) > 0 {
+	if len(m.Selector) > 0 || w.defaults {
 		w.key(`"selector":`)
 		writeMap(w, m.Selector, w.text)
 	}
-	if m.Require != 0 {
+	if m.Require != 0 || w.defaults {
 		w.key(`"require":`)
 		w.uint32(m.Require)
 	}
@@ -987,7 +987,7 @@ func (w *writer) messageBroadcastSpec(m *taskraftv1.BroadcastSpec) {
 		w.key(`"deadline":`)
 		w.duration(m.Deadline)
 	}
-	if m.LateJoiners {
+	if m.LateJoiners || w.defaults {
 		w.key(`"late_joiners":`)
 		w.flag(m.LateJoiners)
 	}
@@ -998,15 +998,15 @@ func (w *writer) messageAttempt(m *taskraftv1.Attempt) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Number != 0 {
+	if m.Number != 0 || w.defaults {
 		w.key(`"number":`)
 		w.uint32(m.Number)
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.WorkerId != "" {
+	if m.WorkerId != "" || w.defaults {
 		w.key(`"worker_id":`)
 		w.text(m.WorkerId)
 	}
@@ -1018,7 +1018,7 @@ func (w *writer) messageAttempt(m *taskraftv1.Attempt) {
 		w.key(`"deadline":`)
 		w.timestamp(m.Deadline)
 	}
-	if len(m.Gpus) > 0 {
+	if len(m.Gpus) > 0 || w.defaults {
 		w.key(`"gpus":`)
 		writeList(w, m.Gpus, w.uint32)
 	}
@@ -1029,15 +1029,15 @@ func (w *writer) messageEndedAttempt(m *taskraftv1.EndedAttempt) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.WorkerId != "" {
+	if m.WorkerId != "" || w.defaults {
 		w.key(`"worker_id":`)
 		w.text(m.WorkerId)
 	}
-	if m.Cause != "" {
+	if m.Cause != "" || w.defaults {
 		w.key(`"cause":`)
 		w.text(m.Cause)
 	}
@@ -1045,7 +1045,7 @@ func (w *writer) messageEndedAttempt(m *taskraftv1.EndedAttempt) {
 		w.key(`"end_time":`)
 		w.timestamp(m.EndTime)
 	}
-	if m.Error != "" {
+	if m.Error != "" || w.defaults {
 		w.key(`"error":`)
 		w.text(m.Error)
 	}
@@ -1057,11 +1057,11 @@ func (w *writer) messageEndedAttempt(m *taskraftv1.EndedAttempt) {
 		w.key(`"progress":`)
 		w.messageProgress(m.Progress)
 	}
-	if m.NotStopped {
+	if m.NotStopped || w.defaults {
 		w.key(`"not_stopped":`)
 		w.flag(m.NotStopped)
 	}
-	if m.Stuck {
+	if m.Stuck || w.defaults {
 		w.key(`"stuck":`)
 		w.flag(m.Stuck)
 	}
@@ -1072,27 +1072,27 @@ func (w *writer) messageProgress(m *taskraftv1.Progress) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Task != 0 {
+	if m.Task != 0 || w.defaults {
 		w.key(`"task":`)
 		w.uint64(m.Task)
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.Fraction != 0 {
+	if m.Fraction != 0 || w.defaults {
 		w.key(`"fraction":`)
-		w.failed = true
+		w.double(m.Fraction)
 	}
-	if m.Done != 0 {
+	if m.Done != 0 || w.defaults {
 		w.key(`"done":`)
 		w.uint64(m.Done)
 	}
-	if m.Total != 0 {
+	if m.Total != 0 || w.defaults {
 		w.key(`"total":`)
 		w.uint64(m.Total)
 	}
-	if m.Message != "" {
+	if m.Message != "" || w.defaults {
 		w.key(`"message":`)
 		w.text(m.Message)
 	}
@@ -1107,23 +1107,23 @@ func (w *writer) messageSuperseded(m *taskraftv1.Superseded) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Fence != 0 {
+	if m.Fence != 0 || w.defaults {
 		w.key(`"fence":`)
 		w.uint64(m.Fence)
 	}
-	if m.WorkerId != "" {
+	if m.WorkerId != "" || w.defaults {
 		w.key(`"worker_id":`)
 		w.text(m.WorkerId)
 	}
-	if m.Outcome != "" {
+	if m.Outcome != "" || w.defaults {
 		w.key(`"outcome":`)
 		w.text(m.Outcome)
 	}
-	if len(m.Result) > 0 {
+	if len(m.Result) > 0 || w.defaults {
 		w.key(`"result":`)
 		w.blob(m.Result)
 	}
-	if m.Truncated {
+	if m.Truncated || w.defaults {
 		w.key(`"truncated":`)
 		w.flag(m.Truncated)
 	}
@@ -1138,19 +1138,19 @@ func (w *writer) messageBroadcastState(m *taskraftv1.BroadcastState) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Targets != 0 {
+	if m.Targets != 0 || w.defaults {
 		w.key(`"targets":`)
 		w.uint32(m.Targets)
 	}
-	if m.Acked != 0 {
+	if m.Acked != 0 || w.defaults {
 		w.key(`"acked":`)
 		w.uint32(m.Acked)
 	}
-	if m.Failed != 0 {
+	if m.Failed != 0 || w.defaults {
 		w.key(`"failed":`)
 		w.uint32(m.Failed)
 	}
-	if m.Open != 0 {
+	if m.Open != 0 || w.defaults {
 		w.key(`"open":`)
 		w.uint32(m.Open)
 	}
@@ -1165,11 +1165,11 @@ func (w *writer) messageTargetOf(m *taskraftv1.TargetOf) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Broadcast != 0 {
+	if m.Broadcast != 0 || w.defaults {
 		w.key(`"broadcast":`)
 		w.uint64(m.Broadcast)
 	}
-	if m.WorkerId != "" {
+	if m.WorkerId != "" || w.defaults {
 		w.key(`"worker_id":`)
 		w.text(m.WorkerId)
 	}
@@ -1184,7 +1184,7 @@ func (w *writer) messageRunningStep(m *taskraftv1.RunningStep) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Name != "" {
+	if m.Name != "" || w.defaults {
 		w.key(`"name":`)
 		w.text(m.Name)
 	}
@@ -1199,15 +1199,15 @@ func (w *writer) messageWatchTasksResponse(m *taskraftv1.WatchTasksResponse) {
 	if !w.open(m != nil) {
 		return
 	}
-	if len(m.Ended) > 0 {
+	if len(m.Ended) > 0 || w.defaults {
 		w.key(`"ended":`)
 		writeList(w, m.Ended, w.messageTask)
 	}
-	if len(m.Unknown) > 0 {
+	if len(m.Unknown) > 0 || w.defaults {
 		w.key(`"unknown":`)
 		writeList(w, m.Unknown, w.uint64)
 	}
-	if len(m.Forgotten) > 0 {
+	if len(m.Forgotten) > 0 || w.defaults {
 		w.key(`"forgotten":`)
 		writeList(w, m.Forgotten, w.uint64)
 	}

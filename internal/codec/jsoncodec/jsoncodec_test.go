@@ -82,26 +82,32 @@ func randomValue(rng *rand.Rand, f protoreflect.FieldDescriptor, empty func() pr
 	case protoreflect.Uint32Kind:
 		return protoreflect.ValueOf(pick[uint32](rng, 0, 7, math.MaxUint32))
 	case protoreflect.DoubleKind:
-		return protoreflect.ValueOf(pick(rng, 0, 0.5))
+		return protoreflect.ValueOf(pick(rng, 0, 0.5, 1e-7, 1e21, rng.Float64(), pick(rng, -1, 1, math.NaN(), math.Inf(-1))))
 	}
 	return protoreflect.ValueOf(pick[uint64](rng, 0, 7, math.MaxUint64))
 }
 
 const rounds = 1000
 
-func TestAppendEqualsProtojson(t *testing.T) {
+func TestAppendEqualsProtojson(t *testing.T) { testAppend(t, Append, snakeCase) }
+
+func TestAppendWithDefaultsEqualsProtojson(t *testing.T) {
+	testAppend(t, AppendWithDefaults, protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true})
+}
+
+func testAppend(t *testing.T, appendJSON func([]byte, any) ([]byte, bool), reference protojson.MarshalOptions) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, prototype := range writableTypes {
 		handled := 0
 		for range rounds {
 			m := randomMessage(rng, prototype.ProtoReflect(), 3)
-			got, ok := Append(nil, m)
+			got, ok := appendJSON(nil, m)
 			if !ok {
 				continue
 			}
 			handled++
 			var want bytes.Buffer
-			if data, err := snakeCase.Marshal(m); err != nil || json.Compact(&want, data) != nil || !bytes.Equal(got, want.Bytes()) {
+			if data, err := reference.Marshal(m); err != nil || json.Compact(&want, data) != nil || !bytes.Equal(got, want.Bytes()) {
 				t.Fatalf("got  %s\nwant %s, %v", got, &want, err)
 			}
 		}

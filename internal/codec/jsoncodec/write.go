@@ -3,7 +3,9 @@ package jsoncodec
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/json/jsontext"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -13,8 +15,13 @@ import (
 )
 
 // Append appends the JSON of a message to b. If it reports false, protojson must encode m.
-func Append(b []byte, m any) ([]byte, bool) {
-	w := writer{buf: b}
+func Append(b []byte, m any) ([]byte, bool) { return appendMessage(b, m, false) }
+
+// AppendWithDefaults is like [Append], but includes zero values, as protojson's EmitDefaultValues does.
+func AppendWithDefaults(b []byte, m any) ([]byte, bool) { return appendMessage(b, m, true) }
+
+func appendMessage(b []byte, m any, defaults bool) ([]byte, bool) {
+	w := writer{buf: b, defaults: defaults}
 	if !w.root(m) || w.failed {
 		return b, false
 	}
@@ -24,8 +31,9 @@ func Append(b []byte, m any) ([]byte, bool) {
 // writer appends JSON to buf. It decides from the previous byte whether a key or a list item needs
 // a comma.
 type writer struct {
-	buf    []byte
-	failed bool
+	buf      []byte
+	defaults bool // fields without presence are written even if they are zero
+	failed   bool
 }
 
 // open writes the opening brace of an object. exists tells whether the message to be written is
@@ -73,6 +81,11 @@ func (w *writer) flag(v bool)     { w.buf = strconv.AppendBool(w.buf, v) }
 func (w *writer) int32(v int32)   { w.buf = strconv.AppendInt(w.buf, int64(v), 10) }
 func (w *writer) uint32(v uint32) { w.buf = strconv.AppendUint(w.buf, uint64(v), 10) }
 func (w *writer) uint64(v uint64) { w.buf = append(strconv.AppendUint(append(w.buf, '"'), v, 10), '"') }
+
+func (w *writer) double(v float64) {
+	w.failed = w.failed || math.IsNaN(v) || math.IsInf(v, 0) // protojson writes these as strings
+	w.buf = jsontext.AppendFloat(w.buf, v, 64)
+}
 
 func (w *writer) blob(v []byte) {
 	w.buf = append(base64.StdEncoding.AppendEncode(append(w.buf, '"'), v), '"')

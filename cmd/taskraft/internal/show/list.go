@@ -1,8 +1,7 @@
 package show
 
 import (
-	"bytes"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 )
@@ -22,6 +21,8 @@ type List[T any] struct {
 	rowsPerFlush int // the number of rows that are printed together
 	count        int
 	printed      bool
+	json, text   []byte // the last item as compact JSON and as printed, kept to reuse the buffers
+	yaml         yamlWriter
 }
 
 // NewList starts a list. key is the list's field name in the API's response, such as "tasks". name
@@ -65,37 +66,31 @@ func (l *List[T]) Add(v T) error {
 		_, err := fmt.Fprintln(l.p.Out, l.name(v))
 		return err
 	}
-	data, err := Marshal(v)
-	if err != nil {
-		return err
-	}
-	return l.printItem(data)
+	return l.printItem(v)
 }
 
 // printItem prints one element of the JSON or YAML list.
-func (l *List[T]) printItem(data []byte) error {
-	var b bytes.Buffer
+func (l *List[T]) printItem(v T) (err error) {
+	if l.json, err = appendJSON(l.json[:0], v); err != nil {
+		return err
+	}
+	l.text = l.text[:0]
 	switch l.p.Format {
 	case JSONL:
-		b.Write(data)
-		b.WriteByte('\n')
+		l.text = append(append(l.text, l.json...), '\n')
 	case YAML:
 		if l.count == 1 {
-			b.WriteString(l.key + ":\n")
+			l.text = append(l.text, l.key+":\n"...)
 		}
-		text, err := toYAML(append(append([]byte("["), data...), ']'))
-		if err != nil {
-			return err
-		}
-		b.Write(text)
+		l.text, err = l.yaml.appendItem(l.text, l.json)
 	default:
-		b.WriteString(l.itemPrefix())
-		b.WriteString("\n    ")
-		if err := json.Indent(&b, data, "    ", "  "); err != nil {
-			return fmt.Errorf("indent json: %w", err)
-		}
+		l.text = append(append(l.text, l.itemPrefix()...), "\n    "...)
+		l.text, err = appendIndented(l.text, l.json, "    ")
 	}
-	_, err := l.p.Out.Write(b.Bytes())
+	if err != nil {
+		return err
+	}
+	_, err = l.p.Out.Write(l.text)
 	return err
 }
 
@@ -143,6 +138,15 @@ func (l *List[T]) flush() error {
 
 // Count returns the number of items that were added.
 func (l *List[T]) Count() int { return l.count }
+
+// CloseAfter is like Close, for a command that ends with err, which may be nil. After an error it
+// completes only a list that has items. It returns err together with its own error.
+func (l *List[T]) CloseAfter(err error) error {
+	if err != nil && l.count == 0 {
+		return err
+	}
+	return errors.Join(err, l.Close())
+}
 
 // Close prints the buffered rows, or the end of the JSON or YAML list.
 func (l *List[T]) Close() error {

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/internal/codec/jsoncodec"
 )
 
 // Format is an output format, as selected with -o.
@@ -50,45 +52,52 @@ func (p *Printer) PrintObject(v any, name string, describe func(io.Writer) error
 	if err != nil {
 		return err
 	}
-	return p.printStructured(data)
-}
-
-func (p *Printer) printStructured(data []byte) error {
-	var b bytes.Buffer
 	switch p.Format {
 	case JSONL:
-		b.Write(data)
-		b.WriteByte('\n')
+		data = append(data, '\n')
 	case YAML:
-		text, err := toYAML(data)
-		if err != nil {
-			return err
-		}
-		b.Write(text)
+		data, err = new(yamlWriter).appendDocument(nil, data)
 	default:
-		if err := json.Indent(&b, data, "", "  "); err != nil {
-			return fmt.Errorf("indent json: %w", err)
-		}
-		b.WriteByte('\n')
+		data, err = appendIndented(nil, data, "")
+		data = append(data, '\n')
 	}
-	_, err := p.Out.Write(b.Bytes())
+	if err != nil {
+		return err
+	}
+	_, err = p.Out.Write(data)
 	return err
 }
 
 // Marshal returns v as compact JSON with the API's field names. Protobuf messages include their
 // zero values, so that a program finds every counter.
-func Marshal(v any) ([]byte, error) {
+func Marshal(v any) ([]byte, error) { return appendJSON(nil, v) }
+
+// appendJSON appends the result of Marshal to b.
+func appendJSON(b []byte, v any) ([]byte, error) {
 	m, ok := v.(proto.Message)
 	if !ok {
-		return json.Marshal(v)
+		data, err := json.Marshal(v)
+		return append(b, data...), err
+	}
+	if b, ok := jsoncodec.AppendWithDefaults(b, m); ok {
+		return b, nil
 	}
 	data, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("encode json: %w", err)
 	}
-	var b bytes.Buffer // protojson deliberately varies its white space
-	if err := json.Compact(&b, data); err != nil {
+	out := bytes.NewBuffer(b) // protojson deliberately varies its white space
+	if err := json.Compact(out, data); err != nil {
 		return nil, fmt.Errorf("compact json: %w", err)
 	}
-	return b.Bytes(), nil
+	return out.Bytes(), nil
+}
+
+// appendIndented appends the indented form of JSON to b. Every line but the first starts with prefix.
+func appendIndented(b, data []byte, prefix string) ([]byte, error) {
+	out := bytes.NewBuffer(b)
+	if err := json.Indent(out, data, prefix, "  "); err != nil {
+		return nil, fmt.Errorf("indent json: %w", err)
+	}
+	return out.Bytes(), nil
 }

@@ -10,6 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
+func toYAML(data []byte) ([]byte, error) { return new(yamlWriter).appendDocument(nil, data) }
+
 // Unless these strings are quoted, some YAML parsers read them as numbers, dates, booleans or null.
 func TestYAMLQuotesAmbiguousStrings(t *testing.T) {
 	for _, text := range []string{
