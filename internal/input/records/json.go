@@ -3,6 +3,7 @@ package records
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -24,14 +25,22 @@ type jsonReader struct {
 	// 1 for [ and 3 for {"key": [.
 	openingTokens  int
 	skippedOpening bool
+	// byLine is set for as long as a stream has had one valid object on each line. The decoder has
+	// then read nothing.
+	byLine bool
 }
 
-func newJSONReader(t *textReader, openingTokens int) nextFunc {
-	j := &jsonReader{text: t, dec: json.NewDecoder(t), openingTokens: openingTokens}
-	return j.next
+func newJSONReader(t *textReader, openingTokens int) *jsonReader {
+	return &jsonReader{text: t, dec: json.NewDecoder(t), openingTokens: openingTokens, byLine: openingTokens == 0}
 }
 
 func (j *jsonReader) next() (Record, error) {
+	if j.byLine {
+		if r, ok := j.nextLine(); ok {
+			return j.text.checkUTF16(r)
+		}
+		j.byLine = false
+	}
 	j.text.beginRecord()
 	if j.openingTokens > 0 {
 		if err := j.skipOpening(); err != nil {
@@ -57,6 +66,24 @@ func (j *jsonReader) next() (Record, error) {
 		return r, errorAtLine(r.Line+bytes.Count(data[:end], []byte("\n")), "%s: duplicate key", key)
 	}
 	return j.text.checkUTF16(r)
+}
+
+// nextLine reads a line that consists of one valid object without duplicate keys, after any blank
+// lines. That takes one pass over its bytes. It leaves any other line to the decoder, which can read
+// or explain everything.
+func (j *jsonReader) nextLine() (Record, bool) {
+	for line := j.text.peekLine(); line != nil; line = j.text.peekLine() {
+		data := bytes.Trim(line, " \t\r\n")
+		if len(data) > 0 && (data[0] != '{' || !jsontext.Value(data).IsValid()) {
+			break
+		}
+		data = bytes.Clone(data)
+		j.text.discardLine(line)
+		if len(data) > 0 {
+			return Record{Line: j.text.line, Data: data}, true
+		}
+	}
+	return Record{}, false
 }
 
 // skipOpening consumes the tokens before the first element, on its first call.

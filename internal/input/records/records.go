@@ -103,7 +103,7 @@ func (o Options) newRecordReader(text *textReader) (nextFunc, error) {
 	case formatEmpty:
 		return nil, ErrEmpty
 	case formatJSON:
-		return newJSONReader(text, o.countOpeningTokens(head)), nil
+		return newJSONReader(text, o.countOpeningTokens(head)).next, nil
 	case formatYAML:
 		return newYAMLReader(text, o, head), nil
 	case formatTOML:

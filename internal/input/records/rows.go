@@ -85,7 +85,7 @@ func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, erro
 	case slices.Contains(yamlExtensions, ext):
 		return objectRows(newYAMLReader(t, o, head)), nil
 	case slices.Contains(jsonExtensions, ext), !slices.Contains(tableExtensions, ext) && len(lines) > 0 && bytes.ContainsAny(lines[0][:1], "{["):
-		return objectRows(newJSONReader(t, o.countOpeningTokens(head))), nil
+		return objectRows(newJSONReader(t, o.countOpeningTokens(head)).next), nil
 	}
 	h, err := o.findHeader(head)
 	if h.line > 0 && err != nil {

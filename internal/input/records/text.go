@@ -125,6 +125,32 @@ func (t *textReader) read(p []byte) (int, error) {
 	return n, err
 }
 
+// peekLine returns the next line with its \n or \r\n, without consuming it. The reader must be at the
+// start of a line. peekLine returns nil if the line ends otherwise, is longer than the buffer or cannot
+// be read. Read then returns the line or the error.
+func (t *textReader) peekLine() []byte {
+	for searched := 0; ; {
+		b, _ := t.in.Peek(max(t.in.Buffered(), searched+1)) // an error recurs in Read
+		if len(b) == searched {
+			return nil
+		}
+		if end := bytes.IndexByte(b[searched:], '\n'); end >= 0 {
+			line := b[:searched+end+1]
+			if cr := bytes.IndexByte(line, '\r'); cr >= 0 && cr != len(line)-len("\r\n") {
+				return nil
+			}
+			return line
+		}
+		searched = len(b)
+	}
+}
+
+// discardLine consumes the line that peekLine has returned.
+func (t *textReader) discardLine(line []byte) {
+	_, _ = t.in.Discard(len(line)) // buffered bytes can always be discarded
+	t.line++
+}
+
 // skipBOM skips a byte order mark. Concatenated files have them in the middle too.
 func (t *textReader) skipBOM() error {
 	const bom = "\ufeff"

@@ -32,6 +32,7 @@ func checkAgreesWithProtojson(t *testing.T, text string) (accepted bool) {
 		return false
 	}
 	err := new(reader).readMessage("", []byte(strings.TrimSpace(text)), spec.ProtoReflect())
+	checkFastPayloadAgrees(t, text, spec, err)
 	switch {
 	case strictErr == nil && err != nil && !stricterErrorPattern.MatchString(err.Error()):
 		t.Errorf("%q: protobuf takes it, and we do not: %v", text, err)
@@ -51,14 +52,30 @@ func checkAgreesWithProtojson(t *testing.T, text string) (accepted bool) {
 	return err == nil
 }
 
+// checkFastPayloadAgrees checks that readWithPayload accepts valid JSON only if the lenient reader
+// decodes it to the same task, without warnings. want and wantErr are that reader's results.
+func checkFastPayloadAgrees(t *testing.T, text string, want *taskraftv1.TaskSpec, wantErr error) {
+	t.Helper()
+	got := new(taskraftv1.TaskSpec)
+	if payload, rest := cutPayload(nil, []byte(text)); payload.key == "" || !readWithPayload(payload, rest, got) {
+		return
+	}
+	r := new(reader)
+	_ = r.readMessage("", []byte(strings.TrimSpace(text)), new(taskraftv1.TaskSpec).ProtoReflect()) // its error is wantErr
+	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" || wantErr != nil || len(r.warnings) > 0 {
+		t.Errorf("%q: error %v, warnings %q (-reader +fast):\n%s", text, wantErr, r.warnings, diff)
+	}
+}
+
 // The test combines random keys with random values, whether or not they fit.
 func TestRandomTasks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	keys := append(validKeys(specDescriptor), "maxAttempts", "onDead", "afterItems", "no_key", "k\\u0069nd", "")
+	payloadKeys := []string{"payload", "json", "text", "argv"}
 	values := []string{
 		`null`, `true`, `0`, `-1`, `7`, `1.0`, `5e0`, `1.10`, `99999999999`, `1e400`, `""`, `"a"`, `"7"`, `"7,8"`, `"5m"`, `"300s"`, `"1.5s"`, `"aGk="`, `"test"`, `"\u00e9"`, `"\ud800"`,
 		`"AFTER_RUN"`, `"run"`, `"start"`, `2`, `"2026-12-24T18:00:00Z"`, `[]`, `[1, "2"]`, `["a", 1]`, `[null]`, `{}`, `{"a": "b"}`, `{"a": 1, "a": 2}`, `"{\"a\": 1}"`,
-		`{"base": "1s", "max": "5m"}`, `{"selector": {"a": "b"}, "require": "any"}`, `[{"kind": "k"}]`, `[{"cmd": "a b"}, {"json": [1]}]`,
+		`{"base": "1s", "max": "5m"}`, `{"selector": {"a": "b"}, "require": "any"}`, `[{"kind": "k"}]`, `[{"cmd": ""}]`, `[{"payload": "test"}]`, `[{"cmd": "a b"}, {"json": [1]}]`,
 	}
 	accepted := 0
 	const rounds = 20_000
@@ -66,6 +83,10 @@ func TestRandomTasks(t *testing.T) {
 		var members []string
 		for range rng.IntN(3) + 1 {
 			members = append(members, `"`+keys[rng.IntN(len(keys))]+`": `+values[rng.IntN(len(values))])
+		}
+		if rng.IntN(2) == 0 {
+			members[0] = `"` + payloadKeys[rng.IntN(len(payloadKeys))] + `": ` + values[rng.IntN(len(values))]
+			rng.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 		}
 		if checkAgreesWithProtojson(t, "{"+strings.Join(members, ", ")+"}") {
 			accepted++

@@ -69,7 +69,7 @@ func (p *payloadState) handleKey(r *reader, path, key string, raw []byte, m prot
 	if data == nil || err != nil {
 		return err != nil, err
 	}
-	m.Set(specDescriptor.Fields().ByName("payload"), protoreflect.ValueOfBytes(data))
+	m.Interface().(*taskraftv1.TaskSpec).Payload = data
 	return true, nil
 }
 

@@ -2,7 +2,6 @@ package taskinput
 
 import (
 	"bytes"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -10,6 +9,9 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/jsoncodec"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
+
+// typicalOptionsBytes is enough for the JSON of most tasks without their payloads.
+const typicalOptionsBytes = 128
 
 // Error describes a rejected value.
 type Error struct {
@@ -61,7 +63,16 @@ func unmarshal(data []byte, m proto.Message, isStrict bool) (warnings []string, 
 		return nil, nil
 	}
 	syntaxErr := validateJSON(data)
-	if !decoded && (syntaxErr != nil || !usesExtendedPayload(data, m)) && protojson.Unmarshal(data, m) == nil && !needsSecondPass(m) {
+	var payload payloadMember
+	if spec, isTask := m.(*taskraftv1.TaskSpec); isTask && !decoded && syntaxErr == nil {
+		var rest []byte
+		payload, rest = cutPayload(make([]byte, 0, typicalOptionsBytes), data)
+		if payload.key != "" && readWithPayload(payload, rest, spec) {
+			return nil, nil
+		}
+	}
+	// protojson is slow to reject an extended payload.
+	if !decoded && payload.key == "" && protojson.Unmarshal(data, m) == nil && !needsSecondPass(m) {
 		return nil, nil
 	}
 	if syntaxErr != nil {
@@ -73,20 +84,4 @@ func unmarshal(data []byte, m proto.Message, isStrict bool) (warnings []string, 
 		return nil, err
 	}
 	return r.warnings, nil
-}
-
-// usesExtendedPayload reports whether valid JSON is a task whose payload has a form that protojson
-// does not accept. Most task files use such forms in every line, and protojson is slow to reject
-// them.
-func usesExtendedPayload(data []byte, m proto.Message) bool {
-	if _, isTask := m.(*taskraftv1.TaskSpec); !isTask || skipSpace(data)[0] != '{' {
-		return false
-	}
-	for key, value := range members(skipSpace(data)) {
-		name := string(key[1 : len(key)-1])
-		if slices.Contains(extraTaskKeys, name) || (name == "payload" && (value[0] == '{' || value[0] == '[')) {
-			return true
-		}
-	}
-	return false
 }

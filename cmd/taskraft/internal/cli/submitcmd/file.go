@@ -1,6 +1,7 @@
 package submitcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +47,7 @@ func openTaskFiles(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err
 }
 
 // check validates all files, so that nothing is submitted if any of them contains a mistake. It
-// caches the parsed tasks of each file that fits into memory. A pipe that is too long to buffer is
+// caches as many of the parsed tasks as fit into memory. A pipe that is too long to buffer is
 // skipped, and its tasks are checked as they are submitted.
 func (files *taskFiles) check() error {
 	remaining := files.maxCacheBytes
@@ -54,19 +55,15 @@ func (files *taskFiles) check() error {
 		if !in.canBeReadTwice() {
 			continue
 		}
-		checked := new(checkedTasks)
-		for t, err := range files.parse(in) {
+		checked := &checkedTasks{isComplete: true}
+		for t, err := range files.parse(in, 0) {
 			if err != nil {
 				return err
 			}
-			if checked != nil && !checked.add(t, remaining) {
-				checked = nil
-			}
+			checked.add(t, remaining)
 		}
 		in.checked = checked
-		if checked != nil {
-			remaining -= checked.bytes
-		}
+		remaining -= checked.bytes
 	}
 	return nil
 }
@@ -75,28 +72,32 @@ func (files *taskFiles) check() error {
 func (files *taskFiles) tasks() iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		for _, in := range files.inputs {
-			tasks := files.parse(in)
-			if in.checked != nil {
-				tasks = in.checked.all(in.Name, files.base)
+			cached := cmp.Or(in.checked, new(checkedTasks))
+			parts := []iter.Seq2[fileTask, error]{cached.all(in.Name, files.base)}
+			if !cached.isComplete {
+				parts = append(parts, files.parse(in, len(cached.lines)))
 			}
-			for t, err := range tasks {
-				if !yield(t, err) || err != nil {
-					return
+			for _, tasks := range parts {
+				for t, err := range tasks {
+					if !yield(t, err) || err != nil {
+						return
+					}
 				}
 			}
 		}
 	}
 }
 
-// parse reads and validates the tasks of one file, and stops after the first error.
-func (files *taskFiles) parse(in *inputFile) iter.Seq2[fileTask, error] {
+// parse reads and validates the tasks of one file after the first skip tasks, and stops after the
+// first error.
+func (files *taskFiles) parse(in *inputFile, skip int) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		r, err := in.Read()
 		if err != nil {
 			yield(fileTask{}, err)
 			return
 		}
-		for t, err := range readTasks(r, in.Name, files.base) {
+		for t, err := range readTasks(r, in.Name, files.base, skip) {
 			if errors.Is(err, errNoTask) && files.isBatch {
 				return
 			}

@@ -1,8 +1,10 @@
 package submitcmd
 
 import (
+	"bytes"
 	"iter"
 
+	"github.com/klauspost/compress/s2"
 	"google.golang.org/grpc/mem"
 
 	"github.com/taskraft/taskraft/client"
@@ -13,27 +15,34 @@ import (
 
 const (
 	// maxCheckedBytes bounds the memory for caching the tasks that were parsed to validate the
-	// files. A file that does not fit is parsed again when it is submitted.
+	// files. The tasks that do not fit are parsed again when they are submitted.
 	maxCheckedBytes = 64 << 20
 	// checkedGroupSize is the number of tasks that are encoded together.
 	checkedGroupSize = 32
 )
 
-// checkedTasks caches the tasks of one input file between validating and submitting them, because
-// parsing takes most of the CPU time of `submit -f`. The tasks are stored encoded, because a
-// client.Task takes hundreds of bytes.
+// checkedTasks caches the first tasks of one input file between validating and submitting them, because
+// parsing takes most of the CPU time of `submit -f`. The tasks are stored encoded and compressed,
+// because a client.Task takes hundreds of bytes, and the tasks of a file resemble each other.
 type checkedTasks struct {
-	groups   [][]byte // encoded SubmitTasksRequests, a message that has a fast codec
+	groups   [][]byte // compressed SubmitTasksRequests, a message that has a fast codec
 	pending  taskraftv1.SubmitTasksRequest
 	lines    []int
 	warnings map[int][]string // keyed by the task's index
 	bytes    int
+	// isComplete means that the cache has all tasks of the file.
+	isComplete bool
+	compressed []byte // a buffer for compressing a group
 }
 
-// add caches a task, and reports whether the cache is still within limit bytes. The tasks of the
-// last group are not encoded until that group is full.
-func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
-	const overheadPerTask = 16
+// add caches a task, unless the cache has reached limit bytes. The tasks of the last group are not
+// encoded until that group is full.
+func (c *checkedTasks) add(t fileTask, limit int) {
+	const overheadPerTask = 8
+	c.isComplete = c.isComplete && c.bytes < limit
+	if !c.isComplete {
+		return
+	}
 	if len(t.warnings) > 0 {
 		if c.warnings == nil {
 			c.warnings = map[int][]string{}
@@ -49,13 +58,15 @@ func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 	if len(c.pending.Tasks) == checkedGroupSize {
 		encoded, err := grpccodec.Proto{}.Marshal(&c.pending)
 		if err != nil {
-			return false
+			c.isComplete = false
+			return
 		}
 		defer encoded.Free()
-		c.groups, c.bytes = append(c.groups, encoded.Materialize()), c.bytes+encoded.Len()
+		c.compressed = s2.Encode(c.compressed[:cap(c.compressed)], encoded.Materialize())
+		c.groups = append(c.groups, bytes.Clone(c.compressed))
+		c.bytes += len(c.compressed)
 		c.pending.Tasks = c.pending.Tasks[:0]
 	}
-	return c.bytes <= limit
 }
 
 // all iterates over the cached tasks, with the same results as readTasks.
@@ -71,9 +82,13 @@ func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, er
 			}
 			return true
 		}
-		for _, encoded := range c.groups {
+		for _, compressed := range c.groups {
 			group := new(taskraftv1.SubmitTasksRequest)
-			if err := (grpccodec.Proto{}).Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, group); err != nil {
+			encoded, err := s2.Decode(nil, compressed)
+			if err == nil {
+				err = grpccodec.Proto{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, group)
+			}
+			if err != nil {
 				yield(fileTask{}, err)
 				return
 			}

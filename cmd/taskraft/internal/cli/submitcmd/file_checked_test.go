@@ -22,7 +22,7 @@ func TestCachedTasksEqualReparsedTasks(t *testing.T) {
 	for _, tt := range []struct {
 		keep int
 		kept []bool
-	}{{0, []bool{false, false}}, {100, []bool{false, true}}, {maxCheckedBytes, []bool{true, true}}} {
+	}{{0, []bool{false, false}}, {100, []bool{false, false}}, {maxCheckedBytes, []bool{true, true}}} {
 		files := taskFiles{maxCacheBytes: tt.keep, base: client.Task{Queue: "base", Priority: new(int32(3)), Delay: time.Hour}}
 		for _, text := range texts {
 			files.inputs = append(files.inputs, &inputFile{Name: text[:3], buffered: []byte(text)})
@@ -30,7 +30,7 @@ func TestCachedTasksEqualReparsedTasks(t *testing.T) {
 		if err := files.check(); err != nil {
 			t.Fatal(err)
 		}
-		if kept := []bool{files.inputs[0].checked != nil, files.inputs[1].checked != nil}; !slices.Equal(kept, tt.kept) {
+		if kept := []bool{files.inputs[0].checked.isComplete, files.inputs[1].checked.isComplete}; !slices.Equal(kept, tt.kept) {
 			t.Errorf("with %d bytes, the files are kept: %v, want %v", tt.keep, kept, tt.kept)
 		}
 		var got []fileTask

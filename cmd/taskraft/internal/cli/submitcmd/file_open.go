@@ -21,7 +21,7 @@ type inputFile struct {
 	rest        io.Reader     // the remainder of a pipe; nil if all of it is buffered
 	close       func() error
 
-	checked *checkedTasks // nil if the tasks are not cached
+	checked *checkedTasks // nil if the input has not been checked
 }
 
 // OpenInputs opens the files that -f names. If any of them cannot be opened, it closes the others.

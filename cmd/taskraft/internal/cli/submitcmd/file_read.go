@@ -91,12 +91,18 @@ func RecordOptions(list string, more ...string) records.Options {
 }
 
 // readTasks iterates over the tasks of a file. Options that a task does not set are taken from
-// base. The iteration stops after the first error, which includes the location.
-func readTasks(in io.Reader, file string, base client.Task) iter.Seq2[fileTask, error] {
+// base. It omits the first skip tasks, without parsing them. The iteration stops after the first
+// error, which includes the location.
+func readTasks(in io.Reader, file string, base client.Task, skip int) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		o := taskRecordOptions
 		o.Name = file
+		skipped := 0
 		for r, err := range records.Read(in, o) {
+			if err == nil && skipped < skip {
+				skipped++
+				continue
+			}
 			t := fileTask{location: Location{file, r.Line}}
 			switch {
 			case errors.Is(err, records.ErrEmpty):

@@ -65,7 +65,7 @@ func TestReadTasks(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var got []client.Task
 			var failed error
-			for task, err := range readTasks(strings.NewReader(tt.text), "x.jsonl", tt.base) {
+			for task, err := range readTasks(strings.NewReader(tt.text), "x.jsonl", tt.base, 0) {
 				if err != nil {
 					failed = err
 					continue
@@ -86,7 +86,7 @@ func TestReadTasks(t *testing.T) {
 func TestTableCellsAreTrimmedExceptPayload(t *testing.T) {
 	const table = "kind ,label.day,text\nsend , 7 ,\" hi \"\n"
 	want := client.Task{Kind: "send", Labels: map[string]string{"day": "7"}, Payload: []byte(" hi ")}
-	for task, err := range readTasks(strings.NewReader(table), "x.csv", client.Task{}) {
+	for task, err := range readTasks(strings.NewReader(table), "x.csv", client.Task{}, 0) {
 		if diff := cmp.Diff(want, task.Task); diff != "" || err != nil {
 			t.Errorf("error %v, task (-want +got):\n%s", err, diff)
 		}
@@ -98,7 +98,7 @@ func FuzzReadTasks(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(_ *testing.T, text string) {
-		for range readTasks(strings.NewReader(text), "", client.Task{}) {
+		for range readTasks(strings.NewReader(text), "", client.Task{}, 0) {
 		}
 	})
 }
