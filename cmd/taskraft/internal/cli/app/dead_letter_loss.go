@@ -6,7 +6,6 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -50,25 +49,4 @@ func (a *App) ConfirmDeadLetterLoss(ctx context.Context, f DeadLetterLossFlags, 
 		return false, exit.With(exit.Error, "retry them first (taskraft dead retry), or keep them (taskraft queue set --retain-dead)", "nothing was changed %s", where)
 	}
 	return true, nil
-}
-
-// ConfirmResume calls ConfirmDeadLetterLoss before queues are resumed. Resuming can delete dead
-// letters, because it turns retention back on if a restore from a backup has suspended it.
-func (a *App) ConfirmResume(ctx context.Context, c *client.Client, f DeadLetterLossFlags, queues []string) (proceed bool, err error) {
-	where := "in queue " + queues[0]
-	if len(queues) > 1 {
-		where = "in these queues"
-	}
-	return a.ConfirmDeadLetterLoss(ctx, f, where, func(context.Context) (total uint64, err error) {
-		for _, name := range queues {
-			ctx, cancel := a.CallContext(ctx)
-			n, err := c.PreviewResumeQueue(ctx, name)
-			cancel()
-			if err != nil {
-				return 0, err
-			}
-			total += n
-		}
-		return total, nil
-	})
 }

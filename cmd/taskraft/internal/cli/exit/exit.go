@@ -50,6 +50,26 @@ const (
 	Interrupted = 130
 )
 
+// Worse returns the more severe of two exit codes. From least to most severe, they are OK,
+// Cancelled, Dead and any other error.
+func Worse(a, b int) int {
+	rank := func(code int) int {
+		switch code {
+		case OK:
+			return 0
+		case Cancelled:
+			return 1
+		case Dead:
+			return 2
+		}
+		return 3
+	}
+	if rank(b) > rank(a) {
+		return b
+	}
+	return a
+}
+
 // Failure is an error with its exit code and a hint, in the form that app/hints.go describes.
 type Failure struct {
 	Code int

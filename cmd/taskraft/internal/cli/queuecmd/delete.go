@@ -2,16 +2,14 @@ package queuecmd
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -34,27 +32,21 @@ Unused queues without settings are removed automatically.`,
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				code := exit.OK
-				for _, name := range names {
-					callCtx, cancel := a.CallContext(ctx)
-					n, err := c.DeleteQueue(callCtx, name, records)
-					cancel()
-					switch {
-					// --records also deletes archived tasks, which the returned count omits.
-					case err == nil && records:
-						a.Info("queue %s deleted, with %s and any archived tasks", name, phrase.Plural(int(n), "record"))
-					case err == nil:
-						a.Info("queue %s deleted, with %s", name, phrase.Plural(int(n), "record"))
-					case len(names) == 1 || ctx.Err() != nil:
-						return err
-					default:
-						code = taskwait.WorseExitCode(code, a.ReportForArg(name, fmt.Errorf("queue %s: %w", name, err)))
-					}
-				}
-				if code != exit.OK {
-					return exit.Silent(code)
-				}
-				return nil
+				failures := fanout.Failures{App: a, ArgCount: len(names), Noun: "queue"}
+				err := fanout.Calls[string, uint64]{
+					Call: fanout.WithTimeout(a, func(ctx context.Context, name string) (uint64, error) { return c.DeleteQueue(ctx, name, records) }),
+					Report: func(name string, n uint64, err error) error {
+						switch {
+						// --records also deletes archived tasks, which the returned count omits.
+						case err == nil && records:
+							a.Info("queue %s deleted, with %s and any archived tasks", name, phrase.Plural(int(n), "record"))
+						case err == nil:
+							a.Info("queue %s deleted, with %s", name, phrase.Plural(int(n), "record"))
+						}
+						return failures.Add(ctx, name, err)
+					},
+				}.Run(ctx, a, slices.Values(names))
+				return failures.Result(err)
 			})
 		},
 	})

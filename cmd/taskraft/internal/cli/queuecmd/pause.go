@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -69,7 +70,7 @@ keys. Tasks that have snoozed still wait for their own delays.`,
 		Rows: slices.Concat(loss.Rows(), a.DataRows()), Args: app.QueueArgs("resume", 1000),
 		Run: func(ctx context.Context, names []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if proceed, err := a.ConfirmResume(ctx, c, loss, names); !proceed {
+				if proceed, err := confirmResume(ctx, a, c, loss, names); !proceed {
 					return err
 				}
 				queues, err := changeQueues(ctx, a, c, names, c.ResumeQueue)
@@ -88,26 +89,53 @@ keys. Tasks that have snoozed still wait for their own delays.`,
 	})
 }
 
+// confirmResume calls ConfirmDeadLetterLoss before queues are resumed. Resuming can delete dead
+// letters, because it turns retention back on if a restore from a backup has suspended it.
+func confirmResume(ctx context.Context, a *app.App, c *client.Client, f app.DeadLetterLossFlags, queues []string) (proceed bool, err error) {
+	where := "in queue " + queues[0]
+	if len(queues) > 1 {
+		where = "in these queues"
+	}
+	return a.ConfirmDeadLetterLoss(ctx, f, where, func(context.Context) (total uint64, err error) {
+		err = fanout.Calls[string, uint64]{
+			ReadOnly: true,
+			Call:     fanout.WithTimeout(a, c.PreviewResumeQueue),
+			Report: func(_ string, n uint64, err error) error {
+				total += n
+				return err
+			},
+		}.Run(ctx, a, slices.Values(queues))
+		return total, err
+	})
+}
+
 // changeQueues calls change for each of the named queues, and prints and returns the changed queues.
 func changeQueues(ctx context.Context, a *app.App, c *client.Client, names []string, change func(context.Context, string) (*taskraftv1.Queue, error)) ([]*taskraftv1.Queue, error) {
 	list := newQueueList(a)
 	var queues []*taskraftv1.Queue
-	for _, name := range names {
-		if note := taskview.UnknownQueueWarning(ctx, a, c, name); note != "" {
-			a.Warn("%s: creating it", note)
-		}
-		callCtx, cancel := a.CallContext(ctx)
-		q, err := change(callCtx, name)
-		cancel()
-		if err != nil {
-			return nil, err
-		}
-		if err := list.Add(q); err != nil {
-			return nil, err
-		}
-		queues = append(queues, q)
+	type changedQueue struct {
+		queue   *taskraftv1.Queue
+		warning string
 	}
-	return queues, list.Close()
+	change = fanout.WithTimeout(a, change)
+	err := fanout.Calls[string, changedQueue]{
+		Call: func(ctx context.Context, name string) (changedQueue, error) {
+			warning := taskview.UnknownQueueWarning(ctx, a, c, name)
+			q, err := change(ctx, name)
+			return changedQueue{q, warning}, err
+		},
+		Report: func(_ string, changed changedQueue, err error) error {
+			if changed.warning != "" {
+				a.Warn("%s: creating it", changed.warning)
+			}
+			if err != nil {
+				return err
+			}
+			queues = append(queues, changed.queue)
+			return list.Add(changed.queue)
+		},
+	}.Run(ctx, a, slices.Values(names))
+	return queues, list.CloseAfter(err)
 }
 
 // holdFields describes the times of a queue's pause and a handler's hold, as label-value pairs for

@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/submitcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -56,8 +57,8 @@ func scheduleApplyCommand(a *app.App) *cobra.Command {
 		Long: `Create or update the schedules described in files. Missing schedules are created, changed
 schedules are updated, and all others are left alone, so the command is safe to repeat. If
 the files contain an error, or your token lacks a role for one of their queues, nothing is
-changed. If the masters reject a schedule for another reason, the command stops there and
-lists the schedules that it has applied.
+changed. If the masters reject a schedule for another reason, the command stops and lists
+the schedules that it has applied. In a long file, some of them may follow the rejected one.
 
 A schedule has the keys name, cron or every, time_zone, misfire, max_misfires, overlap, jitter,
 start_time, end_time, run_at_create and paused. Put the task's keys next to them or under the
@@ -145,8 +146,25 @@ type scheduleChange struct {
 	dryRun bool
 }
 
-// changeSchedules applies the schedules one after another, and prints the result of each. It
-// deletes schedules only after all others have been applied.
+// forEach calls call for each schedule to apply, and passes the results to report in order.
+func (change scheduleChange) forEach[R any](
+	ctx context.Context, a *app.App, readOnly bool, call func(context.Context, int) (R, error), report func(int, R, error) error,
+) error {
+	indexes := make(map[string]int)
+	var names []string
+	for i, s := range change.apply {
+		indexes[s.Name] = i
+		names = append(names, s.Name)
+	}
+	return fanout.Calls[string, R]{
+		ReadOnly: readOnly,
+		Call:     fanout.WithTimeout(a, func(ctx context.Context, name string) (R, error) { return call(ctx, indexes[name]) }),
+		Report:   func(name string, result R, err error) error { return report(indexes[name], result, err) },
+	}.Run(ctx, a, slices.Values(names))
+}
+
+// changeSchedules applies the schedules, and prints the result of each. It deletes schedules only
+// after all others have been applied.
 func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change scheduleChange) error {
 	if err := checkPermissions(ctx, a, c, change); err != nil {
 		return err
@@ -154,52 +172,59 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 	w := submitcmd.Warnings{App: a}
 	defer w.PrintSummary()
 	list := newAppliedList(a, change.dryRun)
-	for i, s := range change.apply {
-		w.Add(s.location, s.warnings)
-		callCtx, cancel := a.CallContext(ctx)
-		var row appliedSchedule
-		var err error
+	apply := func(ctx context.Context, i int) (appliedSchedule, error) {
 		if change.dryRun {
-			row, err = previewSchedule(callCtx, c, s, change.specs[i])
-		} else {
-			row, err = applySchedule(callCtx, a, c, s)
+			return previewSchedule(ctx, c, change.apply[i], change.specs[i])
 		}
-		cancel()
-		if err == nil {
-			err = list.Add(row)
+		return applySchedule(ctx, c, change.apply[i])
+	}
+	err := change.forEach(ctx, a, change.dryRun, apply, func(i int, row appliedSchedule, err error) error {
+		s := change.apply[i]
+		w.Add(s.location, s.warnings)
+		if e, ok := errors.AsType[*client.Error](err); ok {
+			f := *exit.Classify(err)
+			f.Err = s.location.WrapError(e)
+			return &f
 		}
 		if err != nil {
-			if e, ok := errors.AsType[*client.Error](err); ok {
-				f := *exit.Classify(err)
-				f.Err = s.location.WrapError(e)
-				err = &f
-			}
-			if i > 0 && !change.dryRun {
-				a.Warn("stopped after %d of %s: fix the error and run the command again", i, phrase.Plural(len(change.apply), "schedule"))
-			}
-			return errors.Join(err, list.Close())
+			return err
 		}
+		return list.Add(row)
+	})
+	if err != nil && list.Count() > 0 && !change.dryRun {
+		a.Warn("stopped after %d of %s: fix the error and run the command again", list.Count(), phrase.Plural(len(change.apply), "schedule"))
 	}
-	for _, s := range change.remove {
-		var err error
-		if !change.dryRun {
-			callCtx, cancel := a.CallContext(ctx)
-			err = c.DeleteSchedule(callCtx, s.GetName())
-			cancel()
-		}
-		if err == nil || isScheduleNotFound(err) {
-			row := appliedRow(s, resultDeleted)
-			row.Next = ""
-			err = list.Add(row)
-		}
-		if err != nil {
-			return errors.Join(err, list.Close())
-		}
+	if err == nil {
+		err = pruneSchedules(ctx, a, c, change, list)
 	}
-	if change.dryRun {
+	if err == nil && change.dryRun {
 		defer a.Info("this was a dry run: nothing was changed")
 	}
-	return list.Close()
+	return errors.Join(err, list.Close())
+}
+
+// pruneSchedules deletes the schedules that the change removes, and adds them to list.
+func pruneSchedules(ctx context.Context, a *app.App, c *client.Client, change scheduleChange, list *show.List[appliedSchedule]) error {
+	rows := make(map[string]appliedSchedule)
+	var names []string
+	for _, s := range change.remove {
+		row := appliedRow(s, resultDeleted)
+		row.Next = ""
+		rows[s.GetName()] = row
+		names = append(names, s.GetName())
+	}
+	remove := func(ctx context.Context, name string) error {
+		if change.dryRun {
+			return nil
+		}
+		return c.DeleteSchedule(ctx, name)
+	}
+	return fanout.WithoutResult(a, remove, func(name string, err error) error {
+		if err != nil && !isScheduleNotFound(err) {
+			return err
+		}
+		return list.Add(rows[name])
+	}).Run(ctx, a, slices.Values(names))
 }
 
 func isScheduleNotFound(err error) bool {
@@ -248,7 +273,7 @@ func newAppliedList(a *app.App, dryRun bool) *show.List[appliedSchedule] {
 	})
 }
 
-func applySchedule(ctx context.Context, a *app.App, c *client.Client, s fileSchedule) (appliedSchedule, error) {
+func applySchedule(ctx context.Context, c *client.Client, s fileSchedule) (appliedSchedule, error) {
 	r, err := c.CreateSchedule(ctx, s.Schedule)
 	if err != nil {
 		return appliedSchedule{}, err

@@ -56,11 +56,11 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 	// A dry run is allowed even for a token that cannot submit to any queue. Such a token needs the
 	// read role instead, so that the old and new payloads can be compared.
 	preview := change.dryRun && !perms.roles.Somewhere(rights.Submit)
-	for i, s := range change.apply {
-		task := change.specs[i].GetTask()
-		callCtx, cancel := a.CallContext(ctx)
-		old, err := c.Schedule(callCtx, s.Name, 1)
-		cancel()
+	readOld := func(ctx context.Context, i int) (*taskraftv1.Schedule, error) {
+		return c.Schedule(ctx, change.apply[i].Name, 1)
+	}
+	err = change.forEach(ctx, a, true, readOld, func(i int, old *taskraftv1.Schedule, err error) error {
+		s, task := change.apply[i], change.specs[i].GetTask()
 		hidden := hasCode(err, codes.PermissionDenied)
 		if err != nil && !hidden && !isScheduleNotFound(err) {
 			return err
@@ -86,6 +86,10 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 		if err != nil {
 			return exit.NotAllowed(s.location.WrapError(err))
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	for _, s := range change.remove {
 		if !preview && perms.belongsToOtherToken(s) {

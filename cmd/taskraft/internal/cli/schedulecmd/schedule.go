@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -272,21 +273,16 @@ func schedulePauseResumeCommand(a *app.App, verb, short string, apply func(*clie
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				list := newScheduleList(ctx, a, c)
-				for i, name := range args {
-					callCtx, cancel := a.CallContext(ctx)
-					s, err := apply(c, callCtx, name)
-					cancel()
-					if err != nil {
-						if i > 0 {
-							_ = list.Close() // print the schedules that have already changed
+				err := fanout.Calls[string, *taskraftv1.Schedule]{
+					Call: fanout.WithTimeout(a, func(ctx context.Context, name string) (*taskraftv1.Schedule, error) { return apply(c, ctx, name) }),
+					Report: func(_ string, s *taskraftv1.Schedule, err error) error {
+						if err != nil {
+							return err
 						}
-						return err
-					}
-					if err := list.Add(s); err != nil {
-						return err
-					}
-				}
-				return list.Close()
+						return list.Add(s)
+					},
+				}.Run(ctx, a, slices.Values(args))
+				return list.CloseAfter(err)
 			})
 		},
 	})
@@ -298,16 +294,12 @@ func scheduleDeleteCommand(a *app.App) *cobra.Command {
 		Rows: a.Config.ClientRows(), Args: scheduleArgs("delete", 1000),
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				for _, name := range args {
-					callCtx, cancel := a.CallContext(ctx)
-					err := c.DeleteSchedule(callCtx, name)
-					cancel()
-					if err != nil {
-						return err
+				return fanout.WithoutResult(a, c.DeleteSchedule, func(name string, err error) error {
+					if err == nil {
+						a.Info("schedule %s deleted", name)
 					}
-					a.Info("schedule %s deleted", name)
-				}
-				return nil
+					return err
+				}).Run(ctx, a, slices.Values(args))
 			})
 		},
 	})

@@ -150,6 +150,15 @@ func (s *bulkOperation) printDryRun(a *app.App, p *taskraftv1.PreviewTasksRespon
 	return err
 }
 
+// confirm asks whether to apply the operation to the tasks of a preview, and returns an error unless the
+// user agrees.
+func (s *bulkOperation) confirm(a *app.App, p *taskraftv1.PreviewTasksResponse) error {
+	if p.GetCount() > 0 && !s.skipConfirm && !a.Confirm(s.verb+" "+s.describe(p)+"?") {
+		return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.pastVerb)
+	}
+	return nil
+}
+
 // run previews the operation, and asks for confirmation on a terminal. It then applies the operation to the
 // tasks of the preview, waits for the masters to finish it, and prints how many tasks were changed.
 func (s *bulkOperation) run(ctx context.Context, a *app.App, c *client.Client) error {
@@ -164,8 +173,8 @@ func (s *bulkOperation) run(ctx context.Context, a *app.App, c *client.Client) e
 		return s.printDryRun(a, p)
 	}
 	s.printSideEffects(a, p)
-	if p.GetCount() > 0 && !s.skipConfirm && !a.Confirm(s.verb+" "+s.describe(p)+"?") {
-		return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.pastVerb)
+	if err := s.confirm(a, p); err != nil {
+		return err
 	}
 	var sweep *taskraftv1.Sweep
 	var handled uint64

@@ -87,7 +87,7 @@ func stopCommand(a *app.App, v stopVerb, spec app.Spec) *cobra.Command {
 
 // stopEach cancels or kills tasks by id, and prints them.
 func stopEach(ctx context.Context, a *app.App, v stopVerb, ids []uint64, reason string) error {
-	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+	return taskChange{call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		outcome, t, err := v.byID(c, ctx, id, reason)
@@ -95,7 +95,7 @@ func stopEach(ctx context.Context, a *app.App, v stopVerb, ids []uint64, reason 
 			err = exit.With(exit.Conflict, fmt.Sprintf("taskraft task get %d", id), "task %d has already finished: %s", id, t.GetState())
 		}
 		return t, err
-	})
+	}}.run(ctx, a, ids)
 }
 
 // QueuePurgeCommand returns `taskraft queue purge`.

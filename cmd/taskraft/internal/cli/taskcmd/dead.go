@@ -189,11 +189,11 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			if len(ids) > 0 {
-				return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+				return taskChange{call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
 					return c.RetryWith(ctx, id, retry.options())
-				})
+				}}.run(ctx, a, ids)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				return retryDead(ctx, a, c, f.deadFilter(), retry.options(), confirm)

@@ -2,49 +2,56 @@ package taskcmd
 
 import (
 	"context"
-	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
+
+// finishedStates are the states in which a task can be deleted.
+var finishedStates = taskStates[4:]
 
 func taskDeleteCommand(a *app.App) *cobra.Command {
 	var ids []uint64
+	f := new(bulkFlags)
 	return a.Command(app.Spec{
-		Use: "delete ID… [flags]", Short: "Delete the records of finished tasks",
-		Long: `Delete the records of finished tasks and of their child tasks, also from the archive. Their
-idempotency keys stay until they expire, or until taskraft task release-key frees them.
+		Use: "delete ID… | FLAGS", Short: "Delete the records of finished tasks, by id or by filter",
+		Long: `Delete the records of the finished tasks with the given ids, or of all finished tasks that
+match the flags, also from the archive. Their child tasks are deleted with them, in any queue.
+Their idempotency keys stay until they expire, or until taskraft task release-key frees them.
+
+With flags, the matches are counted first, and on a terminal you are asked to confirm. A task
+that finishes after the count stays. The number of deleted tasks is printed. If some cannot
+be deleted yet, the others are deleted and the exit code is 6. The deletion stops with the
+command: after an interruption, run it again.
 
 A deletion runs no compensation: cancel a DEAD workflow first if it is inside a saga. A child
 task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
-		Example: "  taskraft task delete $(taskraft task list --state dead -o name)",
-		Rows:    a.Config.ClientRows(),
-		Args:    taskarg.IDArgs(&ids, "taskraft task delete 1042"),
+		Example: "  taskraft task delete 1042\n  taskraft task delete --label tenant=7 --dry-run\n  taskraft task delete --queue mail --state dead --until 7d --yes",
+		Rows:    slices.Concat(f.rows(finishedStates, "all finished tasks in the cluster, including archived ones"), a.DataRows()),
+		Args: func(_ *cobra.Command, args []string) (bad []settings.Problem) {
+			ids, bad = f.parseIDs(args, "taskraft task delete 1042")
+			return bad
+		},
+		Check: f.check,
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				code := exit.OK
-				for _, id := range ids {
-					callCtx, cancel := a.CallContext(ctx)
-					err := c.Delete(callCtx, id)
-					cancel()
-					switch {
-					case err == nil:
+				if len(ids) == 0 {
+					return deleteMatches(ctx, a, c, f)
+				}
+				failures := fanout.Failures{App: a, ArgCount: len(ids), Noun: "task"}
+				calls := fanout.WithoutResult(a, c.Delete, func(id uint64, err error) error {
+					if err == nil {
 						a.Info("task %d deleted", id)
-					case len(ids) == 1 || ctx.Err() != nil:
-						return err
-					default:
-						code = taskwait.WorseExitCode(code, a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err)))
 					}
-				}
-				if code != exit.OK {
-					return exit.Silent(code)
-				}
-				return nil
+					return failures.Add(ctx, id, err)
+				})
+				calls.Conflict = readRelations(ctx, a, c, ids).mayDescend
+				return failures.Result(calls.Run(ctx, a, slices.Values(ids)))
 			})
 		},
 	})

@@ -64,8 +64,8 @@ func (f *filterFlags) rows(states []string) settings.Table {
 	rows = append(rows, &settings.Row{
 		Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, checkGroupID), Doc: strings.Join(groupDocs, "; "), Example: "9a3f01c2d4e5b687",
 	})
-	// Offer --archived only for commands that read tasks, which are the ones that can select
-	// SUCCEEDED. Bulk operations never touch the archive.
+	// Offer --archived only for commands that read or delete tasks, which are the ones that can
+	// select SUCCEEDED. The masters' bulk operations do not accept that term.
 	if slices.Contains(states, "SUCCEEDED") {
 		rows = append(rows, &settings.Row{Flag: "archived", Value: settings.OptionalSwitch(&f.archived, &f.archivedSet), Doc: "only archived tasks; with =false, none of them"})
 	}
@@ -102,6 +102,9 @@ func checkNotBlank(terms string) error {
 	}
 	return nil
 }
+
+// hasStateTerm reports whether a filter expression selects states.
+func hasStateTerm(filter string) bool { return strings.Contains(" "+filter, " state=") }
 
 // checkGroupID validates the id of an error group of dead tasks.
 var checkGroupID = settings.Match("an error group id", "[0-9a-f]{16}")

@@ -3,14 +3,15 @@ package taskcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
@@ -31,28 +32,21 @@ because that would create a task too. A key that several queues or kinds use sta
 		},
 		Run: func(ctx context.Context, keys []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				code := exit.OK
-				for _, key := range keys {
-					err := releaseKey(ctx, a, c, key)
-					if err != nil && (len(keys) == 1 || ctx.Err() != nil) {
-						return err
+				failures := fanout.Failures{App: a, ArgCount: len(keys)}
+				release := func(ctx context.Context, key string) error { return releaseKey(ctx, c, key) }
+				err := fanout.WithoutResult(a, release, func(key string, err error) error {
+					if err == nil {
+						a.Info("key %s released", phrase.Quoted(key))
 					}
-					if err != nil {
-						code = taskwait.WorseExitCode(code, a.ReportForArg(key, err))
-					}
-				}
-				if code != exit.OK {
-					return exit.Silent(code)
-				}
-				return nil
+					return failures.Add(ctx, key, err)
+				}).Run(ctx, a, slices.Values(keys))
+				return failures.Result(err)
 			})
 		},
 	})
 }
 
-func releaseKey(ctx context.Context, a *app.App, c *client.Client, key string) error {
-	ctx, cancel := a.CallContext(ctx)
-	defer cancel()
+func releaseKey(ctx context.Context, c *client.Client, key string) error {
 	released, err := c.ReleaseKeys(ctx, key)
 	if err != nil {
 		return fmt.Errorf("key %s: %w", phrase.Quoted(key), err)
@@ -61,6 +55,5 @@ func releaseKey(ctx context.Context, a *app.App, c *client.Client, key string) e
 		return exit.With(exit.NotFound, "check the key, or submit with another one",
 			"key %s was not released: it is unknown or has expired, you cannot submit to its queue, or several queues or kinds use it", phrase.Quoted(key))
 	}
-	a.Info("key %s released", phrase.Quoted(key))
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -177,16 +178,16 @@ A retry also brings back archived tasks, and their dependents.`,
 // retryEach retries tasks by id, and prints them.
 func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
 	slices.Sort(ids) // parents first, because retrying a parent may also retry its dependents
-	retried, checked := false, make(map[string]bool)
-	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
+	var retried atomic.Bool
+	retry := func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
+		o := o // calls run concurrently
 		if o.Payload, err = buildRetryPayload(ctx, a, c, id, payload); err != nil {
 			return nil, err
 		}
 		ctx, cancel := a.TransferContext(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
 		defer cancel()
-		warnAboutMove(ctx, a, c, id, o.Changes.Queue, checked)
 		t, err = c.RetryWith(ctx, id, o)
-		if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.NotTerminal && retried {
+		if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.NotTerminal && retried.Load() {
 			if current, e := c.Get(ctx, id); e == nil && current.GetGeneration() > 1 { // the task was retried together with its parent
 				update := o.Changes
 				update.KeepStart = false // an update keeps the start time anyway
@@ -196,13 +197,18 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 				return c.Update(ctx, id, update)
 			}
 		}
-		if err == nil && t.GetId() != id {
+		if err == nil {
+			retried.Store(true)
+		}
+		return t, err
+	}
+	explain := func(id uint64, t *taskraftv1.Task) {
+		if t.GetId() != id {
 			a.Info("task %d is archived: task %d is a copy of it", id, t.GetId())
 		}
 		if t.GetCompensating() {
 			a.Info("task %d was cancelled, so it only finishes its compensations: to run it again after those, retry it with --from-start", id)
 		}
-		retried = retried || err == nil
-		return t, err
-	})
+	}
+	return taskChange{call: retry, toQueue: o.Changes.Queue, explain: explain}.run(ctx, a, ids)
 }

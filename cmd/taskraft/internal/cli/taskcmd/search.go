@@ -11,7 +11,7 @@ import (
 // searchTasks calls visit for up to limit tasks, or for all tasks if limit is 0. --call-timeout
 // applies to each page. more reports whether further tasks may match, and warned whether the
 // masters returned a warning, which is printed. A long search shows its progress on a terminal.
-func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Search, limit int, visit func(*taskraftv1.Task) error) (more, warned bool, err error) {
+func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Search, limit int, visit func(*taskraftv1.Task) error, opts ...client.ReadOption) (more, warned bool, err error) {
 	const pageSize = 500
 	found := 0
 	for {
@@ -20,7 +20,7 @@ func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Sea
 			s.Size = min(pageSize, limit-found)
 		}
 		callCtx, cancel := a.CallContext(ctx)
-		page, err := c.Search(callCtx, s)
+		page, err := c.Search(callCtx, s, opts...)
 		cancel()
 		if err != nil {
 			return false, warned, err

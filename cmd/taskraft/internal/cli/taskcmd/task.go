@@ -3,7 +3,6 @@ package taskcmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskarg"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskwait"
@@ -97,30 +96,42 @@ func taskGetCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 		Run: func(ctx context.Context, _ []string) error {
+			opts := []client.ReadOption{client.WithKeyScope(scope)}
+			if stale {
+				opts = append(opts, client.WithStale())
+			}
 			get := func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				opts := []client.ReadOption{client.WithKeyScope(scope)}
-				if stale {
-					opts = append(opts, client.WithStale())
-				}
-				callCtx, cancel := a.CallContext(ctx)
+				ctx, cancel := a.CallContext(ctx)
 				defer cancel()
-				var t *taskraftv1.Task
-				var err error
 				if id == 0 {
-					t, err = c.Find(callCtx, key, opts...)
-				} else {
-					t, err = c.Get(callCtx, id, opts...)
+					return c.Find(ctx, key, opts...)
 				}
-				if err != nil {
-					return nil, err
+				return c.Get(ctx, id, opts...)
+			}
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+				if len(ids) == 1 && a.Printer().IsHumanReadable() {
+					return printWithEvents(ctx, a, c, ids[0], get)
 				}
-				return taskview.LoadBlobsForStructuredOutput(ctx, a, c, t)
-			}
-			if len(ids) == 1 && a.Printer().IsHumanReadable() {
-				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return printWithEvents(ctx, a, c, ids[0], get) })
-			}
-			return forEachTask(ctx, a, ids, get)
+				return getEach(ctx, a, c, ids, get)
+			})
 		},
+	})
+}
+
+// getEach reads the tasks, and prints them. It downloads the large values of one task at a time, to
+// bound its memory.
+func getEach(ctx context.Context, a *app.App, c *client.Client, ids []uint64, get taskCall) error {
+	return printTasks(ctx, a, len(ids), func(report taskReport) error {
+		return fanout.Calls[uint64, *taskraftv1.Task]{
+			ReadOnly: true,
+			Call:     func(ctx context.Context, id uint64) (*taskraftv1.Task, error) { return get(ctx, c, id) },
+			Report: func(id uint64, t *taskraftv1.Task, err error) error {
+				if err == nil {
+					t, err = taskview.LoadBlobsForStructuredOutput(ctx, a, c, t)
+				}
+				return report(id, t, err)
+			},
+		}.Run(ctx, a, slices.Values(ids))
 	})
 }
 
@@ -146,43 +157,6 @@ func checkKeyScope(cmd *cobra.Command) []settings.Problem {
 	return []settings.Problem{{Where: "--queue, --kind", Problem: "given without --unique", Do: "remove them: an ID identifies the task"}}
 }
 
-// taskCall reads or changes a task, and returns its record.
-type taskCall func(context.Context, *client.Client, uint64) (*taskraftv1.Task, error)
-
-// forEachTask calls do for each id, and continues after errors. It prints a single task in full,
-// and several tasks as a list.
-func forEachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error {
-	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		if len(ids) == 1 {
-			t, err := do(ctx, c, ids[0])
-			if t == nil {
-				return err
-			}
-			return errors.Join(taskview.PrintTask(a, t), err)
-		}
-		list := taskview.NewTaskList(a)
-		code := exit.Silent(exit.OK)
-		for _, id := range ids {
-			t, err := do(ctx, c, id)
-			if err != nil && ctx.Err() == nil {
-				code = exit.Silent(taskwait.WorseExitCode(int(code), a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err))))
-			} else if err != nil {
-				return errors.Join(list.Close(), err)
-			}
-			if t == nil {
-				continue
-			}
-			if err := list.Add(t); err != nil {
-				return err
-			}
-		}
-		if err := list.Close(); err != nil || code == exit.OK {
-			return err
-		}
-		return code
-	})
-}
-
 func taskWaitCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var waitTimeout time.Duration
@@ -197,12 +171,15 @@ and otherwise 4 if any is CANCELLED.`,
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
-			return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				t, err := taskwait.AwaitTask(ctx, a, c, id)
-				if err != nil {
-					return nil, taskwait.WaitError(ctx, err, id)
-				}
-				return t, taskwait.StateError(t)
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+				return printTasks(ctx, a, len(ids), func(report taskReport) error {
+					return taskwait.AwaitEach(ctx, a, c, ids, func(id uint64, t *taskraftv1.Task, err error) error {
+						if err != nil {
+							return report(id, nil, taskwait.WaitError(ctx, err, id))
+						}
+						return report(id, t, taskwait.StateError(t))
+					})
+				})
 			})
 		},
 	})

@@ -93,14 +93,13 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			return append(changes.check(), bulk.check()...)
 		},
 		Run: func(ctx context.Context, _ []string) error {
-			requested, checked := changes.toChanges(), make(map[string]bool)
+			requested := changes.toChanges()
 			if len(ids) > 0 {
-				return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+				return taskChange{toQueue: requested.Queue, call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
-					warnAboutMove(ctx, a, c, id, requested.Queue, checked)
 					return c.Update(ctx, id, requested)
-				})
+				}}.run(ctx, a, ids)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[:2], requested.Queue)

@@ -2,7 +2,6 @@ package taskcmd
 
 import (
 	"context"
-	"strings"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
@@ -23,14 +22,17 @@ func warnIfLeavingOrderedQueue(ctx context.Context, a *app.App, c *client.Client
 	}
 }
 
-// warnAboutMove fetches a task by id and calls warnIfLeavingOrderedQueue.
-func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, id uint64, to string, checked map[string]bool) {
+// warnAboutMove reads tasks by id, and calls warnIfLeavingOrderedQueue for each.
+func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, ids []uint64, to string) {
 	if to == "" {
 		return
 	}
-	if t, err := c.Get(ctx, id); err == nil {
+	checked := make(map[string]bool)
+	visitTasks(ctx, a, c, ids, func(t *taskraftv1.Task) {
+		ctx, cancel := a.CallContext(ctx)
+		defer cancel()
 		warnIfLeavingOrderedQueue(ctx, a, c, t, to, checked)
-	}
+	})
 }
 
 // maxSampledTasks is how many of the newest matching tasks warnAboutMatches checks.
@@ -43,7 +45,7 @@ func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter 
 	if to == "" {
 		return
 	}
-	if !strings.Contains(" "+filter, " state=") {
+	if !hasStateTerm(filter) {
 		filter += " " + client.TaskFilter{States: defaultStates}.String()
 	}
 	// Ignore a failure to reach the leader, because the update or retry then fails and reports it.

@@ -22,26 +22,6 @@ func IncompleteOutputError(tasks int) error {
 	return exit.With(exit.Error, "submit tasks with --complete-output", "%w for %s", client.ErrOutputIncomplete, phrase.Plural(tasks, "task"))
 }
 
-// WorseExitCode returns the more severe of two exit codes. From least to most severe, they are OK,
-// Cancelled, Dead and any other error.
-func WorseExitCode(a, b int) int {
-	rank := func(code int) int {
-		switch code {
-		case exit.OK:
-			return 0
-		case exit.Cancelled:
-			return 1
-		case exit.Dead:
-			return 2
-		}
-		return 3
-	}
-	if rank(b) > rank(a) {
-		return b
-	}
-	return a
-}
-
 // WaitError converts the error of a wait that was interrupted or timed out into an error that
 // suggests how to resume waiting. It returns other errors unchanged.
 func WaitError(ctx context.Context, err error, id uint64) error {

@@ -100,23 +100,20 @@ func printRecordedResult(a *app.App, t *taskraftv1.Task) error {
 func WaitMany(ctx context.Context, a *app.App, c *client.Client, ids []uint64) error {
 	list := taskview.NewTaskList(a)
 	code := exit.OK
-	for i, id := range ids {
-		t, err := AwaitTask(ctx, a, c, id)
+	err := AwaitEach(ctx, a, c, ids, func(id uint64, t *taskraftv1.Task, err error) error {
 		if err == nil {
 			t, err = taskview.LoadBlobsForStructuredOutput(ctx, a, c, t)
 		}
 		if err != nil {
-			a.Info("%d of %s finished", i, phrase.Plural(len(ids), "task"))
-			return errors.Join(list.Close(), WaitError(ctx, err, id))
-		}
-		if err := list.Add(t); err != nil {
-			return err
+			a.Info("%d of %s finished", list.Count(), phrase.Plural(len(ids), "task"))
+			return WaitError(ctx, err, id)
 		}
 		if err := StateError(t); err != nil {
-			code = WorseExitCode(code, exit.Classify(err).Code)
+			code = exit.Worse(code, exit.Classify(err).Code)
 		}
-	}
-	if err := list.Close(); err != nil || code == exit.OK {
+		return list.Add(t)
+	})
+	if err := errors.Join(list.Close(), err); err != nil || code == exit.OK {
 		return err
 	}
 	return exit.Silent(code)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -53,23 +55,23 @@ until you use --undo. A drained worker still receives broadcasts.`,
 }
 
 // drainWorkers calls do, which drains or undrains, for every worker first. With wait, it then waits
-// for each worker in turn.
+// for each worker in turn. After an error it lists the workers that it has changed, without waiting.
 func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []string, do func(*client.Client, context.Context, string) (*taskraftv1.Worker, error), wait bool, waitTimeout time.Duration) error {
-	workers := make([]*taskraftv1.Worker, len(ids))
-	for i, id := range ids {
-		callCtx, cancel := a.CallContext(ctx)
-		w, err := do(c, callCtx, id)
-		cancel()
-		if err != nil {
+	var workers []*taskraftv1.Worker
+	drainErr := fanout.Calls[string, *taskraftv1.Worker]{
+		Call: fanout.WithTimeout(a, func(ctx context.Context, id string) (*taskraftv1.Worker, error) { return do(c, ctx, id) }),
+		Report: func(_ string, w *taskraftv1.Worker, err error) error {
+			if err == nil {
+				workers = append(workers, w)
+			}
 			return err
-		}
-		workers[i] = w
-	}
+		},
+	}.Run(ctx, a, slices.Values(ids))
 	ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 	defer cancel()
 	list := newWorkerList(a)
 	for _, w := range workers {
-		if wait {
+		if wait && drainErr == nil {
 			var err error
 			if w, err = awaitDrained(ctx, a, c, w); err != nil {
 				return errors.Join(list.Close(), err)
@@ -79,7 +81,7 @@ func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []strin
 			return err
 		}
 	}
-	return list.Close()
+	return list.CloseAfter(drainErr)
 }
 
 // awaitDrained waits until the worker holds no tasks. A worker whose session has expired holds
@@ -123,16 +125,21 @@ machine that is permanently gone, instead of waiting for its TTL to expire.`,
 		Rows:    slices.Concat(rows, a.DataRows()), Args: workerArgs("remove", 1000),
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				for _, id := range args {
-					callCtx, cancel := a.CallContext(ctx)
-					err := c.RemoveWorker(callCtx, id, force)
-					cancel()
-					if err != nil {
-						return err
+				var removed []string
+				remove := func(ctx context.Context, id string) error { return c.RemoveWorker(ctx, id, force) }
+				err := fanout.WithoutResult(a, remove, func(id string, err error) error {
+					if err == nil {
+						removed = append(removed, id)
 					}
+					return err
+				}).Run(ctx, a, slices.Values(args))
+				switch {
+				case err == nil:
+					a.Info("%s removed", phrase.Plural(len(removed), "worker"))
+				case len(removed) > 0:
+					a.Info("%s removed: %s", phrase.Plural(len(removed), "worker"), strings.Join(removed, ", "))
 				}
-				a.Info("%s removed", phrase.Plural(len(args), "worker"))
-				return nil
+				return err
 			})
 		},
 	})

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+)
+
+// lines formats each number from first to last as a line. The numbers may descend.
+func lines(format string, first, last int) string {
+	var all []string
+	for n := min(first, last); n <= max(first, last); n++ {
+		all = append(all, fmt.Sprintf(format+"\n", n))
+	}
+	if first > last {
+		slices.Reverse(all)
+	}
+	return strings.Join(all, "")
+}
+
+// want expects an exit code, exactly out on stdout, and each of the messages on stderr.
+func (c scriptedCluster) want(line string, code int, out string, messages ...string) runResult {
+	c.Helper()
+	r := c.run(line)
+	r.wantCode(c.T, code, messages...)
+	if r.out != out {
+		c.Errorf("%.40s: stdout is\n%s\nwant\n%s", line, r.out, out)
+	}
+	return r
+}
+
+func TestManyRelatedTasksChangeInTheirOrder(t *testing.T) {
+	c := newScriptedCluster(t)
+	for parent := 1; parent < 120; parent += 3 {
+		c.do("submit --kind a", "", "")
+		c.do(fmt.Sprint("submit --kind b --after ", parent), "", "")
+		c.do(fmt.Sprint("submit --kind c --after ", parent+1), "", "")
+	}
+	up, down := lines("%d", 1, 120), lines("%d", 120, 1)
+	// Killing a parent first would cancel its dependents.
+	c.want("task kill -o name "+down, exit.OK, down)
+	c.want("task list --state dead --limit 0 -o name", exit.OK, down)
+	c.want("task wait -o name "+up, exit.Dead, up, "task 1 is DEAD", "task 120 is DEAD")
+	// Retrying a dependent first would fail.
+	c.want("dead retry -o name "+up, exit.OK, up)
+	c.want("task update --to-queue other -o name "+down, exit.OK, down)
+	c.want("task cancel -o name "+down, exit.OK, down)
+	c.want("task retry -o name "+down, exit.OK, up)
+	c.want("task get -o name "+up+" 999 "+down, exit.NotFound, up+down, "task 999: ")
+}
+
+func TestWaitForManyTasksNamesTheFirstUnfinished(t *testing.T) {
+	c := newScriptedCluster(t)
+	c.do("submit --kind a --count 40", "", "")
+	c.do("task cancel "+lines("%d", 1, 30), "", "")
+	c.want("task wait --for 3s -o name "+lines("%d", 1, 40), exit.Deadline, lines("%d", 1, 30), "timed out waiting for task 31")
+}
+
+func TestDeleteManyReportsDuplicatesAndErrorsInOrder(t *testing.T) {
+	c := newScriptedCluster(t)
+	c.do("submit --kind a --count 100", "", "")
+	c.do("task cancel "+lines("%d", 1, 99), "", "")
+	c.want("task delete "+lines("%d", 1, 100)+" 99", exit.Conflict, "", lines("task %d deleted", 1, 99)+"taskraft: task 100: ", "taskraft: task 99: ")
+	c.want("task list -o name", exit.OK, "100\n")
+}
+
+func TestScheduleCommandsReportEveryChangeAfterAnError(t *testing.T) {
+	c := newScriptedCluster(t)
+	file := writeTempFile(t, "schedules.jsonl", lines(`{"name": "s%03d", "cron": "0 0 1 1 *", "kind": "a"}`, 1, 200))
+	c.want("schedule apply -o name -f "+file, exit.OK, lines("s%03d", 1, 200))
+	r := c.want("schedule delete "+lines("s%03d", 1, 100)+" missing "+lines("s%03d", 101, 200), exit.NotFound, "")
+	kept := c.run("schedule list -o name").out
+	for name := range strings.FieldsSeq(lines("s%03d", 1, 200)) {
+		if strings.Contains(kept, name) == strings.Contains(r.errOut, "schedule "+name+" deleted") {
+			t.Errorf("%s is reported wrongly:\n%s", name, r.errOut)
+		}
+	}
+	if strings.Contains(kept, "s100") || !strings.Contains(kept, "s200") {
+		t.Errorf("the command has not stopped at the error, and has kept\n%s", kept)
+	}
+}

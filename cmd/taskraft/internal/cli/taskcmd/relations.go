@@ -1,0 +1,109 @@
+package taskcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Nearby ids are read with one list call. These are the limits of its range.
+const (
+	maxRangeGap = 8
+	maxRangeIDs = 500
+)
+
+// idRange is an inclusive range of task ids.
+type idRange struct{ first, last uint64 }
+
+// groupIDs returns ranges that cover the ids, which must be sorted.
+func groupIDs(ids []uint64) (ranges []idRange) {
+	for _, id := range ids {
+		if n := len(ranges) - 1; n >= 0 && id-ranges[n].last <= maxRangeGap && id-ranges[n].first < maxRangeIDs {
+			ranges[n].last = id
+		} else {
+			ranges = append(ranges, idRange{id, id})
+		}
+	}
+	return ranges
+}
+
+// visitTasks calls visit with the record of each of the tasks, without its payload. It omits the
+// tasks that it cannot read, because the command's own calls report the cause.
+func visitTasks(ctx context.Context, a *app.App, c *client.Client, ids []uint64, visit func(*taskraftv1.Task)) {
+	sorted := slices.Sorted(slices.Values(ids))
+	_ = fanout.Calls[idRange, *taskraftv1.ListTasksResponse]{
+		ReadOnly: true,
+		Call: fanout.WithTimeout(a, func(ctx context.Context, r idRange) (*taskraftv1.ListTasksResponse, error) {
+			search := client.Search{Filter: fmt.Sprintf("id>=%d id<=%d", r.first, r.last), Size: int(r.last-r.first) + 1}
+			return c.Search(ctx, search, client.WithLinearizable())
+		}),
+		Report: func(_ idRange, page *taskraftv1.ListTasksResponse, err error) error {
+			for _, t := range slices.Backward(page.GetTasks()) {
+				if _, isWanted := slices.BinarySearch(sorted, t.GetId()); isWanted {
+					visit(t)
+				}
+			}
+			return err
+		},
+	}.Run(ctx, a, slices.Values(groupIDs(sorted)))
+}
+
+// taskLinks has the fields through which a change to a task can affect a change to another task.
+type taskLinks struct {
+	parents                   []uint64 // its dependencies, workflow and broadcast, in ascending order
+	concurrencyKey, uniqueKey string
+}
+
+// taskRelations has the links of the tasks that a command names, to decide which of its calls must
+// keep their order. A task that is missing counts as related to every task.
+type taskRelations map[uint64]*taskLinks
+
+// readRelations reads the links of the tasks, unless the tasks are too few for their calls to overlap.
+func readRelations(ctx context.Context, a *app.App, c *client.Client, ids []uint64) taskRelations {
+	r := make(taskRelations)
+	if len(ids) > fanout.SerialCalls {
+		visitTasks(ctx, a, c, ids, r.add)
+	}
+	return r
+}
+
+func (r taskRelations) add(t *taskraftv1.Task) {
+	parents := slices.Concat(t.GetSpec().GetAfter(), []uint64{t.GetCaller(), t.GetTargetOf().GetBroadcast()})
+	parents = slices.DeleteFunc(parents, func(id uint64) bool { return id == 0 })
+	slices.Sort(parents)
+	r[t.GetId()] = &taskLinks{parents, t.GetSpec().GetConcurrencyKey(), t.GetSpec().GetUniqueKey()}
+}
+
+// mayDescend reports whether one of two tasks may be an ancestor of the other.
+func (r taskRelations) mayDescend(x, y uint64) bool {
+	older, newer := min(x, y), max(x, y)
+	if r[older] == nil || r[newer] == nil {
+		return true
+	}
+	// An ancestor has a lower id than its descendants, so only a parent with a higher id can lead to it.
+	for _, parent := range slices.Backward(r[newer].parents) {
+		if parent <= older {
+			return parent == older
+		}
+		links := r[parent]
+		if links == nil || (len(links.parents) > 0 && links.parents[len(links.parents)-1] >= older) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayInteract is like mayDescend, but also reports tasks that share a key. An ordered queue starts
+// whichever task of a concurrency key is first at that moment, and only one task gets a unique key.
+func (r taskRelations) mayInteract(x, y uint64) bool {
+	if r.mayDescend(x, y) {
+		return true
+	}
+	a, b := r[x], r[y]
+	return (a.concurrencyKey != "" && a.concurrencyKey == b.concurrencyKey) || (a.uniqueKey != "" && a.uniqueKey == b.uniqueKey)
+}
