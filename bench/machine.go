@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/bench/peer"
 	"github.com/taskraft/taskraft/bench/report"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/lab/measure"
@@ -34,13 +35,16 @@ func collectVersions(ctx context.Context, taskraft string) map[string]string {
 		for _, dep := range info.Deps {
 			for _, path := range []string{
 				"github.com/nats-io/nats-server/v2", "github.com/nats-io/nats.go", "github.com/hibiken/asynq",
-				"github.com/riverqueue/river", "github.com/jackc/pgx/v5", "github.com/beanstalkd/go-beanstalk",
+				"github.com/riverqueue/river", "github.com/jackc/pgx/v5", "github.com/beanstalkd/go-beanstalk", "github.com/rabbitmq/amqp091-go",
 			} {
 				if dep.Path == path {
 					v[path] = dep.Version
 				}
 			}
 		}
+	}
+	if version := peer.RabbitMQVersion(); version != "" {
+		v["rabbitmq-server"] = version
 	}
 	programs := map[string][]string{
 		"taskraft": {taskraft, "version"}, "redis-server": {"redis-server", "--version"},

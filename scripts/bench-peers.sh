@@ -2,7 +2,7 @@
 # bench-peers.sh [FLAGS]: builds bench/ and runs it: Taskraft and its peers on
 # the same work. `scripts/bench-peers.sh -help` lists the flags.
 #
-# Peers that come as Debian packages are first unpacked into .tools if they are missing; INSTALL=no
+# Peers that come from Debian or conda-forge are first put into .tools if they are missing; INSTALL=no
 # prevents that. The benchmark starts its own processes. A peer that is missing is skipped.
 # With -sdk, the peers of those comparisons are installed into .tools, and are required.
 set -euo pipefail

@@ -22,7 +22,7 @@
 #   keycloak    Chromium, Java, Maven, and Keycloak from Maven Central, at which people sign in
 #   guest       QEMU, and the programs that build its disk
 #   release     the builders of the Python and npm packages
-#   peers       the servers of make bench-peers
+#   peers       the servers of make bench-peers; with micromamba also RabbitMQ
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
 #   collector   PostgreSQL and its drivers, for make bench-collector
 #   workflows   Restate, DBOS, PostgreSQL and ip, for its comparison of workflows
@@ -97,6 +97,7 @@ conda_packages() {
 	kubernetes) echo kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 ;;
 	helm) echo kubernetes-helm=3.19.0 ;;
 	traefik) echo traefik=3.7.1 ;;
+	rabbitmq) echo rabbitmq-server=4.2.5 ;; # Debian's is older than 4.2
 	esac
 }
 
@@ -338,6 +339,7 @@ plan() {
 		postgresql
 		server redis-server redis-server
 		server beanstalkd beanstalkd
+		conda_set rabbitmq
 		;;
 	*) die "there is no group $1: the head of scripts/install-tools.sh lists them" ;;
 	esac

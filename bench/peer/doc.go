@@ -6,8 +6,8 @@
 // loopback ports, and stops its processes by their ids. The producers and workers use the system's
 // own client library, inside the benchmark's process.
 //
-// registry.go has the settings of each system, and docs/bench/README.md explains those of Taskraft
-// and NATS. These are the reasons and the differences from the defaults for the other systems:
+// registry.go has the settings of each system, and docs/bench/README.md explains those of Taskraft,
+// NATS and RabbitMQ. These are the reasons and the differences from the defaults for the other systems:
 //
 //   - asynq runs in one server or in four. Its TaskCheckInterval is 1 s by default. With everysec,
 //     a crash can lose a second.
@@ -24,6 +24,8 @@
 //	taskraft.go    three masters of the built binary
 //	nats.go        NATS JetStream, three servers, one replicated work queue
 //	natspublish.go, natsconsume.go, natsserver.go   its producer, consumer and server
+//	rabbitmq.go    RabbitMQ, one quorum queue
+//	rabbitmqcluster.go   its three nodes
 //	asynq.go       asynq on redis-server
 //	river.go       River on PostgreSQL
 //	postgres.go    a PostgreSQL server that runs as an unprivileged user

@@ -16,12 +16,14 @@ const Taskraft = "taskraft"
 
 const (
 	natsSettings      = "three servers, stream Replicas 3, FileStorage, WorkQueuePolicy; durable pull consumer, explicit ack, MaxAckPending 65536; connections to the stream's leader"
+	rabbitSettings    = "three nodes, one quorum queue with three replicas: fsync on a majority before every publisher confirm; persistent messages, manual acks, prefetch 1000, commands_soft_limit 1024; connections to the queue's leader"
 	asynqSettings     = "one redis-server, appendonly yes, no RDB snapshots; Concurrency = slots in all, TaskCheckInterval 1 ms, a pooled connection for each producer and slot"
 	beanstalkSettings = "one server with binlog; a connection for each producer and each slot"
 )
 
 var (
 	asynqSingle = []string{wayOneServer, wayFourServers}
+	rabbitWays  = []string{waySharedMultipleAck, waySharedSingleAck, wayOwnMultipleAck, wayOwnSingleAck}
 	natsSingle  = []string{wayDoubleAck, wayPlainAck}
 	natsBatched = []string{wayAsyncPlainAck, wayAsyncDoubleAck, wayAtomicPlainAck}
 )
@@ -41,6 +43,10 @@ func All() []Spec {
 		{
 			Name: "nats-default", Title: "NATS JetStream R3, default", New: newNATS(false), Shapes: true,
 			Settings: []string{natsSettings, "sync_interval: 2m (default)"}, Single: natsSingle, Batched: natsBatched,
+		},
+		{
+			Name: "rabbitmq", Title: "RabbitMQ quorum queue, 3 nodes", New: newRabbitMQ,
+			Settings: []string{rabbitSettings}, Single: rabbitWays, Batched: rabbitWays,
 		},
 		{
 			Name: "asynq-always", Title: "asynq, Redis fsync always, 1 node", New: newAsynq("always"),

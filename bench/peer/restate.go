@@ -66,7 +66,7 @@ func StartRestate(ctx context.Context, dir string) (Servers, error) {
 		config := fmt.Sprintf(restateConfig, name, i == 0, loopbackAddr(fabric[i]), n.addr, loopbackAddr(admin[i]),
 			loopbackAddr(fabric[0]), loopbackAddr(fabric[1]), loopbackAddr(fabric[2]), max(runtime.NumCPU()/2, 1))
 		if n.process, err = startRestateNode(dir, name, config); err == nil {
-			err = n.waitUntilListening(ctx)
+			err = n.waitUntilListening(ctx, startTimeout)
 		}
 		if err != nil {
 			return Servers{}, errors.Join(err, servers.Stop())

@@ -62,11 +62,11 @@ func (d *daemon) start(ctx context.Context, dir, path string, args func(port int
 	if err != nil {
 		return err
 	}
-	return d.waitUntilListening(ctx)
+	return d.waitUntilListening(ctx, startTimeout)
 }
 
-func (d *daemon) waitUntilListening(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+func (d *daemon) waitUntilListening(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := localcluster.Poll(ctx, pollInterval, d.process.Name()+" listens", func() bool {
 		if !d.process.Running() {
