@@ -43,7 +43,10 @@ func TestManyRelatedTasksChangeInTheirOrder(t *testing.T) {
 	// Killing a parent first would cancel its dependents.
 	c.want("task kill -o name "+down, exit.OK, down)
 	c.want("task list --state dead --limit 0 -o name", exit.OK, down)
-	c.want("task wait -o name "+up, exit.Dead, up, "task 1 is DEAD", "task 120 is DEAD")
+	r := c.want("task wait -o name "+up, exit.Dead, up, "task 1 is DEAD", "task 120 is DEAD", "try: taskraft task retry 10 ")
+	if strings.Contains(r.errOut, "task retry 11") {
+		t.Errorf("more than ten errors have hints:\n%s", r.errOut)
+	}
 	// Retrying a dependent first would fail.
 	c.want("dead retry -o name "+up, exit.OK, up)
 	c.want("task update --to-queue other -o name "+down, exit.OK, down)

@@ -8,12 +8,17 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
+// maxHintedErrors is how many errors are printed with their hints. Further hints would repeat those,
+// and checking a hint's command takes much longer than a call.
+const maxHintedErrors = 10
+
 // Failures prints the errors of a command that continues with its next argument after an error.
 type Failures struct {
 	App      *app.App
 	ArgCount int
 	Noun     string // precedes the argument in a message, as in "task 7: …"; empty if errors name it
 	code     int
+	count    int
 }
 
 // Add prints the error for an argument, if err is not nil, and returns nil. If the command has only
@@ -24,6 +29,11 @@ func (f *Failures) Add(ctx context.Context, arg any, err error) error {
 	}
 	if f.Noun != "" {
 		err = fmt.Errorf("%s %v: %w", f.Noun, arg, err)
+	}
+	f.count++
+	if f.count > maxHintedErrors {
+		classified := exit.Classify(err)
+		err = &exit.Failure{Code: classified.Code, Err: classified.Err}
 	}
 	f.code = exit.Worse(f.code, f.App.ReportForArg(fmt.Sprint(arg), err))
 	return nil
