@@ -1,31 +1,31 @@
 package localcluster
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// clockTick is the unit of CPU times in /proc: USER_HZ is 100 wherever Linux runs Go.
-const clockTick = 10 * time.Millisecond
+// CPUTime returns the user and system time of all threads of a process, without its children. It
+// returns 0 if the process does not exist.
+func CPUTime(pid int) time.Duration {
+	const schedulerClock = 2 // CPUCLOCK_SCHED, as in the result of clock_getcpuclockid
+	var used unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &used); err != nil {
+		return 0
+	}
+	return time.Duration(used.Nano())
+}
 
 // Usage returns the CPU time and memory of the process. It returns the zero value once the process
 // has exited.
 func (p *Process) Usage() Usage {
-	var u Usage
+	u := Usage{CPU: CPUTime(p.PID())}
 	dir := "/proc/" + strconv.Itoa(p.PID())
-	// The command name may contain any character. It is followed by the state and 10 more fields,
-	// and then by utime and stime.
-	if data, err := os.ReadFile(dir + "/stat"); err == nil {
-		if fields := bytes.Fields(data[bytes.LastIndexByte(data, ')')+1:]); len(fields) >= 13 {
-			user, _ := strconv.ParseInt(string(fields[11]), 10, 64)
-			system, _ := strconv.ParseInt(string(fields[12]), 10, 64)
-			u.CPU = time.Duration(user+system) * clockTick
-		}
-	}
 	u.RSS, u.PeakRSS = readProcBytes(dir+"/status", "VmRSS:"), readProcBytes(dir+"/status", "VmHWM:")
 	u.AnonRSS = readProcBytes(dir+"/status", "RssAnon:")
 	return u
