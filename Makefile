@@ -135,7 +135,7 @@ LOAD   ?= $(shell getconf _NPROCESSORS_ONLN)
 flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (STAGE=e2e, or PACKAGES=./rpc; IDLE=5 LOADED=5)
 	@scripts/flakes.sh '$(STAGE)' '$(IDLE)' '$(LOADED)' '$(LOAD)'
 
-LONG_STAGES := sdk-python-oldest sdk-variants sdk-failover sso-providers chart-test package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
+LONG_STAGES := sdk-python-oldest sdk-variants sdk-failover sso-providers chart-test package-test guest cost wide cases mutants fuzz sim sim-released sim-cluster chaos-long
 
 .PHONY: all-stages
 all-stages: test-stages
@@ -319,6 +319,13 @@ guest: test-build ## the package under a real kernel and systemd: crashes, OOM k
 cost: test-build ## a task's allocations, bytes and instructions are less than 5 % above the newest release's
 	$(RUN) cost scripts/cost.sh
 
+.PHONY: wide wide-build
+wide: test-build wide-build ## the rows of make bench-wide at their small sizes give right results; no time is checked
+	$(RUN) wide $(WITH_NODE) bin/wide -taskraft $(BIN) -small -rounds 1 $(TESTARGS)
+wide-build:
+	$(TOOLS) python typescript
+	$(TIMED) wide-build $(WITH_NODE) sh -c "node sdk/typescript/build.mjs && $(GOBUILD) -o bin/wide ./e2e/wide"
+
 .PHONY: cases
 cases: export PACKAGE_TIMEOUT ?= 90m
 cases: build ## the known failure cases of other queues at full size (about half an hour)
@@ -383,6 +390,10 @@ bench-collector: build ## CPU time and memory of PostgreSQL inserts in each SDK,
 bench-scale: build ## how cost grows with backlog, workers, queues, payloads, masters (SCALEARGS='-short')
 	@$(GOBUILD) -o bin/scale ./e2e/scale
 	$(TIMED) bench-scale bin/scale -taskraft $(BIN) $(SCALEARGS)
+
+.PHONY: bench-wide
+bench-wide: build wide-build ## CPU time of each feature in each SDK, HTTP, the CLI and the dashboard, against a floor (BENCHARGS='-only python -seed 7')
+	$(TIMED) bench-wide $(WITH_NODE) bin/wide -taskraft $(BIN) $(BENCHARGS)
 
 # With its symbols, which perf needs.
 .PHONY: bench-budget

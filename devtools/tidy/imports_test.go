@@ -221,6 +221,10 @@ var layers = []layer{
 		reason: "it measures what users have: the binary, the SDKs, the API",
 	},
 	{
+		dir: "e2e/wide", local: []string{"client", "worker", "task", "sealed", "rpc/taskraftv1", "lab/localcluster", "lab/measure"},
+		reason: "it times each feature through the interfaces that users call",
+	},
+	{
 		dir: "lab/loadgen", local: []string{"client", "worker", "rpc/taskraftv1", "verify/checker", "lab/measure", "lab/shape", "internal/clock/sleep"}, external: []string{},
 		reason: "a load on a cluster comes from its clients, and what they saw is for the checker",
 	},
