@@ -44,7 +44,7 @@ func (s *Server) readArchivedTask(ctx context.Context, id uint64, known bool) (a
 	case len(found.Records) > 0:
 		return found.Records[0], nil
 	}
-	if err := s.deletedError(ctx, id); err != nil {
+	if err := s.deletedError(id); err != nil {
 		return archive.Record{}, err
 	}
 	if s.localTask(ctx, id) != nil {

@@ -31,7 +31,7 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(*fsm.Machine) {}); err != nil {
 		return nil, s.toStatus(err) // only the leader has to search
 	}
-	wasDeleted := s.deletedError(ctx, req.GetId()) != nil
+	wasDeleted := s.deletedError(req.GetId()) != nil
 	descendants, err := s.findDescendants(ctx, req.GetId(), !wasDeleted || req.GetCall().GetRepeat())
 	if err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package rpc
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -12,7 +11,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -24,10 +22,9 @@ func forgottenError(id uint64, record, format string, args ...any) error {
 }
 
 // deletedError returns a status if a task is known to have been deleted, and otherwise nil. The
-// state lists only the latest deletions.
-func (s *Server) deletedError(ctx context.Context, id uint64) error {
-	state, err := s.readArchiveState(ctx)
-	if err != nil || !slices.ContainsFunc(state.Erasures, func(e *fsmpb.Erasure) bool { return e.GetTask() == id && !fsm.IsReload(e) }) {
+// masters remember only the latest deletions.
+func (s *Server) deletedError(id uint64) error {
+	if !s.node.Erased().Has(id, "") {
 		return nil
 	}
 	return forgottenError(id, reason.RecordDeleted, "task %d was deleted", id)
@@ -39,7 +36,7 @@ func (s *Server) explainRemovedTask(ctx context.Context, id uint64, rejection er
 	if errorReason(rejection) != reason.Forgotten {
 		return rejection
 	}
-	if err := s.deletedError(ctx, id); err != nil {
+	if err := s.deletedError(id); err != nil {
 		return err
 	}
 	r, err := s.readArchivedTask(ctx, id, true)
