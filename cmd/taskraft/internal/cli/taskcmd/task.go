@@ -38,8 +38,8 @@ func taskListCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "list [flags]", Short: "List tasks, newest first",
 		Long: `List the tasks that match all of the given flags, newest first, including archived tasks.
---text and --unique read the tasks that the other flags select, so narrow them with --queue
-or --since. Every other filter uses an index.`,
+--text reads the tasks that the other flags select, so narrow them with --queue or --since.
+Every other filter uses an index.`,
 		Example: "  taskraft task list --state dead --queue mail\n  taskraft task list --label tenant=7 --since 1h\n  taskraft task list --text ada@example.org --since 21d\n  taskraft task list -o name --limit 0 | wc -l",
 		Rows:    slices.Concat(f.rows(taskStates), rows, a.DataRows()), Check: f.check,
 		Run: func(ctx context.Context, _ []string) error {
