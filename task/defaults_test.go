@@ -3,12 +3,16 @@ package task_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/tasktest"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -64,6 +68,37 @@ func TestInvalidScheduleFailsTheWorker(t *testing.T) {
 	})
 	if !hasReason(err, reason.InvalidField) || !strings.Contains(err.Error(), "schedule nightly") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestWorkerCreatesOnlyTheSchedulesThatHaveChanged(t *testing.T) {
+	master := tasktest.Start(t)
+	// deploy runs a worker until it has stored the schedule "last", and returns the schedules that it has sent.
+	deploy := func(cron string) (sent []string) {
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		observe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, req, reply, conn, opts...)
+			if create, ok := req.(*taskraftv1.CreateScheduleRequest); ok && err == nil {
+				sent = append(sent, create.GetName())
+				if create.GetName() == "last" {
+					stop()
+				}
+			}
+			return err
+		}
+		err := worker.Run(ctx, worker.Config{
+			Masters: master.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(observe)},
+			Default:   func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil },
+			Schedules: []client.Schedule{{Name: "first", Cron: "@yearly"}, {Name: "last", Cron: cron}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return sent
+	}
+	if first, second := deploy("@yearly"), deploy("@monthly"); !slices.Equal(first, []string{"first", "last"}) || !slices.Equal(second, []string{"last"}) {
+		t.Errorf("the first worker has sent %v, and the second %v", first, second)
 	}
 }
 
