@@ -1,6 +1,6 @@
 // Package cron computes the fire times of schedules. A rule is a five-field cron expression or an
-// interval, with a time zone. The gronx library finds the next matching wall-clock time, and this
-// package handles jumps of the wall clock.
+// interval, with a time zone. The gronx library finds the next matching date. This package finds the
+// time of day, and handles jumps of the wall clock.
 //
 // # Daylight saving
 //

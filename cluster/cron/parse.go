@@ -70,8 +70,7 @@ func Parse(expr, zone string) (*Rule, error) {
 			return nil, fmt.Errorf("field %d (%s): %w", i+1, f.name, err)
 		}
 	}
-	r.expr = strings.Join(parts, " ")
-	r.byWallClock = !matchesEveryHour(parts[1])
+	r.setFields(parts)
 	return r, nil
 }
 
@@ -89,9 +88,15 @@ func parseShorthand(r *Rule, expr string) (*Rule, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s is not supported, want five fields, @every DURATION, @hourly, @daily, @weekly, @monthly or @yearly", expr)
 	}
-	r.expr = expanded
-	r.byWallClock = !strings.EqualFold(expr, "@hourly")
+	r.setFields(strings.Fields(expanded))
 	return r, nil
+}
+
+// setFields stores the five fields of a valid expression.
+func (r *Rule) setFields(parts []string) {
+	r.expr = strings.Join(parts, " ")
+	r.matcher = newMatcher(parts)
+	r.byWallClock = !r.matcher.matchesEveryHour()
 }
 
 // LoadZone looks up a time zone in the tz database. An empty name means UTC.
@@ -165,34 +170,3 @@ func (f *fieldSpec) nameToNumber(s string) string {
 	return s
 }
 
-// matchesEveryHour reports whether a valid hour field matches all 24 hours.
-func matchesEveryHour(s string) bool {
-	var hours [24]bool
-	for item := range strings.SplitSeq(s, ",") {
-		span, stepText, stepped := strings.Cut(item, "/")
-		step := 1
-		if stepped {
-			step, _ = strconv.Atoi(stepText)
-		}
-		low, high, ranged := strings.Cut(span, "-")
-		first, last := 0, 23
-		if span != "*" {
-			first, _ = strconv.Atoi(low)
-			switch {
-			case ranged:
-				last, _ = strconv.Atoi(high)
-			case !stepped:
-				last = first
-			}
-		}
-		for h := first; h <= last; h += step {
-			hours[h] = true
-		}
-	}
-	for _, matched := range hours {
-		if !matched {
-			return false
-		}
-	}
-	return true
-}

@@ -3,8 +3,6 @@ package cron
 import (
 	"fmt"
 	"time"
-
-	"github.com/adhocore/gronx"
 )
 
 // HorizonYears is how far ahead Next searches. A rule that does not fire within the horizon never
@@ -14,6 +12,7 @@ const HorizonYears = 10
 // Rule is a parsed expression in its time zone.
 type Rule struct {
 	expr     string // five fields; empty for an interval
+	matcher  matcher
 	interval time.Duration
 	zone     *time.Location
 	// byWallClock is set if the rule selects specific hours. Such a rule follows the wall clock
@@ -65,8 +64,8 @@ func (r *Rule) nextMatch(t time.Time) (next time.Time, ok bool) {
 		local, inclusive = repeatEnd, true
 	}
 	for end := t.AddDate(HorizonYears, 0, 0); t.Before(end); {
-		n, err := gronx.NextTickAfter(r.expr, local, inclusive)
-		if err != nil {
+		n, found := r.matcher.next(local, inclusive)
+		if !found {
 			return time.Time{}, false
 		}
 		// Convert the wall-clock time n to an instant, assuming that the zone's UTC offset does not
