@@ -38,60 +38,43 @@ type scheduleListPage struct {
 // loadScheduleList returns the page at the offset in the parameter "from", or else the page with the
 // schedule that the parameter "show" names.
 func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
-	names, err := h.sortedScheduleNames(r.Context())
-	if err != nil {
-		return "", nil, err
-	}
+	all := h.sortedSchedules(r.Context())
 	paging := newListPaging(r, 4*pageSize)
-	if i := slices.Index(names, r.URL.Query().Get("show")); i >= 0 {
+	shownName := r.URL.Query().Get("show")
+	if i := slices.IndexFunc(all, func(s *fsm.Schedule) bool { return s.Name == shownName }); i >= 0 {
 		paging.offset = i - i%paging.size
 	}
 	page := new(scheduleListPage)
-	names, page.listRange = paginate(names, paging, "schedules")
-	who, isOwn := requestViewer(r), make(map[string]bool)
-	h.readState(r.Context(), func(m stateview.View) {
-		for s := range m.Schedules() {
-			isOwn[s.Name] = who.created(s.Maker)
-		}
-	})
-	for _, name := range names {
-		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: name, Next: 5, Consistency: stale})
+	all, page.listRange = paginate(all, paging, "schedules")
+	who := requestViewer(r)
+	for _, stored := range all {
+		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: stored.Name, Next: 5, Consistency: stale})
 		if err != nil { // the schedule was deleted after the list was read
 			continue
 		}
 		s := resp.GetSchedule()
 		zone := s.GetSpec().GetTimeZone()
 		row := scheduleRow{Schedule: s, Zone: zoneName(zone), Next: formatInZone(toTimes(s.GetNextTimes()), zone)}
-		row.Own = isOwn[name]
+		row.Own = who.created(stored.Maker)
 		page.Rows = append(page.Rows, row)
 	}
 	return "Schedules", page, nil
 }
 
-// sortedScheduleNames returns the names of all schedules that the viewer may see, the failing ones
-// first. The API's list has no runs, so the outcomes come from the state.
-func (h *Handler) sortedScheduleNames(ctx context.Context) ([]string, error) {
-	all, err := readAllPages(func(token string) ([]*taskraftv1.Schedule, string, error) {
-		resp, err := h.schedules.ListSchedules(ctx, &taskraftv1.ListSchedulesRequest{PageSize: 1000, PageToken: token, Consistency: stale})
-		return resp.GetSchedules(), resp.GetNextPageToken(), err
-	})
-	isFailing := make(map[string]bool)
+// sortedSchedules returns all schedules that the viewer may see, the failing ones first. It reads
+// the state, because the API's list has no runs, and computes the next fire time of every schedule.
+func (h *Handler) sortedSchedules(ctx context.Context) []*fsm.Schedule {
+	var failing, others []*fsm.Schedule
 	h.readState(ctx, func(m stateview.View) {
 		for s := range m.Schedules() {
 			if text, _ := describeScheduleFailure(s); text != "" {
-				isFailing[s.Name] = true
+				failing = append(failing, s)
+			} else {
+				others = append(others, s)
 			}
 		}
 	})
-	var failing, others []string
-	for _, s := range all {
-		if isFailing[s.GetName()] {
-			failing = append(failing, s.GetName())
-		} else {
-			others = append(others, s.GetName())
-		}
-	}
-	return append(failing, others...), err
+	return append(failing, others...)
 }
 
 func zoneName(zone string) string {
