@@ -103,11 +103,13 @@ func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err erro
 	return s, warnings, err
 }
 
+var keySeparators = strings.NewReplacer("_", "", "-", "")
+
 // canonicalScheduleKey returns the entry of scheduleKeys that matches key apart from case,
 // underscores and dashes, as time_zone matches timeZone. It returns "" if there is none.
 func canonicalScheduleKey(key string) string {
-	normalize := func(s string) string { return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(s)) }
-	if i := slices.IndexFunc(scheduleKeys, func(k string) bool { return normalize(k) == normalize(key) }); i >= 0 {
+	bare := keySeparators.Replace(key)
+	if i := slices.IndexFunc(scheduleKeys, func(k string) bool { return strings.EqualFold(keySeparators.Replace(k), bare) }); i >= 0 {
 		return scheduleKeys[i]
 	}
 	return ""

@@ -58,3 +58,11 @@ func TestCronAndZoneSpellings(t *testing.T) {
 		}
 	}
 }
+
+func TestScheduleKeysIgnoreCaseAndSeparators(t *testing.T) {
+	for key, want := range map[string]string{"timeZone": "time_zone", "Run-At-Create": "run_at_create", "cron": "cron", "time": "", "queue": ""} {
+		if got := canonicalScheduleKey(key); got != want {
+			t.Errorf("%s is read as %q, want %q", key, got, want)
+		}
+	}
+}
