@@ -14,7 +14,8 @@ import (
 // needs no change here.
 var (
 	jsonWriterRoots = []protoreflect.Name{
-		"MasterMessage", "RequestTaskResponse", "ReportTasksResponse", "SubmitTaskResponse", "SubmitTasksResponse", "Task", "WatchTasksResponse",
+		"ListTasksResponse", "MasterMessage", "RequestTaskResponse", "ReportTasksResponse", "SubmitTaskResponse", "SubmitTasksResponse", "Task",
+		"WaitTaskResponse", "WatchTasksResponse",
 	}
 	jsonReaderRoots = []protoreflect.Name{"ReportTasksRequest", "RequestTaskRequest", "SubmitTasksRequest", "TaskSpec", "WatchTasksRequest", "WorkerMessage"}
 )

@@ -9,6 +9,8 @@ import (
 // root handles m, and reports whether the codec covers its type.
 func (w *writer) root(m any) bool {
 	switch m := m.(type) {
+	case *taskraftv1.ListTasksResponse:
+		w.messageListTasksResponse(m)
 	case *taskraftv1.MasterMessage:
 		w.messageMasterMessage(m)
 	case *taskraftv1.RequestTaskResponse:
@@ -21,6 +23,8 @@ func (w *writer) root(m any) bool {
 		w.messageSubmitTasksResponse(m)
 	case *taskraftv1.Task:
 		w.messageTask(m)
+	case *taskraftv1.WaitTaskResponse:
+		w.messageWaitTaskResponse(m)
 	case *taskraftv1.WatchTasksResponse:
 		w.messageWatchTasksResponse(m)
 	default:
@@ -29,571 +33,29 @@ func (w *writer) root(m any) bool {
 	return true
 }
 
-func (w *writer) messageMasterMessage(m *taskraftv1.MasterMessage) {
+func (w *writer) messageListTasksResponse(m *taskraftv1.ListTasksResponse) {
 	if !w.open(m != nil) {
 		return
 	}
-	if m.Attached != nil {
-		w.key(`"attached":`)
-		w.messageAttached(m.Attached)
+	if len(m.Tasks) > 0 || w.defaults {
+		w.key(`"tasks":`)
+		writeList(w, m.Tasks, w.messageTask)
 	}
-	if len(m.Assignments) > 0 || w.defaults {
-		w.key(`"assignments":`)
-		writeList(w, m.Assignments, w.messageAssignment)
-	}
-	if len(m.Outcomes) > 0 || w.defaults {
-		w.key(`"outcomes":`)
-		writeList(w, m.Outcomes, w.messageOutcomeReply)
-	}
-	if len(m.Aborts) > 0 || w.defaults {
-		w.key(`"aborts":`)
-		writeList(w, m.Aborts, w.messageAbort)
-	}
-	if m.Heartbeat != nil {
-		w.key(`"heartbeat":`)
-		w.messageHeartbeatAck(m.Heartbeat)
-	}
-	if m.Moved != nil {
-		w.key(`"moved":`)
-		w.messageLeaderInfo(m.Moved)
-	}
-	if m.NoMoreTasks || w.defaults {
-		w.key(`"no_more_tasks":`)
-		w.flag(m.NoMoreTasks)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageAttached(m *taskraftv1.Attached) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Session != 0 || w.defaults {
-		w.key(`"session":`)
-		w.uint64(m.Session)
-	}
-	if m.Ttl != nil {
-		w.key(`"ttl":`)
-		w.duration(m.Ttl)
-	}
-	if m.HeartbeatEvery != nil {
-		w.key(`"heartbeat_every":`)
-		w.duration(m.HeartbeatEvery)
+	if m.NextPageToken != "" || w.defaults {
+		w.key(`"next_page_token":`)
+		w.text(m.NextPageToken)
 	}
 	if m.Position != nil {
 		w.key(`"position":`)
 		w.messagePosition(m.Position)
 	}
-	w.close('}')
-}
-
-func (w *writer) messagePosition(m *taskraftv1.Position) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.ClusterId != "" || w.defaults {
-		w.key(`"cluster_id":`)
-		w.text(m.ClusterId)
-	}
-	if m.Term != 0 || w.defaults {
-		w.key(`"term":`)
-		w.uint64(m.Term)
-	}
-	if m.Index != 0 || w.defaults {
-		w.key(`"index":`)
-		w.uint64(m.Index)
-	}
-	if m.Age != nil {
-		w.key(`"age":`)
-		w.duration(m.Age)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Task != 0 || w.defaults {
-		w.key(`"task":`)
-		w.uint64(m.Task)
-	}
-	if m.Fence != 0 || w.defaults {
-		w.key(`"fence":`)
-		w.uint64(m.Fence)
-	}
-	if m.Queue != "" || w.defaults {
-		w.key(`"queue":`)
-		w.text(m.Queue)
-	}
-	if m.Kind != "" || w.defaults {
-		w.key(`"kind":`)
-		w.text(m.Kind)
-	}
-	if len(m.Payload) > 0 || w.defaults {
-		w.key(`"payload":`)
-		w.blob(m.Payload)
-	}
-	if m.ContentType != "" || w.defaults {
-		w.key(`"content_type":`)
-		w.text(m.ContentType)
-	}
-	if m.Attempt != 0 || w.defaults {
-		w.key(`"attempt":`)
-		w.uint32(m.Attempt)
-	}
-	if m.Timeout != nil {
-		w.key(`"timeout":`)
-		w.duration(m.Timeout)
-	}
-	if m.SubmitTime != nil {
-		w.key(`"submit_time":`)
-		w.timestamp(m.SubmitTime)
-	}
-	if m.SelfFence || w.defaults {
-		w.key(`"self_fence":`)
-		w.flag(m.SelfFence)
-	}
-	if m.Schedule != "" || w.defaults {
-		w.key(`"schedule":`)
-		w.text(m.Schedule)
-	}
-	if m.FireTime != nil {
-		w.key(`"fire_time":`)
-		w.timestamp(m.FireTime)
-	}
-	if m.Broadcast != 0 || w.defaults {
-		w.key(`"broadcast":`)
-		w.uint64(m.Broadcast)
-	}
-	if m.Traceparent != "" || w.defaults {
-		w.key(`"traceparent":`)
-		w.text(m.Traceparent)
-	}
-	if m.Tracestate != "" || w.defaults {
-		w.key(`"tracestate":`)
-		w.text(m.Tracestate)
-	}
-	if len(m.Steps) > 0 || w.defaults {
-		w.key(`"steps":`)
-		writeList(w, m.Steps, w.messageStep)
-	}
-	if len(m.Waits) > 0 || w.defaults {
-		w.key(`"waits":`)
-		writeList(w, m.Waits, w.messageStepWait)
-	}
-	if m.Round != 0 || w.defaults {
-		w.key(`"round":`)
-		w.uint32(m.Round)
-	}
-	if len(m.Gpus) > 0 || w.defaults {
-		w.key(`"gpus":`)
-		writeList(w, m.Gpus, w.uint32)
-	}
-	if m.CompleteOutput || w.defaults {
-		w.key(`"complete_output":`)
-		w.flag(m.CompleteOutput)
-	}
-	if m.Revision != 0 || w.defaults {
-		w.key(`"revision":`)
-		w.uint32(m.Revision)
-	}
-	if m.Failures != 0 || w.defaults {
-		w.key(`"failures":`)
-		w.uint32(m.Failures)
-	}
-	if m.MaxAttempts != 0 || w.defaults {
-		w.key(`"max_attempts":`)
-		w.uint32(m.MaxAttempts)
-	}
-	if len(m.Labels) > 0 || w.defaults {
-		w.key(`"labels":`)
-		writeMap(w, m.Labels, w.text)
-	}
-	if m.TimeoutIsFinal || w.defaults {
-		w.key(`"timeout_is_final":`)
-		w.flag(m.TimeoutIsFinal)
-	}
-	if m.Resumes != 0 || w.defaults {
-		w.key(`"resumes":`)
-		w.uint64(m.Resumes)
-	}
-	if m.Keep != nil {
-		w.key(`"keep":`)
-		w.duration(m.Keep)
-	}
-	if m.NoKeep || w.defaults {
-		w.key(`"no_keep":`)
-		w.flag(m.NoKeep)
-	}
-	if m.PayloadBlob != "" || w.defaults {
-		w.key(`"payload_blob":`)
-		w.text(m.PayloadBlob)
-	}
-	if m.SecondRun || w.defaults {
-		w.key(`"second_run":`)
-		w.flag(m.SecondRun)
-	}
-	if len(m.Published) > 0 || w.defaults {
-		w.key(`"published":`)
-		writeList(w, m.Published, w.messagePublished)
-	}
-	if m.Retried || w.defaults {
-		w.key(`"retried":`)
-		w.flag(m.Retried)
-	}
-	if m.StopGrace != nil {
-		w.key(`"stop_grace":`)
-		w.duration(m.StopGrace)
-	}
-	if m.TimeoutIsDefault || w.defaults {
-		w.key(`"timeout_is_default":`)
-		w.flag(m.TimeoutIsDefault)
-	}
-	if m.RunsAlone || w.defaults {
-		w.key(`"runs_alone":`)
-		w.flag(m.RunsAlone)
-	}
-	if m.CutOff || w.defaults {
-		w.key(`"cut_off":`)
-		w.flag(m.CutOff)
-	}
-	if m.IsChild || w.defaults {
-		w.key(`"is_child":`)
-		w.flag(m.IsChild)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageStep(m *taskraftv1.Step) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Kind != 0 || w.defaults {
-		w.key(`"kind":`)
-		w.enum(taskraftv1.StepKind_name, int32(m.Kind))
-	}
-	if m.Name != "" || w.defaults {
-		w.key(`"name":`)
-		w.text(m.Name)
-	}
-	if len(m.Result) > 0 || w.defaults {
-		w.key(`"result":`)
-		w.blob(m.Result)
-	}
-	if m.ContentType != "" || w.defaults {
-		w.key(`"content_type":`)
-		w.text(m.ContentType)
-	}
-	if m.Error != "" || w.defaults {
-		w.key(`"error":`)
-		w.text(m.Error)
-	}
-	if m.Time != nil {
-		w.key(`"time":`)
-		w.timestamp(m.Time)
-	}
-	if m.Fence != 0 || w.defaults {
-		w.key(`"fence":`)
-		w.uint64(m.Fence)
-	}
-	if m.Task != 0 || w.defaults {
-		w.key(`"task":`)
-		w.uint64(m.Task)
-	}
-	if m.Index != 0 || w.defaults {
-		w.key(`"index":`)
-		w.uint32(m.Index)
-	}
-	if m.Sender != "" || w.defaults {
-		w.key(`"sender":`)
-		w.text(m.Sender)
-	}
-	if m.Since != nil {
-		w.key(`"since":`)
-		w.timestamp(m.Since)
-	}
-	if m.Omitted || w.defaults {
-		w.key(`"omitted":`)
-		w.flag(m.Omitted)
-	}
-	if m.Unreceived || w.defaults {
-		w.key(`"unreceived":`)
-		w.flag(m.Unreceived)
-	}
-	if m.ResultBlob != "" || w.defaults {
-		w.key(`"result_blob":`)
-		w.text(m.ResultBlob)
-	}
-	if m.InputDigest != 0 || w.defaults {
-		w.key(`"input_digest":`)
-		w.uint64(m.InputDigest)
-	}
-	if m.Bundle != "" || w.defaults {
-		w.key(`"bundle":`)
-		w.text(m.Bundle)
-	}
-	if m.BundleOffset != 0 || w.defaults {
-		w.key(`"bundle_offset":`)
-		w.uint32(m.BundleOffset)
-	}
-	if m.RequestId != "" || w.defaults {
-		w.key(`"request_id":`)
-		w.text(m.RequestId)
-	}
-	if m.Answered || w.defaults {
-		w.key(`"answered":`)
-		w.flag(m.Answered)
-	}
-	if m.Outcome != 0 || w.defaults {
-		w.key(`"outcome":`)
-		w.enum(taskraftv1.RequestOutcome_name, int32(m.Outcome))
-	}
-	if m.OutcomeBinding || w.defaults {
-		w.key(`"outcome_binding":`)
-		w.flag(m.OutcomeBinding)
-	}
-	if m.PassesOn || w.defaults {
-		w.key(`"passes_on":`)
-		w.flag(m.PassesOn)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageStepWait(m *taskraftv1.StepWait) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Kind != 0 || w.defaults {
-		w.key(`"kind":`)
-		w.enum(taskraftv1.StepKind_name, int32(m.Kind))
-	}
-	if m.Name != "" || w.defaults {
-		w.key(`"name":`)
-		w.text(m.Name)
-	}
-	if m.Since != nil {
-		w.key(`"since":`)
-		w.timestamp(m.Since)
-	}
-	if m.Until != nil {
-		w.key(`"until":`)
-		w.timestamp(m.Until)
-	}
-	if m.Task != 0 || w.defaults {
-		w.key(`"task":`)
-		w.uint64(m.Task)
-	}
-	if m.Index != 0 || w.defaults {
-		w.key(`"index":`)
-		w.uint32(m.Index)
-	}
-	if m.InputDigest != 0 || w.defaults {
-		w.key(`"input_digest":`)
-		w.uint64(m.InputDigest)
-	}
-	w.close('}')
-}
-
-func (w *writer) messagePublished(m *taskraftv1.Published) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Name != "" || w.defaults {
-		w.key(`"name":`)
-		w.text(m.Name)
-	}
-	if m.Count != 0 || w.defaults {
-		w.key(`"count":`)
-		w.uint32(m.Count)
-	}
-	if m.Position != 0 || w.defaults {
-		w.key(`"position":`)
-		w.uint32(m.Position)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageOutcomeReply(m *taskraftv1.OutcomeReply) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Task != 0 || w.defaults {
-		w.key(`"task":`)
-		w.uint64(m.Task)
-	}
-	if m.Fence != 0 || w.defaults {
-		w.key(`"fence":`)
-		w.uint64(m.Fence)
-	}
-	if m.Outcome != 0 || w.defaults {
-		w.key(`"outcome":`)
-		w.enum(taskraftv1.Outcome_name, int32(m.Outcome))
-	}
-	w.close('}')
-}
-
-func (w *writer) messageAbort(m *taskraftv1.Abort) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Task != 0 || w.defaults {
-		w.key(`"task":`)
-		w.uint64(m.Task)
-	}
-	if m.Fence != 0 || w.defaults {
-		w.key(`"fence":`)
-		w.uint64(m.Fence)
-	}
-	if m.Reason != "" || w.defaults {
-		w.key(`"reason":`)
-		w.text(m.Reason)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageHeartbeatAck(m *taskraftv1.HeartbeatAck) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Seq != 0 || w.defaults {
-		w.key(`"seq":`)
-		w.uint64(m.Seq)
-	}
-	if m.Position != nil {
-		w.key(`"position":`)
-		w.messagePosition(m.Position)
-	}
-	if m.AttachAgain || w.defaults {
-		w.key(`"attach_again":`)
-		w.flag(m.AttachAgain)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageLeaderInfo(m *taskraftv1.LeaderInfo) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Name != "" || w.defaults {
-		w.key(`"name":`)
-		w.text(m.Name)
-	}
-	if m.Grpc != "" || w.defaults {
-		w.key(`"grpc":`)
-		w.text(m.Grpc)
-	}
-	if m.Http != "" || w.defaults {
-		w.key(`"http":`)
-		w.text(m.Http)
-	}
-	if m.Term != 0 || w.defaults {
-		w.key(`"term":`)
-		w.uint64(m.Term)
-	}
-	if m.ClusterId != "" || w.defaults {
-		w.key(`"cluster_id":`)
-		w.text(m.ClusterId)
-	}
-	if len(m.Masters) > 0 || w.defaults {
-		w.key(`"masters":`)
-		writeList(w, m.Masters, w.text)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageRequestTaskResponse(m *taskraftv1.RequestTaskResponse) {
-	if !w.open(m != nil) {
-		return
-	}
-	if len(m.Assignments) > 0 || w.defaults {
-		w.key(`"assignments":`)
-		writeList(w, m.Assignments, w.messageAssignment)
-	}
-	if m.NoMoreTasks || w.defaults {
-		w.key(`"no_more_tasks":`)
-		w.flag(m.NoMoreTasks)
-	}
-	if m.Ttl != nil {
-		w.key(`"ttl":`)
-		w.duration(m.Ttl)
-	}
-	if m.Position != nil {
-		w.key(`"position":`)
-		w.messagePosition(m.Position)
-	}
-	if m.Session != 0 || w.defaults {
-		w.key(`"session":`)
-		w.uint64(m.Session)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageReportTasksResponse(m *taskraftv1.ReportTasksResponse) {
-	if !w.open(m != nil) {
-		return
-	}
-	if len(m.Outcomes) > 0 || w.defaults {
-		w.key(`"outcomes":`)
-		writeList(w, m.Outcomes, w.messageOutcomeReply)
-	}
-	if m.Position != nil {
-		w.key(`"position":`)
-		w.messagePosition(m.Position)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageSubmitTaskResponse(m *taskraftv1.SubmitTaskResponse) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Id != 0 || w.defaults {
-		w.key(`"id":`)
-		w.uint64(m.Id)
-	}
-	if m.Existing || w.defaults {
-		w.key(`"existing":`)
-		w.flag(m.Existing)
-	}
-	if m.Position != nil {
-		w.key(`"position":`)
-		w.messagePosition(m.Position)
-	}
-	if m.Replaced || w.defaults {
-		w.key(`"replaced":`)
-		w.flag(m.Replaced)
-	}
-	if len(m.Warnings) > 0 || w.defaults {
-		w.key(`"warnings":`)
-		writeList(w, m.Warnings, w.text)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageSubmitTasksResponse(m *taskraftv1.SubmitTasksResponse) {
-	if !w.open(m != nil) {
-		return
-	}
-	if len(m.Ids) > 0 || w.defaults {
-		w.key(`"ids":`)
-		writeList(w, m.Ids, w.uint64)
-	}
-	if len(m.Existing) > 0 || w.defaults {
-		w.key(`"existing":`)
-		writeList(w, m.Existing, w.flag)
-	}
-	if m.Position != nil {
-		w.key(`"position":`)
-		w.messagePosition(m.Position)
-	}
-	if len(m.Replaced) > 0 || w.defaults {
-		w.key(`"replaced":`)
-		writeList(w, m.Replaced, w.flag)
-	}
-	if len(m.Warnings) > 0 || w.defaults {
-		w.key(`"warnings":`)
-		writeList(w, m.Warnings, w.text)
+	if m.SearchedTo != 0 || w.defaults {
+		w.key(`"searched_to":`)
+		w.uint64(m.SearchedTo)
+	}
+	if m.Warning != "" || w.defaults {
+		w.key(`"warning":`)
+		w.text(m.Warning)
 	}
 	w.close('}')
 }
@@ -1180,6 +642,136 @@ func (w *writer) messageTargetOf(m *taskraftv1.TargetOf) {
 	w.close('}')
 }
 
+func (w *writer) messageStep(m *taskraftv1.Step) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Kind != 0 || w.defaults {
+		w.key(`"kind":`)
+		w.enum(taskraftv1.StepKind_name, int32(m.Kind))
+	}
+	if m.Name != "" || w.defaults {
+		w.key(`"name":`)
+		w.text(m.Name)
+	}
+	if len(m.Result) > 0 || w.defaults {
+		w.key(`"result":`)
+		w.blob(m.Result)
+	}
+	if m.ContentType != "" || w.defaults {
+		w.key(`"content_type":`)
+		w.text(m.ContentType)
+	}
+	if m.Error != "" || w.defaults {
+		w.key(`"error":`)
+		w.text(m.Error)
+	}
+	if m.Time != nil {
+		w.key(`"time":`)
+		w.timestamp(m.Time)
+	}
+	if m.Fence != 0 || w.defaults {
+		w.key(`"fence":`)
+		w.uint64(m.Fence)
+	}
+	if m.Task != 0 || w.defaults {
+		w.key(`"task":`)
+		w.uint64(m.Task)
+	}
+	if m.Index != 0 || w.defaults {
+		w.key(`"index":`)
+		w.uint32(m.Index)
+	}
+	if m.Sender != "" || w.defaults {
+		w.key(`"sender":`)
+		w.text(m.Sender)
+	}
+	if m.Since != nil {
+		w.key(`"since":`)
+		w.timestamp(m.Since)
+	}
+	if m.Omitted || w.defaults {
+		w.key(`"omitted":`)
+		w.flag(m.Omitted)
+	}
+	if m.Unreceived || w.defaults {
+		w.key(`"unreceived":`)
+		w.flag(m.Unreceived)
+	}
+	if m.ResultBlob != "" || w.defaults {
+		w.key(`"result_blob":`)
+		w.text(m.ResultBlob)
+	}
+	if m.InputDigest != 0 || w.defaults {
+		w.key(`"input_digest":`)
+		w.uint64(m.InputDigest)
+	}
+	if m.Bundle != "" || w.defaults {
+		w.key(`"bundle":`)
+		w.text(m.Bundle)
+	}
+	if m.BundleOffset != 0 || w.defaults {
+		w.key(`"bundle_offset":`)
+		w.uint32(m.BundleOffset)
+	}
+	if m.RequestId != "" || w.defaults {
+		w.key(`"request_id":`)
+		w.text(m.RequestId)
+	}
+	if m.Answered || w.defaults {
+		w.key(`"answered":`)
+		w.flag(m.Answered)
+	}
+	if m.Outcome != 0 || w.defaults {
+		w.key(`"outcome":`)
+		w.enum(taskraftv1.RequestOutcome_name, int32(m.Outcome))
+	}
+	if m.OutcomeBinding || w.defaults {
+		w.key(`"outcome_binding":`)
+		w.flag(m.OutcomeBinding)
+	}
+	if m.PassesOn || w.defaults {
+		w.key(`"passes_on":`)
+		w.flag(m.PassesOn)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageStepWait(m *taskraftv1.StepWait) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Kind != 0 || w.defaults {
+		w.key(`"kind":`)
+		w.enum(taskraftv1.StepKind_name, int32(m.Kind))
+	}
+	if m.Name != "" || w.defaults {
+		w.key(`"name":`)
+		w.text(m.Name)
+	}
+	if m.Since != nil {
+		w.key(`"since":`)
+		w.timestamp(m.Since)
+	}
+	if m.Until != nil {
+		w.key(`"until":`)
+		w.timestamp(m.Until)
+	}
+	if m.Task != 0 || w.defaults {
+		w.key(`"task":`)
+		w.uint64(m.Task)
+	}
+	if m.Index != 0 || w.defaults {
+		w.key(`"index":`)
+		w.uint32(m.Index)
+	}
+	if m.InputDigest != 0 || w.defaults {
+		w.key(`"input_digest":`)
+		w.uint64(m.InputDigest)
+	}
+	w.close('}')
+}
+
 func (w *writer) messageRunningStep(m *taskraftv1.RunningStep) {
 	if !w.open(m != nil) {
 		return
@@ -1191,6 +783,464 @@ func (w *writer) messageRunningStep(m *taskraftv1.RunningStep) {
 	if m.StartTime != nil {
 		w.key(`"start_time":`)
 		w.timestamp(m.StartTime)
+	}
+	w.close('}')
+}
+
+func (w *writer) messagePosition(m *taskraftv1.Position) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.ClusterId != "" || w.defaults {
+		w.key(`"cluster_id":`)
+		w.text(m.ClusterId)
+	}
+	if m.Term != 0 || w.defaults {
+		w.key(`"term":`)
+		w.uint64(m.Term)
+	}
+	if m.Index != 0 || w.defaults {
+		w.key(`"index":`)
+		w.uint64(m.Index)
+	}
+	if m.Age != nil {
+		w.key(`"age":`)
+		w.duration(m.Age)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageMasterMessage(m *taskraftv1.MasterMessage) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Attached != nil {
+		w.key(`"attached":`)
+		w.messageAttached(m.Attached)
+	}
+	if len(m.Assignments) > 0 || w.defaults {
+		w.key(`"assignments":`)
+		writeList(w, m.Assignments, w.messageAssignment)
+	}
+	if len(m.Outcomes) > 0 || w.defaults {
+		w.key(`"outcomes":`)
+		writeList(w, m.Outcomes, w.messageOutcomeReply)
+	}
+	if len(m.Aborts) > 0 || w.defaults {
+		w.key(`"aborts":`)
+		writeList(w, m.Aborts, w.messageAbort)
+	}
+	if m.Heartbeat != nil {
+		w.key(`"heartbeat":`)
+		w.messageHeartbeatAck(m.Heartbeat)
+	}
+	if m.Moved != nil {
+		w.key(`"moved":`)
+		w.messageLeaderInfo(m.Moved)
+	}
+	if m.NoMoreTasks || w.defaults {
+		w.key(`"no_more_tasks":`)
+		w.flag(m.NoMoreTasks)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageAttached(m *taskraftv1.Attached) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Session != 0 || w.defaults {
+		w.key(`"session":`)
+		w.uint64(m.Session)
+	}
+	if m.Ttl != nil {
+		w.key(`"ttl":`)
+		w.duration(m.Ttl)
+	}
+	if m.HeartbeatEvery != nil {
+		w.key(`"heartbeat_every":`)
+		w.duration(m.HeartbeatEvery)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Task != 0 || w.defaults {
+		w.key(`"task":`)
+		w.uint64(m.Task)
+	}
+	if m.Fence != 0 || w.defaults {
+		w.key(`"fence":`)
+		w.uint64(m.Fence)
+	}
+	if m.Queue != "" || w.defaults {
+		w.key(`"queue":`)
+		w.text(m.Queue)
+	}
+	if m.Kind != "" || w.defaults {
+		w.key(`"kind":`)
+		w.text(m.Kind)
+	}
+	if len(m.Payload) > 0 || w.defaults {
+		w.key(`"payload":`)
+		w.blob(m.Payload)
+	}
+	if m.ContentType != "" || w.defaults {
+		w.key(`"content_type":`)
+		w.text(m.ContentType)
+	}
+	if m.Attempt != 0 || w.defaults {
+		w.key(`"attempt":`)
+		w.uint32(m.Attempt)
+	}
+	if m.Timeout != nil {
+		w.key(`"timeout":`)
+		w.duration(m.Timeout)
+	}
+	if m.SubmitTime != nil {
+		w.key(`"submit_time":`)
+		w.timestamp(m.SubmitTime)
+	}
+	if m.SelfFence || w.defaults {
+		w.key(`"self_fence":`)
+		w.flag(m.SelfFence)
+	}
+	if m.Schedule != "" || w.defaults {
+		w.key(`"schedule":`)
+		w.text(m.Schedule)
+	}
+	if m.FireTime != nil {
+		w.key(`"fire_time":`)
+		w.timestamp(m.FireTime)
+	}
+	if m.Broadcast != 0 || w.defaults {
+		w.key(`"broadcast":`)
+		w.uint64(m.Broadcast)
+	}
+	if m.Traceparent != "" || w.defaults {
+		w.key(`"traceparent":`)
+		w.text(m.Traceparent)
+	}
+	if m.Tracestate != "" || w.defaults {
+		w.key(`"tracestate":`)
+		w.text(m.Tracestate)
+	}
+	if len(m.Steps) > 0 || w.defaults {
+		w.key(`"steps":`)
+		writeList(w, m.Steps, w.messageStep)
+	}
+	if len(m.Waits) > 0 || w.defaults {
+		w.key(`"waits":`)
+		writeList(w, m.Waits, w.messageStepWait)
+	}
+	if m.Round != 0 || w.defaults {
+		w.key(`"round":`)
+		w.uint32(m.Round)
+	}
+	if len(m.Gpus) > 0 || w.defaults {
+		w.key(`"gpus":`)
+		writeList(w, m.Gpus, w.uint32)
+	}
+	if m.CompleteOutput || w.defaults {
+		w.key(`"complete_output":`)
+		w.flag(m.CompleteOutput)
+	}
+	if m.Revision != 0 || w.defaults {
+		w.key(`"revision":`)
+		w.uint32(m.Revision)
+	}
+	if m.Failures != 0 || w.defaults {
+		w.key(`"failures":`)
+		w.uint32(m.Failures)
+	}
+	if m.MaxAttempts != 0 || w.defaults {
+		w.key(`"max_attempts":`)
+		w.uint32(m.MaxAttempts)
+	}
+	if len(m.Labels) > 0 || w.defaults {
+		w.key(`"labels":`)
+		writeMap(w, m.Labels, w.text)
+	}
+	if m.TimeoutIsFinal || w.defaults {
+		w.key(`"timeout_is_final":`)
+		w.flag(m.TimeoutIsFinal)
+	}
+	if m.Resumes != 0 || w.defaults {
+		w.key(`"resumes":`)
+		w.uint64(m.Resumes)
+	}
+	if m.Keep != nil {
+		w.key(`"keep":`)
+		w.duration(m.Keep)
+	}
+	if m.NoKeep || w.defaults {
+		w.key(`"no_keep":`)
+		w.flag(m.NoKeep)
+	}
+	if m.PayloadBlob != "" || w.defaults {
+		w.key(`"payload_blob":`)
+		w.text(m.PayloadBlob)
+	}
+	if m.SecondRun || w.defaults {
+		w.key(`"second_run":`)
+		w.flag(m.SecondRun)
+	}
+	if len(m.Published) > 0 || w.defaults {
+		w.key(`"published":`)
+		writeList(w, m.Published, w.messagePublished)
+	}
+	if m.Retried || w.defaults {
+		w.key(`"retried":`)
+		w.flag(m.Retried)
+	}
+	if m.StopGrace != nil {
+		w.key(`"stop_grace":`)
+		w.duration(m.StopGrace)
+	}
+	if m.TimeoutIsDefault || w.defaults {
+		w.key(`"timeout_is_default":`)
+		w.flag(m.TimeoutIsDefault)
+	}
+	if m.RunsAlone || w.defaults {
+		w.key(`"runs_alone":`)
+		w.flag(m.RunsAlone)
+	}
+	if m.CutOff || w.defaults {
+		w.key(`"cut_off":`)
+		w.flag(m.CutOff)
+	}
+	if m.IsChild || w.defaults {
+		w.key(`"is_child":`)
+		w.flag(m.IsChild)
+	}
+	w.close('}')
+}
+
+func (w *writer) messagePublished(m *taskraftv1.Published) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Name != "" || w.defaults {
+		w.key(`"name":`)
+		w.text(m.Name)
+	}
+	if m.Count != 0 || w.defaults {
+		w.key(`"count":`)
+		w.uint32(m.Count)
+	}
+	if m.Position != 0 || w.defaults {
+		w.key(`"position":`)
+		w.uint32(m.Position)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageOutcomeReply(m *taskraftv1.OutcomeReply) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Task != 0 || w.defaults {
+		w.key(`"task":`)
+		w.uint64(m.Task)
+	}
+	if m.Fence != 0 || w.defaults {
+		w.key(`"fence":`)
+		w.uint64(m.Fence)
+	}
+	if m.Outcome != 0 || w.defaults {
+		w.key(`"outcome":`)
+		w.enum(taskraftv1.Outcome_name, int32(m.Outcome))
+	}
+	w.close('}')
+}
+
+func (w *writer) messageAbort(m *taskraftv1.Abort) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Task != 0 || w.defaults {
+		w.key(`"task":`)
+		w.uint64(m.Task)
+	}
+	if m.Fence != 0 || w.defaults {
+		w.key(`"fence":`)
+		w.uint64(m.Fence)
+	}
+	if m.Reason != "" || w.defaults {
+		w.key(`"reason":`)
+		w.text(m.Reason)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageHeartbeatAck(m *taskraftv1.HeartbeatAck) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Seq != 0 || w.defaults {
+		w.key(`"seq":`)
+		w.uint64(m.Seq)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
+	}
+	if m.AttachAgain || w.defaults {
+		w.key(`"attach_again":`)
+		w.flag(m.AttachAgain)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageLeaderInfo(m *taskraftv1.LeaderInfo) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Name != "" || w.defaults {
+		w.key(`"name":`)
+		w.text(m.Name)
+	}
+	if m.Grpc != "" || w.defaults {
+		w.key(`"grpc":`)
+		w.text(m.Grpc)
+	}
+	if m.Http != "" || w.defaults {
+		w.key(`"http":`)
+		w.text(m.Http)
+	}
+	if m.Term != 0 || w.defaults {
+		w.key(`"term":`)
+		w.uint64(m.Term)
+	}
+	if m.ClusterId != "" || w.defaults {
+		w.key(`"cluster_id":`)
+		w.text(m.ClusterId)
+	}
+	if len(m.Masters) > 0 || w.defaults {
+		w.key(`"masters":`)
+		writeList(w, m.Masters, w.text)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageRequestTaskResponse(m *taskraftv1.RequestTaskResponse) {
+	if !w.open(m != nil) {
+		return
+	}
+	if len(m.Assignments) > 0 || w.defaults {
+		w.key(`"assignments":`)
+		writeList(w, m.Assignments, w.messageAssignment)
+	}
+	if m.NoMoreTasks || w.defaults {
+		w.key(`"no_more_tasks":`)
+		w.flag(m.NoMoreTasks)
+	}
+	if m.Ttl != nil {
+		w.key(`"ttl":`)
+		w.duration(m.Ttl)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
+	}
+	if m.Session != 0 || w.defaults {
+		w.key(`"session":`)
+		w.uint64(m.Session)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageReportTasksResponse(m *taskraftv1.ReportTasksResponse) {
+	if !w.open(m != nil) {
+		return
+	}
+	if len(m.Outcomes) > 0 || w.defaults {
+		w.key(`"outcomes":`)
+		writeList(w, m.Outcomes, w.messageOutcomeReply)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageSubmitTaskResponse(m *taskraftv1.SubmitTaskResponse) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Id != 0 || w.defaults {
+		w.key(`"id":`)
+		w.uint64(m.Id)
+	}
+	if m.Existing || w.defaults {
+		w.key(`"existing":`)
+		w.flag(m.Existing)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
+	}
+	if m.Replaced || w.defaults {
+		w.key(`"replaced":`)
+		w.flag(m.Replaced)
+	}
+	if len(m.Warnings) > 0 || w.defaults {
+		w.key(`"warnings":`)
+		writeList(w, m.Warnings, w.text)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageSubmitTasksResponse(m *taskraftv1.SubmitTasksResponse) {
+	if !w.open(m != nil) {
+		return
+	}
+	if len(m.Ids) > 0 || w.defaults {
+		w.key(`"ids":`)
+		writeList(w, m.Ids, w.uint64)
+	}
+	if len(m.Existing) > 0 || w.defaults {
+		w.key(`"existing":`)
+		writeList(w, m.Existing, w.flag)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
+	}
+	if len(m.Replaced) > 0 || w.defaults {
+		w.key(`"replaced":`)
+		writeList(w, m.Replaced, w.flag)
+	}
+	if len(m.Warnings) > 0 || w.defaults {
+		w.key(`"warnings":`)
+		writeList(w, m.Warnings, w.text)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageWaitTaskResponse(m *taskraftv1.WaitTaskResponse) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Task != nil {
+		w.key(`"task":`)
+		w.messageTask(m.Task)
+	}
+	if m.Done || w.defaults {
+		w.key(`"done":`)
+		w.flag(m.Done)
+	}
+	if m.Position != nil {
+		w.key(`"position":`)
+		w.messagePosition(m.Position)
 	}
 	w.close('}')
 }

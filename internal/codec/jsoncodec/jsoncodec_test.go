@@ -19,7 +19,8 @@ import (
 var (
 	writableTypes = []proto.Message{
 		&taskraftv1.MasterMessage{}, &taskraftv1.RequestTaskResponse{}, &taskraftv1.ReportTasksResponse{}, &taskraftv1.SubmitTaskResponse{},
-		&taskraftv1.SubmitTasksResponse{}, &taskraftv1.Task{}, &taskraftv1.WatchTasksResponse{},
+		&taskraftv1.SubmitTasksResponse{}, &taskraftv1.Task{}, &taskraftv1.WatchTasksResponse{}, &taskraftv1.ListTasksResponse{},
+		&taskraftv1.WaitTaskResponse{},
 	}
 	readableTypes = []proto.Message{
 		&taskraftv1.ReportTasksRequest{}, &taskraftv1.RequestTaskRequest{}, &taskraftv1.SubmitTasksRequest{}, &taskraftv1.TaskSpec{},
