@@ -11,7 +11,17 @@ import { FIELDS } from "./records.js";
 import { guard } from "./size-limits.js";
 import type { Json } from "./values.js";
 
-const READERS: Record<string, (value: any) => unknown> = {
+type Reader = (value: any) => unknown;
+
+/** A field of a record, with its name in the API's JSON and in the record. */
+interface Field {
+  name: string;
+  property: string;
+  read: Reader;
+  isBytes: boolean;
+}
+
+const READERS: Record<string, Reader> = {
   string: (value = "") => value,
   boolean: (value = false) => value,
   number: (value = 0) => Number(value),
@@ -21,16 +31,28 @@ const READERS: Record<string, (value: any) => unknown> = {
   timestamp: (value) => new Date(value),
 };
 
+/** The fields of each record that has been converted, and an object with their properties. */
+const layouts = new Map<string, { fields: Field[]; blank: Json }>();
+
 /** Converts the API message `name` to a typed record. Fields that this SDK version does not know are dropped. */
 export function toRecord<Record>(name: string, json: Json): Record {
-  const record: Json = {};
-  for (const [field, type] of Object.entries(FIELDS[name]!)) {
-    record[camelCase(field)] = read(type, json[field]);
-    if (type === "bytes") {
-      guard(record, camelCase(field), json, field);
+  const { fields, blank } = layouts.get(name) ?? addLayout(name);
+  // V8 copies an object much faster than it adds dozens of properties, after which it would also use a hash table.
+  const record = { ...blank };
+  for (const { name: field, property, read, isBytes } of fields) {
+    record[property] = read(json[field]);
+    if (isBytes) {
+      guard(record, property, json, field);
     }
   }
   return Object.defineProperty(record, "toJSON", { value: toJSON }) as Record;
+}
+
+function addLayout(record: string): { fields: Field[]; blank: Json } {
+  const fields = Object.entries(FIELDS[record]!).map(([name, type]) => ({ name, property: camelCase(name), read: readerOf(type), isBytes: type === "bytes" }));
+  const layout = { fields, blank: Object.fromEntries(fields.map(({ property }) => [property, undefined])) };
+  layouts.set(record, layout);
+  return layout;
 }
 
 /** Lets JSON.stringify write a record: a bigint becomes a string, and bytes become base64, as in the API. */
@@ -39,17 +61,20 @@ function toJSON(this: Json): Json {
   return Object.fromEntries(Object.entries(this).map(([name, value]) => [name, write(value)]));
 }
 
-function read(type: string, value: any): unknown {
+function readerOf(type: string): Reader {
   if (type.endsWith("?")) {
-    return value === undefined ? undefined : read(type.slice(0, -1), value);
+    const read = readerOf(type.slice(0, -1));
+    return (value) => (value === undefined ? undefined : read(value));
   }
   if (type.endsWith("[]")) {
-    return (value ?? []).map((item: unknown) => read(type.slice(0, -2), item));
+    const read = readerOf(type.slice(0, -2));
+    return (value) => (value ?? []).map((item: unknown) => read(item));
   }
   if (type.endsWith("{}")) {
-    return Object.fromEntries(Object.entries(value ?? {}).map(([key, item]) => [key, read(type.slice(0, -2), item)]));
+    const read = readerOf(type.slice(0, -2));
+    return (value) => (value ? Object.fromEntries(Object.entries(value).map(([key, item]) => [key, read(item)])) : {});
   }
-  return READERS[type] ? READERS[type](value) : toRecord(type, value);
+  return READERS[type] ?? ((value) => toRecord(type, value));
 }
 
 /** Converts a partial record to the API's JSON, in which null resets a field. The masters validate the values. */
