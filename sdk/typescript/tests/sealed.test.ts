@@ -41,6 +41,17 @@ test("AES-SIV has the example of RFC 5297, A.1", () => {
   assert.deepEqual([siv.decrypt(sealed, associated), siv.decrypt(sealed, plain)], [plain, undefined]);
 });
 
+test("AES-SIV gives the result of a new cipher, whatever it has encrypted before", () => {
+  const key = Buffer.alloc(64, 7);
+  const used = new Siv(key);
+  const associated = Buffer.alloc(20); // changed in place
+  for (const [fill, length] of [[1, 3], [1, 3], [1, 16], [2, 16], [2, 40], [1, 0]] as const) {
+    const plain = Buffer.alloc(length, "plain");
+    associated.fill(fill);
+    assert.deepEqual(used.encrypt(plain, associated), new Siv(key).encrypt(plain, associated));
+  }
+});
+
 test("the bytes are those of Go's golden test, which Python has too", () => {
   const go = readFileSync(join(REPOSITORY, "sealed", "golden_test.go"), "utf8");
   const file = join(directory, "golden.json");

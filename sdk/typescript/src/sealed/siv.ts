@@ -14,6 +14,10 @@ export class Siv {
   readonly #cipherKey: Buffer;
   /** The CMAC subkeys for a last block that is complete or padded. */
   readonly #subkeys: [whole: Buffer, padded: Buffer];
+  /** The part of S2V that depends only on the key. */
+  readonly #start: Buffer;
+  /** The latest associated data, with the part of S2V that depends on it. Tasks of one kind and queue share both. */
+  #latest: { associated: Buffer; sum: Buffer } | undefined;
 
   /** Creates a cipher from a key of 32, 48 or 64 bytes. */
   constructor(key: Buffer) {
@@ -21,6 +25,7 @@ export class Siv {
     this.#cipherKey = key.subarray(key.length / 2);
     const whole = double(this.#cbcMac(ZERO));
     this.#subkeys = [whole, double(whole)];
+    this.#start = double(this.#cmac(ZERO));
   }
 
   encrypt(plain: Buffer, associated: Buffer): Buffer {
@@ -47,7 +52,10 @@ export class Siv {
 
   /** Computes the synthetic initialization vector, with the function S2V of RFC 5297. */
   #computeVector(plain: Buffer, associated: Buffer): Buffer {
-    const sum = xorEnd(double(this.#cmac(ZERO)), this.#cmac(associated));
+    if (!this.#latest?.associated.equals(associated)) {
+      this.#latest = { associated: Buffer.from(associated), sum: xorEnd(this.#cmac(associated), this.#start) };
+    }
+    const { sum } = this.#latest;
     return this.#cmac(plain.length >= BLOCK_BYTES ? xorEnd(Buffer.from(plain), sum) : xorEnd(pad(plain), double(sum)));
   }
 
@@ -59,9 +67,7 @@ export class Siv {
 
   /** Encrypts complete blocks in CBC mode, and returns the last block of the ciphertext. */
   #cbcMac(blocks: Buffer): Buffer {
-    const cipher = createCipheriv(`aes-${8 * this.#macKey.length}-cbc`, this.#macKey, ZERO);
-    cipher.setAutoPadding(false);
-    return Buffer.concat([cipher.update(blocks), cipher.final()]).subarray(-BLOCK_BYTES);
+    return createCipheriv(`aes-${8 * this.#macKey.length}-cbc`, this.#macKey, ZERO).setAutoPadding(false).update(blocks).subarray(-BLOCK_BYTES);
   }
 }
 
