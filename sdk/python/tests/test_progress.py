@@ -43,6 +43,12 @@ def test_fraction_is_clamped(attempt, given, sent):
     assert reported(attempt)["fraction"] == sent
 
 
+@pytest.mark.parametrize(("given", "sent"), [("Zürich 7", "Zürich 7"), ("a\tb\udcff", "a b "), ("é" * 300, "é" * 128)])
+def test_message_is_printable_and_short(attempt, given, sent):
+    attempt.progress(0.5, given)
+    assert reported(attempt)["message"] == sent
+
+
 def test_invalid_numbers_are_ignored_with_one_warning(attempt, warned):
     attempt.progress(0.5)
     for _ in range(3):

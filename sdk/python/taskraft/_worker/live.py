@@ -50,7 +50,9 @@ def message_text(message: Any) -> str:
     if message is None:
         return ""
     text = message.decode(errors="replace") if isinstance(message, bytes) else _text(message)
-    text = "".join(c if c.isprintable() else " " for c in text[:MAX_MESSAGE])
+    text = text[:MAX_MESSAGE]
+    if not text.isprintable():
+        text = "".join(c if c.isprintable() else " " for c in text)
     return text.encode()[:MAX_MESSAGE].decode(errors="ignore")
 
 

@@ -120,7 +120,7 @@ class OutputBuffer:
         room = 2 * self._window if self.complete else self._window
         with self._changed:
             for at in range(0, len(data), CHUNK):
-                while self.full and self._queue.size >= room:
+                while self._queue.size >= room and self.full:
                     self._changed.wait(POLL_INTERVAL)
                 if self._closed:
                     return

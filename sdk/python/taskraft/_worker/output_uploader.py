@@ -55,7 +55,12 @@ class Uploader(SupervisedThread):
         def stopped() -> bool:  # also true for a thread that outlives its handler
             return bool(attempt._stopping) or not self._table.runs(attempt)
 
-        return OutputBuffer(self._complete, window, self._wake.set, stopped)
+        return OutputBuffer(self._complete, window, self._wake_unless_woken, stopped)
+
+    def _wake_unless_woken(self) -> None:
+        """Wakes the sender. Each write calls this while a chunk is ready, so it avoids the lock of Event.set."""
+        if not self._wake.is_set():
+            self._wake.set()
 
     def finish(self, attempt: Attempt, report: Report) -> None:
         """Passes a report to the worker's table once the attempt's output has been sent."""
