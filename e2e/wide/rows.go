@@ -29,8 +29,8 @@ var (
 	bulk        = size{small: 500, large: 5000}
 	megabytes   = size{small: 2500, large: 25_000} // all orders in one payload, or a line of output for each
 	declared    = size{small: 100, large: 1000}
-	backlogScan = size{small: 5000, large: 100_000, isBacklog: true}
-	backlogRead = size{small: 5000, large: 100_000, isBacklog: true, isConstant: true}
+	backlogScan = size{small: 10_000, large: 100_000, isBacklog: true}
+	backlogRead = size{small: 10_000, large: 100_000, isBacklog: true, isConstant: true} // every page is full
 )
 
 func allRows() []row {
