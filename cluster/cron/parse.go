@@ -169,4 +169,3 @@ func (f *fieldSpec) nameToNumber(s string) string {
 	}
 	return s
 }
-
