@@ -55,7 +55,7 @@ func (change taskChange) run(ctx context.Context, a *app.App, ids []uint64) erro
 		warnAboutMove(ctx, a, c, ids, change.toQueue)
 		return printTasks(ctx, a, len(ids), func(report taskReport) error {
 			return fanout.Calls[uint64, *taskraftv1.Task]{
-				Conflict: readRelations(ctx, a, c, ids).mayInteract,
+				Conflict: readConflicts(ctx, a, c, ids, taskRelations.mayInteract),
 				Call:     func(ctx context.Context, id uint64) (*taskraftv1.Task, error) { return change.call(ctx, c, id) },
 				Report: func(id uint64, t *taskraftv1.Task, err error) error {
 					if err == nil && change.explain != nil {

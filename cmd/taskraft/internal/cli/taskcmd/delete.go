@@ -50,7 +50,7 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 					}
 					return failures.Add(ctx, id, err)
 				})
-				calls.Conflict = readRelations(ctx, a, c, ids).mayDescend
+				calls.Conflict = readConflicts(ctx, a, c, ids, taskRelations.mayDescend)
 				return failures.Result(calls.Run(ctx, a, slices.Values(ids)))
 			})
 		},

@@ -63,13 +63,25 @@ type taskLinks struct {
 // keep their order. A task that is missing counts as related to every task.
 type taskRelations map[uint64]*taskLinks
 
-// readRelations reads the links of the tasks, unless the tasks are too few for their calls to overlap.
-func readRelations(ctx context.Context, a *app.App, c *client.Client, ids []uint64) taskRelations {
-	r := make(taskRelations)
-	if len(ids) > fanout.SerialCalls {
-		visitTasks(ctx, a, c, ids, r.add)
+// readConflicts returns the fanout.Calls.Conflict that applies mayConflict to the links of the tasks.
+// It returns nil if the tasks are too few for their calls to overlap, or if no task has a link.
+func readConflicts(
+	ctx context.Context, a *app.App, c *client.Client, ids []uint64, mayConflict func(r taskRelations, x, y uint64) bool,
+) func(x, y uint64) bool {
+	if len(ids) <= fanout.SerialCalls {
+		return nil
 	}
-	return r
+	r := make(taskRelations)
+	visitTasks(ctx, a, c, ids, r.add)
+	if !slices.ContainsFunc(ids, r.mayHaveLinks) {
+		return nil
+	}
+	return func(x, y uint64) bool { return mayConflict(r, x, y) }
+}
+
+func (r taskRelations) mayHaveLinks(id uint64) bool {
+	links := r[id]
+	return links == nil || len(links.parents) > 0 || links.concurrencyKey != "" || links.uniqueKey != ""
 }
 
 func (r taskRelations) add(t *taskraftv1.Task) {

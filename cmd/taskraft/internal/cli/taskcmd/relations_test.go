@@ -59,4 +59,9 @@ func TestOnlyRelatedTasksKeepTheirOrder(t *testing.T) {
 			t.Errorf("tasks %v: got %v", pair, got)
 		}
 	}
+	for id, want := range map[uint64]bool{1: false, 2: true, 6: true, 8: true, 99: true} {
+		if got := r.mayHaveLinks(id); got != want {
+			t.Errorf("task %d may have links: got %v", id, got)
+		}
+	}
 }
