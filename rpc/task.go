@@ -120,6 +120,9 @@ func (s *Server) CancelTask(ctx context.Context, req *taskraftv1.CancelTaskReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
+	if err := s.reloadArchivedSaga(ctx, req.GetId()); err != nil {
+		return nil, err
+	}
 	cmd.Kind = &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{req.GetId()}, Reason: req.GetReason()}}
 	o, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
