@@ -32,7 +32,14 @@ func (f *filterFlags) rows(states []string) settings.Table {
 				return fmt.Errorf("that is no state: use --scheduled-for %s", reason.Name)
 			}
 		}
-		return settings.OneOf(states...)(strings.ToUpper(s))
+		name := strings.ToUpper(s)
+		if slices.Contains(taskStates, name) && !slices.Contains(states, name) { // a similar state would select other tasks
+			return &settings.Invalid{
+				Problem: "a filter of this command cannot select that state", Want: strings.Join(states, ", "),
+				Do: "to act on such a task anyway, as on a DEAD workflow inside a saga, give its id",
+			}
+		}
+		return settings.OneOf(states...)(name)
 	}
 	rows := settings.Table{
 		{Flag: "state", Arg: "STATE,…", List: true, Among: lowercaseAll(states), Value: settings.List(&f.filter.States, state), Doc: "only tasks in these states: " + strings.Join(states, ", ")},
