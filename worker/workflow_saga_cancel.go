@@ -44,6 +44,8 @@ type sagaState struct {
 	compensating int
 	// failedCompensations holds the permanent errors of this run's compensations.
 	failedCompensations []error
+	// rejectedSagas holds the errors of the sagas that have started inside steps, by the name of the step.
+	rejectedSagas map[string]error
 }
 
 // completedSaga is a saga that has succeeded when the scheduler had this cursor.

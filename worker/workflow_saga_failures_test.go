@@ -382,9 +382,14 @@ func TestASagaInsideAStepStopsItsTaskUntilTheCodeIsCorrected(t *testing.T) {
 			if isCorrected.Load() {
 				return book(ctx)
 			}
-			return runStep(ctx, "book", book)
+			return runStep(ctx, "outer", func(ctx context.Context) error {
+				_ = runStep(ctx, "book", book)
+				return nil
+			})
 		})
 	})
+	r.wantEnd("DEAD", `a saga starts inside step "book"`, "charge")
+	r.retry()
 	r.wantEnd("DEAD", `a saga starts inside step "book"`, "charge")
 	isCorrected.Store(true)
 	r.retry()

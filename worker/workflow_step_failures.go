@@ -45,7 +45,7 @@ func (wf *workflowRun) callStep(ctx context.Context, name string, fn func(contex
 		defer wf.mu.Unlock()
 		try.err = wf.keepSuspension(ctx, name, try.err)
 		wf.finishTry(try, timedOut)
-		err = try.err
+		err = wf.checkRejectedSaga(try)
 	}()
 	try.err = fn(context.WithValue(ctx, stepNameKey{}, name))
 	return try.err

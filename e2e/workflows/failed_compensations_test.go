@@ -54,6 +54,8 @@ func testCaughtCompensationFailure(r *caseRun, how string) {
 func testSagaInStep(r *caseRun, how string) {
 	id := r.start("booking", how)
 	r.expectDead(id, "a saga starts inside step")
+	r.retry(id)
+	r.expectDead(id, "a saga starts inside step")
 	r.expectEffects(id)
 }
 

@@ -205,6 +205,37 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
       assert.deepEqual([[...winners], hotel.effects], [["saga"], ["call"]]);
     });
 
+    test("a late compensation precedes the failure of an outer saga, so a saga in between stays completed", async (t) => {
+      const handler: Handler = async (a, hotel) => {
+        const room = (): Promise<unknown> =>
+          a.saga(async (onFailure) => {
+            await hotel.step(a, "room");
+            onFailure("leave", () => hotel.effects.push("leave"));
+            const spa = a.saga(async (onSpaFailure) => {
+              await hotel.step(a, "spa");
+              onSpaFailure("release", () => hotel.desk("release"));
+              await a.step("massage", () => Promise.reject(new Permanent("sold out")));
+            });
+            await spa.catch(ignore);
+          });
+        const trip = a.saga(async (onFailure) => {
+          await hotel.step(a, "pay");
+          onFailure("refund", () => hotel.effects.push("refund"));
+          await room();
+          onFailure("check out", () => hotel.effects.push("check out"));
+          await a.waitSignal("confirm");
+        });
+        await Promise.race([trip, a.waitSignal("give up")]);
+        await hotel.step(a, "apologize");
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await waitsFor(sent, "confirm");
+      await sent.signal("give up", null);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual(hotel.effects, ["pay", "room", "spa", "check out", "refund", "apologize", "release"]);
+    });
+
     test("a late compensation does not overtake a branch that I/O delays", async (t) => {
       const winners = new Set<unknown>();
       const handler: Handler = async (a, hotel) => {
@@ -298,6 +329,15 @@ for (const [where, book] of Object.entries(enclosed)) {
     assert.deepEqual(hotel.effects, ["charge", "reserve"]);
   });
 }
+
+test("a saga inside a compensation stops its task until the code is corrected", async (t) => {
+  const [sent, hotel] = await start(t, (a, h) => h.book(a, () => (h.isOpen ? h.step(a, "reserve") : reserve(a, h))));
+  await dies(sent, /^a saga starts inside a compensation, in "release": call its steps/);
+  hotel.isOpen = true;
+  await sent.retry();
+  await dies(sent, /^sold out$/);
+  assert.deepEqual(hotel.effects, ["reserve", "refund"]);
+});
 
 test("the entry of an encrypted task's failed compensation is not encrypted", async (t) => {
   const [sent, hotel] = await start(t, (a, h) => h.book(a).catch(() => h.step(a, "apologize")), { keys: newKeys() });

@@ -24,6 +24,7 @@ from .._core.sync_bridge import finish
 from .._transport.background import may_block
 from .._values.tracebacks import MAX_ERROR, cut, find_final_error, headline
 from .._workflow import compensation_runner, idle, replay_errors, step_records, waits
+from .._workflow.compensations import compensation_of
 from .._workflow.context import inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
 from .._workflow.saga_block import Block, Compensating, block_of
@@ -153,7 +154,7 @@ class Saga:
         steps, block = current(), self._block
         self._blocking = blocking
         if step := inside.get():
-            await steps.fail(replay_errors.describe_saga_in_step(step), blocking)
+            await steps.fail(replay_errors.describe_saga_in_step(step, compensation_of.get() is not None), blocking)
         reports_to_masters = steps.attempt._feature_level >= COMPENSATIONS or await steps.has_level(COMPENSATIONS, blocking)
         block.context = contextvars.copy_context()
         block.owner = None if blocking else asyncio.current_task()

@@ -111,7 +111,9 @@ def describe_work_after_saga(name: str) -> Permanent:
     return Permanent(f"{problem}: check its steps, and undo them by hand")
 
 
-def describe_saga_in_step(step: str) -> Permanent:
+def describe_saga_in_step(step: str, is_in_compensation: bool) -> Permanent:
     """Returns the error for a saga inside a step. A cancelled task does not run the step, so the saga could not compensate."""
+    if is_in_compensation:
+        return Permanent(f"a saga starts inside a compensation, in {step!r}: call its steps there without a saga, and retry the task")
     problem = f"a saga starts inside step {step!r}, where a cancellation could not undo it"
     return Permanent(f"{problem}: start the saga outside the step, or in a child task, and retry the task")

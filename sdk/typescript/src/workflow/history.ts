@@ -30,7 +30,9 @@ const FAILED_COMPENSATION_PREFIX = Buffer.from(FAILED_COMPENSATION).toString("ba
 export const AFTER_ERRORS = "rejected after errors";
 /** The text that identifies, by its name, the marker with which a saga begins to compensate. */
 const COMPENSATING = " (compensating";
-const NOTES = `started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused|${AFTER_ERRORS}`;
+/** The text that identifies, by its name, the marker for the place of a step's failure. See `Markers.failedAt`. */
+export const RUNS_AGAIN = "runs again";
+const NOTES = `started|compensating|after cancelling|checking waits|${RUNS_AGAIN}|validator accepted|validator refused|${AFTER_ERRORS}`;
 /** Matches the name of a marker, which is a step that the SDK adds by itself. See markers.ts. */
 const MARKER = new RegExp(` \\((${NOTES})( \\d+)?\\)$`);
 
@@ -234,11 +236,14 @@ export class History {
     return this.positions.has(key) || this.open.has(key);
   }
 
-  /** Reports whether unchanged code would still request a recorded step. The step must not be a signal. */
+  /**
+   * Reports whether unchanged code would still request a recorded step. The step must not be a signal. The marker of a
+   * failure stands for the missing result of its step.
+   */
   expects(step: Json): boolean {
     const { kind, name, result, content_type } = step;
     const isResult = kind === "STEP_FAILURE" ? result === FINAL : kind !== "STEP_BACKOFF" && kind !== "STEP_RESTART";
-    return isResult && !this.asked.has(keyOf(step)) && content_type !== NESTED && !isMarker(name);
+    return isResult && !this.asked.has(keyOf(step)) && content_type !== NESTED && (!isMarker(name) || name.endsWith(` (${RUNS_AGAIN})`));
   }
 
   /**

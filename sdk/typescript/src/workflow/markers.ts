@@ -7,11 +7,9 @@ import * as zlib from "node:zlib";
 
 import type { Json } from "../core/values.js";
 import { runningStep } from "./context.js";
-import { AFTER_ERRORS, keyOf } from "./history.js";
+import { AFTER_ERRORS, keyOf, RUNS_AGAIN } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { record, type StepHost } from "./step-records.js";
-
-const RUNS_AGAIN_NOTE = "runs again";
 
 /**
  * Returns the name of the marker (a step that the SDK adds to the history) for a decision about a request. All SDKs
@@ -78,7 +76,7 @@ export class Markers {
    */
   async markFailure(compensation: string): Promise<void> {
     this.flow.session.history.count++;
-    const { turn } = await record(this.flow, { name: markerName(compensation, RUNS_AGAIN_NOTE), result: "", content_type: "" });
+    const { turn } = await record(this.flow, { name: markerName(compensation, RUNS_AGAIN), result: "", content_type: "" });
     await turn;
   }
 
@@ -88,7 +86,7 @@ export class Markers {
    * `Replay.detours`.
    */
   failedAt(step: string): number | undefined {
-    return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, RUNS_AGAIN_NOTE) }));
+    return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, RUNS_AGAIN) }));
   }
 
   /**

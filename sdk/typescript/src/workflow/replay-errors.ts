@@ -71,8 +71,14 @@ export function cutOffError({ name, index = 0 }: Json): Permanent {
   return new Permanent(`restart: ${problem}: wait for all branches before a restart`);
 }
 
-/** Returns the error for a saga inside a step. A cancelled task does not run the step, so the saga could not compensate. */
-export function sagaInStepError(step: string): Permanent {
+/**
+ * Returns the error for a saga inside a step or a compensation. A cancelled task does not run a step, so the saga could
+ * not compensate.
+ */
+export function sagaInStepError(step: string, compensation: boolean): Permanent {
+  if (compensation) {
+    return new Permanent(`a saga starts inside a compensation, in "${step}": call its steps there without a saga, and retry the task`);
+  }
   const problem = `a saga starts inside step "${step}", where a cancellation could not undo it`;
   return new Permanent(`${problem}: start the saga outside the step, or in a child task, and retry the task`);
 }

@@ -10,12 +10,12 @@ import { cut } from "../core/describe.js";
 import { Permanent, Stopped, type StopReason } from "../core/errors.js";
 import { COMPENSATIONS } from "../core/feature.js";
 import { permanentIn } from "../core/intentions.js";
-import { CONTENT_TYPE, encode } from "../core/values.js";
+import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import { CompensationCall } from "./compensation.js";
 import { insideBlock, runningBlock } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
-import { keyOf } from "./history.js";
+import { keyOf, RUNS_AGAIN } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { unobserved } from "./promises.js";
 import { Block } from "./saga-block.js";
@@ -477,28 +477,14 @@ export class Saga implements OpenSaga {
     }
     const patience = Math.min(TIMES.stall, (attempt.deadline - attempt.began) / 2);
     const isBlockIdle = (): boolean => !attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(patience);
-    let isPastMarker = false;
-    const added = replay.until(({ gap, quiet }) => {
-      if (isPastMarker) {
-        return (this.block.isCompensating && !again) || isBlockIdle();
-      }
-      const passedBefore = gap && (undos.size > 0 ? undos.has(gap.name) : !session.history.compensates);
+    const isCompensation = (gap: Json): boolean => undos.has(gap.name) || undos.keys().some((name) => markerName(name, RUNS_AGAIN) === gap.name);
+    return replay.until(({ gap, quiet }) => {
+      const passedBefore = gap && (undos.size > 0 ? isCompensation(gap) : !session.history.compensates);
       if ((this.block.isCompensating && !again) || passedBefore) {
         return true;
       }
       return quiet && (!gap || replay.passesGaps()) && isBlockIdle();
     });
-    const { recordedAt } = this.block;
-    if (recordedAt === undefined || !session.mayCompensateLate) {
-      return added;
-    }
-    // A failed compensation leaves no gap that would show where the saga has begun to compensate, so the marker does.
-    const reachMarker = async (): Promise<void> => {
-      await replay.turn(recordedAt);
-      isPastMarker = true;
-      await (isBlockIdle() || added);
-    };
-    return Promise.race([added, reachMarker()]);
   }
 
   /** Stops the block, waits for its running steps, and cancels its waits. */

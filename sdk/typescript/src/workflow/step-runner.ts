@@ -123,6 +123,9 @@ export class Step implements StepScope {
     asked.add(key);
     this.#rerunMarker = this.#nested ? undefined : flow.session.reruns.markerOf(name);
     const failedAt = flow.markers.failedAt(name);
+    if (failedAt !== undefined) {
+      asked.add(keyOf(steps[failedAt]!));
+    }
     if (this.compensation && failedAt !== undefined) {
       return this.#replayLate(this.compensation, failedAt, recorded, () => this.#runTries(index, first));
     }

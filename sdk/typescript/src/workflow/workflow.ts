@@ -20,7 +20,7 @@ import { Admission } from "./admission.js";
 import { Branches } from "./branches.js";
 import { Cancellation } from "./cancellation.js";
 import type { CompensationCall } from "./compensation.js";
-import { runningBlock, runningStep } from "./context.js";
+import { enclosingStep, runningBlock, runningStep } from "./context.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL, type ResultSource } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
@@ -701,9 +701,9 @@ export class Workflow {
   }
 
   saga(body: (onFailure: OnFailure) => unknown): Durable<any> {
-    const step = runningStep();
+    const step = enclosingStep();
     if (step) {
-      const error = sagaInStepError(step);
+      const error = sagaInStepError(step.name, step.call !== undefined);
       this.session.fail(error);
       return this.#operation(() => Promise.reject(error));
     }
