@@ -236,6 +236,50 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
       assert.deepEqual(hotel.effects, ["pay", "room", "spa", "check out", "refund", "apologize", "release"]);
     });
 
+    test("an outer saga leaves a late compensation to the inner saga, and keeps the race that it has won", async (t) => {
+      const winners = new Set<unknown>();
+      const handler: Handler = async (a, hotel) => {
+        const fail = (name: string): Promise<unknown> => a.step(name, () => Promise.reject(new Permanent("sold out")));
+        const booking = (name: string, undo: () => unknown, inside?: () => Promise<unknown>): Promise<unknown> =>
+          a.saga(async (onFailure) => {
+            await hotel.step(a, name);
+            onFailure(`undo_${name}`, undo);
+            await inside?.().catch(ignore);
+            await fail(`confirm ${name}`);
+          });
+        const spa = (): Promise<unknown> => booking("spa", () => hotel.call(a, "release"));
+        const room = (): Promise<unknown> => booking("room", () => hotel.step(a, "leave"), spa);
+        const trip = booking("pay", () => hotel.call(a, "refund"), room);
+        const late = a.waitSignal("late");
+        winners.add(await Promise.race([trip.catch(() => "saga"), late.then(() => "signal")]));
+        await late;
+      };
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await until(() => winners.size > 0, "the race");
+      await sent.signal("late", null);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual([[...winners], hotel.effects], [["saga"], ["pay", "room", "spa", "leave", "release", "refund"]]);
+    });
+
+    test("a saga stays completed after two inner sagas have failed to compensate", async (t) => {
+      const handler: Handler = (a, hotel) =>
+        a.saga(async (onFailure) => {
+          onFailure("refund", () => hotel.effects.push("refund"));
+          await a.saga(async (onRoomFailure) => {
+            onRoomFailure("leave", () => hotel.effects.push("leave"));
+            await hotel.soldOut(a, { release: () => hotel.desk("release") }).catch(ignore);
+            await hotel.soldOut(a, { unlock: () => hotel.step(a, "key"), cancel: () => hotel.call(a, "call") }).catch(ignore);
+          });
+          onFailure("check out", () => hotel.effects.push("check out"));
+          await a.step("confirm", () => Promise.reject(new Permanent("sold out")));
+        });
+      const [sent, hotel] = await start(t, (a, h) => handler(a, h).catch(ignore), {}, worker);
+      await heal(sent, hotel);
+      await sent.result(PATIENCE);
+      assert.deepEqual(hotel.effects, ["key", "check out", "refund", "release", "call"]);
+    });
+
     test("a late compensation does not overtake a branch that I/O delays", async (t) => {
       const winners = new Set<unknown>();
       const handler: Handler = async (a, hotel) => {

@@ -5,6 +5,9 @@
  * closed block starts no steps or waits. The saga's marker is the step that records the start of the compensation.
  */
 
+import { RUNS_AGAIN } from "./history.js";
+import { markerName } from "./marker-name.js";
+
 /**
  * @internal The state of one call of a saga's function. A block also holds the waits and compensations of its
  * unfinished inner sagas.
@@ -61,6 +64,11 @@ export class Block {
    */
   get note(): string {
     return this.outwards.length === 1 ? "compensating" : `compensating ${this.outwards.length}`;
+  }
+
+  /** Reports whether a step's name is that of one of the block's compensations, or of the marker for its failure. */
+  hasCompensation(step: string): boolean {
+    return this.undos.has(step) || this.undos.keys().some((name) => markerName(name, RUNS_AGAIN) === step);
   }
 
   /** Removes a compensation that has run, or is not needed, from this block and all enclosing blocks. */

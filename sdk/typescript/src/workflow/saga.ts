@@ -15,7 +15,7 @@ import { CompensationCall } from "./compensation.js";
 import { insideBlock, runningBlock } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
-import { keyOf, RUNS_AGAIN } from "./history.js";
+import { keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { unobserved } from "./promises.js";
 import { Block } from "./saga-block.js";
@@ -182,8 +182,8 @@ export class Saga implements OpenSaga {
     const ending = await this.#runBlock(body);
     const hasFailed = ending !== undefined && "error" in ending && isFinal(ending.error);
     if (ending && "value" in ending && !block.stopped && block.closed && block.undos.size > 0) {
-      if (this.#ownCompensations.some((name) => this.#isRecorded(name))) {
-        return never(); // an outer saga has already undone some of this saga's work
+      if (this.#ownCompensations.some((name) => this.#isRecorded(name) || this.#hasFailedInOuterSaga(name))) {
+        return never(); // an outer saga has already begun to undo this saga's work
       }
       if (this.#isTakenOver) {
         // This saga needs its own history entry. Otherwise a replay would assume that it had completed before the outer
@@ -365,8 +365,7 @@ export class Saga implements OpenSaga {
     const same = own !== undefined && (block.recorded ?? cut(own, MAX_ERROR)) === cut(own, MAX_ERROR);
     const texts = [same ? own : block.recorded];
     const failed: string[] = [];
-    for (let pending = [...block.undos]; pending.length > 0; ) {
-      const [name, undo] = pending.pop()!;
+    for (const [name, undo] of [...block.undos].reverse()) {
       try {
         await this.#undo(name, undo);
         block.forget(name);
@@ -381,12 +380,6 @@ export class Saga implements OpenSaga {
         flow.sagas.failedCompensations.set(name, texts.at(-1)!);
         failed.push(name);
         block.undos.delete(name);
-      }
-      // This compensation may be recorded before this saga's failure. In that case an inner saga ran it while this saga
-      // continued, so the replay may still add more compensations.
-      if (flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name }))! < (block.recordedAt ?? -1)) {
-        await this.#awaitCompensationsAdded(true);
-        pending = [...block.undos];
       }
     }
     if (!block.outwards[1]?.closed) {
@@ -465,26 +458,44 @@ export class Saga implements OpenSaga {
     return this.flow.session.history.positions.has(keyOf({ kind: "STEP_RUN", name: step }));
   }
 
+  /** Reports whether a compensation has failed in an earlier run, after an outer saga had begun to compensate. */
+  #hasFailedInOuterSaga(name: string): boolean {
+    const failedAt = this.flow.markers.failedAt(name) ?? -1;
+    return this.block.outwards.slice(1).some(({ recordedAt = Infinity }) => failedAt > recordedAt);
+  }
+
   /**
    * Resolves when the block's branches have added all their compensations. A branch that awaits ordinary I/O gets a
-   * limited time for that. If `again` is true, the method waits even if the saga is already compensating.
+   * limited time for that.
    */
-  #awaitCompensationsAdded(again = false): Promise<void> {
+  #awaitCompensationsAdded(): Promise<void> {
     const { replay, attempt, session } = this.flow;
-    const { undos } = this.block;
+    const { block } = this;
     if (this.#markerPosition !== undefined) {
       return replay.turn(this.#markerPosition);
     }
     const patience = Math.min(TIMES.stall, (attempt.deadline - attempt.began) / 2);
-    const isBlockIdle = (): boolean => !attempt.running?.sagaIo.busyIn(this.block) || replay.stalled(patience);
-    const isCompensation = (gap: Json): boolean => undos.has(gap.name) || undos.keys().some((name) => markerName(name, RUNS_AGAIN) === gap.name);
+    const isBlockIdle = (): boolean => !attempt.running?.sagaIo.busyIn(block) || replay.stalled(patience);
     return replay.until(({ gap, quiet }) => {
-      const passedBefore = gap && (undos.size > 0 ? isCompensation(gap) : !session.history.compensates);
-      if ((this.block.isCompensating && !again) || passedBefore) {
+      if (block.isCompensating) {
         return true;
       }
-      return quiet && (!gap || replay.passesGaps()) && isBlockIdle();
+      if (gap && this.#leavesToInnerSaga(gap)) {
+        return false;
+      }
+      const passedBefore = gap && (block.undos.size > 0 ? block.hasCompensation(gap.name) : !session.history.compensates);
+      return passedBefore || (quiet && (!gap || replay.passesGaps()) && isBlockIdle());
     });
+  }
+
+  /**
+   * Reports whether a history entry belongs to a compensation that an inner saga has run before this saga failed. This
+   * saga's function has continued after that compensation, so a replay may still add more compensations.
+   */
+  #leavesToInnerSaga(entry: Json): boolean {
+    const { session, sagas } = this.flow;
+    return session.history.positions.get(keyOf(entry))! < (this.block.recordedAt ?? -1)
+      && sagas.inside(this.block).some(({ block }) => block.stopped && block.hasCompensation(entry.name));
   }
 
   /** Stops the block, waits for its running steps, and cancels its waits. */
