@@ -125,7 +125,7 @@ func TestInterruptReportsEffectsAndNamesUnansweredCalls(t *testing.T) {
 			}
 			return call(ctx, arg)
 		}
-		err := calls.Run(ctx, &app.App{IO: app.IO{Err: &stderr}}, slices.Values(numbers(1000)))
+		err := calls.Run(ctx, &app.App{Err: &stderr}, slices.Values(numbers(1000)))
 		slices.Sort(r.applied)
 		if err == nil || !slices.Equal(r.reported, r.applied) || !slices.Contains(r.reported, 110) || len(r.applied) > 150 {
 			t.Errorf("applied %v, reported %v, error %v", r.applied, r.reported, err)

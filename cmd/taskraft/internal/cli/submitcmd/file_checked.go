@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"iter"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/snappy"
 	"google.golang.org/grpc/mem"
 
 	"github.com/taskraft/taskraft/client"
@@ -62,7 +62,7 @@ func (c *checkedTasks) add(t fileTask, limit int) {
 			return
 		}
 		defer encoded.Free()
-		c.compressed = s2.Encode(c.compressed[:cap(c.compressed)], encoded.Materialize())
+		c.compressed = snappy.Encode(c.compressed[:cap(c.compressed)], encoded.Materialize())
 		c.groups = append(c.groups, bytes.Clone(c.compressed))
 		c.bytes += len(c.compressed)
 		c.pending.Tasks = c.pending.Tasks[:0]
@@ -84,7 +84,7 @@ func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, er
 		}
 		for _, compressed := range c.groups {
 			group := new(taskraftv1.SubmitTasksRequest)
-			encoded, err := s2.Decode(nil, compressed)
+			encoded, err := snappy.Decode(nil, compressed)
 			if err == nil {
 				err = grpccodec.Proto{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, group)
 			}

@@ -18,7 +18,7 @@ import (
 
 // countAll returns a deletion of all tasks that has counted its matches.
 func countAll(t *testing.T, c *client.Client) *bulkDeletion {
-	a := &app.App{IO: app.IO{Err: io.Discard}, Config: app.Config{CallTimeout: time.Minute}}
+	a := &app.App{Err: io.Discard, Config: app.Config{CallTimeout: time.Minute}}
 	d := &bulkDeletion{app: a, client: c, filter: "id>=1", preview: new(taskraftv1.PreviewTasksResponse)}
 	if err := d.count(t.Context()); err != nil {
 		t.Fatal(err)
