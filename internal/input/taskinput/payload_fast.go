@@ -17,7 +17,8 @@ type payloadMember struct {
 // cutPayload finds the first payloadMember of a task, which must be valid JSON. It appends the task
 // without that member to b.
 func cutPayload(b, task []byte) (payload payloadMember, rest []byte) {
-	if task = skipSpace(task); task[0] != '{' {
+	task = skipSpace(task)
+	if task[0] != '{' {
 		return payload, nil
 	}
 	b = append(b, '{')
