@@ -125,7 +125,9 @@ func (m *maintainer) throttle(ctx context.Context) error {
 // must hold mu.
 func (m *maintainer) mustRewrite(f *archiveFile) bool {
 	loadHasPassed := time.Since(m.lastRawWriteAt) > m.cfg.BatchAge
-	return f.corrupt || (f.rawBlocks > 0 && loadHasPassed) || (f.count > 0 && f.finished.min+uint64(m.cfg.VerifyInterval) < m.expiryCutoff())
+	// A rewrite copies every block, which is too expensive for the sake of a few uncompressed ones.
+	isWorthCompressing := f.rawBlocks > 0 && int64(f.rawBlocks)*maxBatchBytes >= f.size/4
+	return f.corrupt || (isWorthCompressing && loadHasPassed) || (f.count > 0 && f.finished.min+uint64(m.cfg.VerifyInterval) < m.expiryCutoff())
 }
 
 // filesNeedingWork returns all files that need urgent maintenance, followed by at most one file
@@ -150,7 +152,7 @@ func (m *maintainer) filesNeedingWork() (urgent []*archiveFile) {
 }
 
 // maintainFile checks a file, and rewrites it if it is corrupt or has deleted records, long-expired
-// records or uncompressed blocks.
+// records or many uncompressed blocks.
 func (m *maintainer) maintainFile(ctx context.Context, f *archiveFile) error {
 	m.mu.Lock()
 	before, erasureCount, rewrite := *f, m.erased.total, m.mustRewrite(f)
@@ -227,6 +229,7 @@ func (a *Archive) filterRecords(x *blockReader, raw []byte, covers, within Span)
 	expiry := a.currentExpiry()
 	a.mu.Unlock()
 	b := newBatch(Span{From: max(within.From, covers.From), To: min(within.To, covers.To)})
+	b.raw = make([]byte, 0, len(raw))
 	err := forEachRecord(&x.tasks, raw, covers.From, 0, math.MaxUint64, func(r Record) {
 		if b.From <= r.Number && r.Number <= b.To && !expiry.isExpired(r.Task) && !a.isErased(r) {
 			b.add(&x.packer, r)

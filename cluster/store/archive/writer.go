@@ -16,7 +16,7 @@ const (
 	maxFileBytes = 64 << 20
 	// The writer spends at most a twentieth of its time on compression, apart from bursts of up to
 	// compressBurst. Beyond that it writes blocks uncompressed, and the maintainer compresses them
-	// when the load has passed.
+	// when the load has passed, unless they are a small part of their file.
 	compressTimeDivisor = 20
 	compressBurst       = 100 * time.Millisecond
 )
