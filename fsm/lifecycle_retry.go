@@ -23,7 +23,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 			t.ExpiresAt = old.ExpiresAt
 		}
 	}
-	m.prepareStepsForRetry(q, &t, opts.redo)
+	m.prepareStepsForRetry(q, &t, opts)
 	opts.waitsForGroupLimit = opts.waitsForGroupLimit || m.retryMustWaitForOtherRuns(old) || m.childTasks.retriedChildMustWait(old)
 	if opts.waitsForGroupLimit {
 		t.EditExtras().Waiting = true

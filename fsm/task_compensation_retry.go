@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -14,31 +15,60 @@ import (
 //     must do no new work, so it is retried and cancelled at once.
 
 // failedCompensationTag starts the result of a StepFailure that records the permanent failure of a compensation. The
-// names of the failed steps inside the compensation follow, each after a zero byte.
+// names of the failed steps inside the compensation follow, each after a zero byte. An empty name separates the steps
+// that a retry repeats from those whose failures it keeps, because a fallback may have replaced them.
 const failedCompensationTag = "compensation"
 
-// stepsOfFailedCompensations returns the names of the compensations that have yet to succeed, and of the steps that
-// have made them fail. lastFailures is the result of failingSteps.
-func stepsOfFailedCompensations(s *Steps, lastFailures map[string]int) map[string]bool {
-	names := make(map[string]bool)
+// failedCompensation is the recorded failure of a compensation.
+type failedCompensation struct {
+	name           string
+	repeated, kept []string // the failed steps inside the compensation, in the order of their failures
+}
+
+// failedCompensations returns the recorded failures of the compensations that have yet to succeed. lastFailures is the
+// result of failingSteps.
+func failedCompensations(s *Steps, lastFailures map[string]int) (failures []failedCompensation) {
 	for i := range s.Done {
 		d := &s.Done[i]
 		if _, isFailing := lastFailures[d.Name]; !isFailing || d.Kind != StepFailure {
 			continue
 		}
-		if fields := strings.Split(string(d.Result), "\x00"); fields[0] == failedCompensationTag {
-			names[d.Name] = true
-			for _, inner := range fields[1:] {
-				names[inner] = true
-			}
+		head, tail, _ := strings.Cut(string(d.Result), "\x00\x00")
+		if fields := strings.Split(head, "\x00"); fields[0] == failedCompensationTag {
+			kept := strings.FieldsFunc(tail, func(r rune) bool { return r == 0 })
+			failures = append(failures, failedCompensation{d.Name, fields[1:], kept})
+		}
+	}
+	return failures
+}
+
+// stepsOfFailedCompensations returns the names of the compensations that have yet to succeed, and of the steps that
+// have made them fail. lastFailures is the result of failingSteps.
+func stepsOfFailedCompensations(s *Steps, lastFailures map[string]int) map[string]bool {
+	names := make(map[string]bool)
+	for _, c := range failedCompensations(s, lastFailures) {
+		names[c.name] = true
+		for _, inner := range c.repeated {
+			names[inner] = true
 		}
 	}
 	return names
 }
 
+// KeptFailuresFrom returns the named step and the later steps of the same failed compensation whose failures a plain
+// retry of t would keep. It returns nil if the named step is not one of those.
+func KeptFailuresFrom(t *Task, name string) []string {
+	for _, c := range slices.Backward(failedCompensations(t.Steps(), failingSteps(t.Steps()))) {
+		if i := slices.Index(c.kept, name); i >= 0 {
+			return c.kept[i:]
+		}
+	}
+	return nil
+}
+
 // HasFailedCompensation reports whether one of t's compensations has failed permanently, and not succeeded since.
 func HasFailedCompensation(t *Task) bool {
-	return len(stepsOfFailedCompensations(t.Steps(), failingSteps(t.Steps()))) > 0
+	return len(failedCompensations(t.Steps(), failingSteps(t.Steps()))) > 0
 }
 
 // hasDiedInSaga reports whether t is a Dead workflow that may have work to undo, and was not killed.

@@ -21,6 +21,10 @@ func TestRetryDropsTheFailuresOfACompensation(t *testing.T) {
 			[]*fsmpb.StepDone{failure("call", ""), failure("write", ""), failure("release", "compensation\x00write")},
 			"ship! marker call! refund",
 		},
+		"except for those after an empty name": {
+			[]*fsmpb.StepDone{failure("call", ""), {Name: "voucher"}, failure("release", "compensation\x00\x00call")},
+			"ship! marker call! voucher refund",
+		},
 		"that a replay lists only in part": {
 			[]*fsmpb.StepDone{
 				failure("call", ""), failure("desk", ""), failure("release", "compensation\x00call\x00desk"),
@@ -44,6 +48,24 @@ func TestRetryDropsTheFailuresOfACompensation(t *testing.T) {
 			w.wantHistory(id, tt.want)
 		})
 	}
+}
+
+func TestARetryCanDropTheKeptFailuresOfACompensation(t *testing.T) {
+	w := newSagaTest(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.startAttempt(id)
+	w.sendSteps(id,
+		&fsmpb.StepDone{Name: "call", Error: "no"}, &fsmpb.StepDone{Name: "write", Error: "no"}, &fsmpb.StepDone{Name: "visit", Error: "no"},
+		&fsmpb.StepDone{Name: "alert"}, &fsmpb.StepDone{Name: "release", Error: "no", Result: []byte("compensation\x00\x00call\x00write\x00visit")},
+	)
+	w.failPermanently(id)
+	if got := KeptFailuresFrom(w.task(id), "alert"); got != nil {
+		t.Errorf("got %q for a step that has succeeded, want nil", got)
+	}
+	retry := retryCmd(id)
+	retry.GetRetry().FailedSteps = append(KeptFailuresFrom(w.task(id), "write"), "alert")
+	w.do(retry)
+	w.wantHistory(id, "call! alert")
 }
 
 // newAbandonedSaga returns a Dead workflow that has reacted to the failure of its child. That child, or its descendant

@@ -21,7 +21,7 @@ import (
 
 // prepareStepsForRetry drops the steps that a manual retry of t must run again. t must be a copy
 // of the stored task.
-func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, redo Redo) {
+func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, opts retryOptions) {
 	s := t.Steps()
 	if s.Len() == 0 {
 		q.withdrawCancellation(t) // the archive may have dropped the steps
@@ -34,9 +34,12 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, redo Redo) {
 	if base.Mutated("S25") && t.IsChild() {
 		t.ReplaceSteps(nil, nil)
 	}
-	if redo.IsSet() {
-		t.ReplaceSteps(redo.Kept(s)).Round++
+	if opts.redo.IsSet() {
+		t.ReplaceSteps(opts.redo.Kept(s)).Round++
 		q.withdrawCancellation(t)
+	}
+	if len(opts.failedSteps) > 0 {
+		t.ReplaceSteps(withoutFailuresOf(t.Steps(), opts.failedSteps), t.Steps().Calls)
 	}
 	s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps()))
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
@@ -47,6 +50,16 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, redo Redo) {
 	// waited for. It may never have seen the other steps, such as signals that arrived early.
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
 	q.updateRequiredWorkerFeatures(t)
+}
+
+// withoutFailuresOf returns the steps of s without the failed tries and backoffs of the named steps
+// that have never succeeded.
+func withoutFailuresOf(s *Steps, names []string) []Step {
+	lastFailures := failingSteps(s)
+	return slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool {
+		_, isFailing := lastFailures[d.Name]
+		return (d.Kind == StepFailure || d.Kind == StepBackoff) && isFailing && slices.Contains(names, d.Name)
+	})
 }
 
 // keepsOutdatedSteps reports whether a retry would give t a new payload, and keep results of the old

@@ -129,6 +129,9 @@ func (s *Server) selectByID(ctx context.Context, read leader.ReadOptions, p *pre
 			p.skip(fsm.Forgotten)
 		case !isArchived:
 			f.IDs = append(f.IDs, id)
+			if f.Redo.IsSet() && fsm.KeptFailuresFrom(r.Task, f.Redo.From) != nil {
+				f.Redo = fsm.Redo{} // see chooseRepeatedSteps
+			}
 		case p.action != fsm.SweepRetry:
 			p.skip(fsm.AlreadyTerminal)
 		case r.State == fsm.Succeeded:

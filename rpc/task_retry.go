@@ -112,11 +112,12 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 			return nil, err
 		}
 	}
-	switch {
-	case err != nil && !isTaskMissing(err): // a missing task is left for the state machine to report
+	if err != nil && !isTaskMissing(err) { // a missing task is left for the state machine to report
 		return nil, err
-	case err == nil && redoOf(req).IsSet() && !req.GetAtOnce():
-		if err := checkCompensatedSteps(r.Task, redoOf(req)); err != nil {
+	}
+	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
+	if err == nil {
+		if err := chooseRepeatedSteps(retry, req, r.Task); err != nil {
 			return nil, err
 		}
 	}
@@ -125,7 +126,6 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 			return nil, err
 		}
 	}
-	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
 	retry.Dependents, retry.AtOnce = s.retriesDependents(ctx, req.Dependents), req.GetAtOnce()
 	if req.KeepSteps != nil && s.hasFeatureLevel(ctx, feature.ChosenSteps) {
 		retry.KeepSteps = req.KeepSteps
@@ -144,6 +144,22 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 		return nil, err
 	}
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
+}
+
+// chooseRepeatedSteps checks the steps of t that req asks to run again. A retry from a failed step inside a
+// compensation repeats only failed steps of that compensation, because the other work must stay undone.
+func chooseRepeatedSteps(retry *fsmpb.Retry, req *taskraftv1.RetryTaskRequest, t *fsm.Task) error {
+	if !redoOf(req).IsSet() {
+		return nil
+	}
+	retry.FailedSteps = fsm.KeptFailuresFrom(t, req.GetFromStep())
+	switch {
+	case retry.FailedSteps != nil:
+		retry.FromStep = ""
+	case !req.GetAtOnce():
+		return checkCompensatedSteps(t, redoOf(req))
+	}
+	return nil
 }
 
 // redoOf returns the steps that a retry runs again.

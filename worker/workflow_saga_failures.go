@@ -18,21 +18,21 @@ import (
 const (
 	// failedCompensationTag starts the result of the failed try that records a compensation's permanent failure.
 	// The names of the failed steps inside the compensation follow, each after a zero byte. A manual retry drops
-	// the failures of these steps. All SDKs use the same format.
+	// the failures of the steps before the first empty name. All SDKs use the same format.
 	failedCompensationTag = "compensation"
 	maxListedSteps        = 256
 
-	notUndoneAdvice = "that work is not undone: retry the task, or catch the error inside the compensation"
+	notUndoneAdvice   = "that work is not undone: retry the task, or catch the error inside the compensation"
+	keptFailureAdvice = " (step %q stays failed, because a later step has succeeded: if that was no fallback, retry the task from the failed step)"
 )
 
 // compensationCall is one call of a compensation. It is guarded by workflowRun.mu.
 type compensationCall struct {
 	name string
 	// failedSteps lists the steps inside the compensation that have returned their recorded failures.
-	failedSteps []string
+	failedSteps []*StepError
 	// handledCount is how many of failedSteps came before the last step that has succeeded.
-	handledCount      int
-	hasLastStepFailed bool
+	handledCount int
 }
 
 type compensationCallKey struct{}
@@ -47,22 +47,26 @@ func compensationCallFrom(ctx context.Context) *compensationCall {
 func (c *compensationCall) endStep(wf *workflowRun, name string, err error) {
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
-	c.hasLastStepFailed = err != nil
 	if err == nil {
 		c.handledCount = len(c.failedSteps)
 	} else if failed, ok := errors.AsType[*StepError](err); ok && failed.Step == name {
-		c.failedSteps = append(c.failedSteps, name)
+		c.failedSteps = append(c.failedSteps, failed)
 	}
 }
 
-// stepsToRetry returns the steps that have made the compensation fail. A step does not count if a fallback has
-// replaced it and a later step has failed. The caller must hold workflowRun.mu.
-func (c *compensationCall) stepsToRetry() []string {
-	steps := c.failedSteps
-	if c.hasLastStepFailed {
-		steps = steps[c.handledCount:]
+// sortFailedSteps divides the failed steps, given the compensation's error. A manual retry keeps the failures
+// that a success has followed, because that may be a fallback, unless the compensation has returned their errors.
+func (c *compensationCall) sortFailedSteps(wf *workflowRun, err error) (repeated, kept []string) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	for i, failed := range c.failedSteps {
+		if i >= c.handledCount || errors.Is(err, failed) {
+			repeated = append(repeated, failed.Step)
+		} else {
+			kept = append(kept, failed.Step)
+		}
 	}
-	return steps[:min(len(steps), maxListedSteps)]
+	return repeated[:min(len(repeated), maxListedSteps)], kept[:min(len(kept), maxListedSteps)]
 }
 
 // runCompensation runs u as a step of the branch, which may be nil. If u fails permanently, it notes and
@@ -73,11 +77,18 @@ func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compen
 	if !IsPermanent(err) {
 		return err
 	}
-	recordErr := b.keepTurn(ctx, func(ctx context.Context) error { return wf.recordFailedCompensation(ctx, call, err) })
+	repeated, kept := call.sortFailedSteps(wf, err)
+	fields := append([]string{failedCompensationTag}, repeated...)
+	advice := ""
+	if len(kept) > 0 {
+		fields = slices.Concat(fields, []string{""}, kept)
+		advice = fmt.Sprintf(keptFailureAdvice, kept[0])
+	}
+	recordErr := b.keepTurn(ctx, func(ctx context.Context) error { return wf.recordFailedCompensation(ctx, u.name, fields, err) })
 	if recordErr != nil && !IsPermanent(recordErr) { // a full history must not stop the other compensations
 		return recordErr
 	}
-	failure := fmt.Errorf("compensation %q failed: %w", u.name, err)
+	failure := fmt.Errorf("compensation %q failed: %w%s", u.name, err, advice)
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
 	wf.failedCompensations = append(wf.failedCompensations, failure)
@@ -86,19 +97,19 @@ func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compen
 
 // recordFailedCompensation tells the masters which steps a manual retry has to run again for a compensation,
 // unless an earlier attempt has done so.
-func (wf *workflowRun) recordFailedCompensation(ctx context.Context, call *compensationCall, err error) error {
+func (wf *workflowRun) recordFailedCompensation(ctx context.Context, name string, fields []string, err error) error {
 	if !recorderFrom(ctx).hadFeatureLevel(feature.Compensations) {
 		return nil
 	}
 	wf.mu.Lock()
 	entry := &taskraftv1.StepDone{
-		Name: call.name, Error: cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error"),
-		Result:      []byte(strings.Join(append([]string{failedCompensationTag}, call.stepsToRetry()...), "\x00")),
+		Name: name, Error: cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error"),
+		Result:      []byte(strings.Join(fields, "\x00")),
 		ContentType: nestedStepContentType, // so that a replay skips the entry
 	}
 	isNeeded := true
 	for ; ; entry.Index++ {
-		earlier, _ := wf.history.find(stepID{taskraftv1.StepKind_STEP_FAILURE, call.name, entry.Index})
+		earlier, _ := wf.history.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, entry.Index})
 		if earlier == nil {
 			break
 		}

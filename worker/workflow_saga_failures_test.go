@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -262,8 +264,8 @@ func TestARetryRepeatsCompensationsThatOthersHaveFollowed(t *testing.T) {
 			return nil
 		}, "bank"},
 		"an alert": {func(ctx context.Context, call func(context.Context, string) error) error {
-			if call(ctx, "bank") != nil {
-				return cmp.Or(runStep(ctx, "alert", succeed), decline(ctx))
+			if err := call(ctx, "bank"); err != nil {
+				return cmp.Or(runStep(ctx, "alert", succeed), fmt.Errorf("refund: %w", err))
 			}
 			return nil
 		}, "bank"},
@@ -297,6 +299,55 @@ func TestARetryRepeatsCompensationsThatOthersHaveFollowed(t *testing.T) {
 			isRepaired.Store(true)
 			r.retry()
 			r.wantEnd("DEAD", "declined", "release, "+c.effects+", courier")
+		})
+	}
+}
+
+func TestARetryKeepsAFailureThatAFallbackMayHaveReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasPolicy              bool
+		from                   string
+		failure, before, after string
+	}{
+		"a plain retry":           {true, "", `no receipt (step "bank" stays failed`, "voucher, release", "voucher, release"},
+		"a retry from that step":  {true, "bank", `no receipt (step "bank" stays failed`, "voucher, release", "voucher, release, bank"},
+		"a step without a policy": {false, "", `step "voucher" cannot follow it`, "release", "release, bank"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newWorkflowRig(t)
+			var isRepaired atomic.Bool
+			refund := func(ctx context.Context) error {
+				switch {
+				case c.hasPolicy:
+					return r.callBank(ctx, "bank", &isRepaired)
+				case isRepaired.Load():
+					return runStep(ctx, "bank", r.effect("bank"))
+				}
+				return runStep(ctx, "bank", decline)
+			}
+			r.deploy(func(ctx context.Context, _ int) (int, error) {
+				return 0, withSaga(ctx, "order", func(ctx context.Context, saga *worker.Saga) error {
+					saga.OnFailure("release", r.effect("release"))
+					saga.OnFailure("refund", func(ctx context.Context) error {
+						if refund(ctx) == nil {
+							return nil
+						}
+						if err := r.step(ctx, "voucher"); err != nil || isRepaired.Load() {
+							return err
+						}
+						return worker.Permanent(errors.New("no receipt"))
+					})
+					return decline(ctx)
+				})
+			})
+			r.wantEnd("DEAD", c.failure, c.before)
+			isRepaired.Store(true)
+			_, err := r.master.Client().RetryWith(r.Context(), r.id, client.RetryOptions{FromStep: c.from})
+			r.must(err)
+			r.wantEnd("DEAD", "declined", c.after)
+			if text := r.history().Task.GetError(); strings.Contains(text, "compensation") {
+				t.Errorf("the error still names a compensation: %s", text)
+			}
 		})
 	}
 }

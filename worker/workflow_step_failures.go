@@ -31,6 +31,7 @@ type stepTries struct {
 	failedTries  []stepTry                // oldest first
 	timedOutTry  stepTry                  // the oldest try that was running when the attempt timed out
 	tryDurations map[string]time.Duration // by step name, until the try is recorded
+	nestedErrors map[string]*nestedErrors // by the name of the outer step
 }
 
 // callStep calls a step's function, and records its duration and its error or panic.
@@ -43,7 +44,7 @@ func (wf *workflowRun) callStep(ctx context.Context, name string, fn func(contex
 		timedOut := startedInTime && context.Cause(handlerCtx) == ErrTimedOut
 		wf.mu.Lock()
 		defer wf.mu.Unlock()
-		try.err = wf.keepSuspension(ctx, name, try.err)
+		try.err = wf.endNestedSteps(name, wf.keepSuspension(ctx, name, try.err))
 		wf.finishTry(try, timedOut)
 		err = wf.checkRejectedSaga(try)
 	}()

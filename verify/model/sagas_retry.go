@@ -11,16 +11,37 @@ import (
 // blocksCompensation reports whether the named step has only failed, and is either a compensation or listed in a
 // failure of a compensation that has not succeeded since.
 func (t *Task) blocksCompensation(name string) bool {
+	isFailing := t.failingSteps()
+	return isFailing[name] && slices.ContainsFunc(t.steps, func(s step) bool {
+		isCompensation := s.kind == stepKindFailedTry && strings.HasPrefix(s.result+"\x00", "compensation\x00")
+		listed := strings.Split(s.result, "\x00")[1:]
+		if end := slices.Index(listed, ""); end >= 0 { // the steps after an empty name keep their failures
+			listed = listed[:end]
+		}
+		return isCompensation && isFailing[s.name] && (s.name == name || slices.Contains(listed, name))
+	})
+}
+
+// failingSteps tells for each step whether its last try has failed.
+func (t *Task) failingSteps() map[string]bool {
 	isFailing := make(map[string]bool)
 	for _, s := range t.steps {
 		if s.kind == stepKindResult || s.kind == stepKindFailedTry {
 			isFailing[s.name] = s.kind == stepKindFailedTry
 		}
 	}
-	return isFailing[name] && slices.ContainsFunc(t.steps, func(s step) bool {
-		isCompensation := s.kind == stepKindFailedTry && strings.HasPrefix(s.result+"\x00", "compensation\x00")
-		return isCompensation && isFailing[s.name] && (s.name == name || slices.Contains(strings.Split(s.result, "\x00")[1:], name))
-	})
+	return isFailing
+}
+
+// forgetFailures drops the tries of those named steps whose last try has failed.
+func (t *Task) forgetFailures(names []string) {
+	for _, name := range names {
+		if t.failingSteps()[name] {
+			t.steps = slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool {
+				return s.name == name && (s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay)
+			})
+		}
+	}
 }
 
 // diedInSaga reports whether t is DEAD inside a saga, for a reason other than a kill.

@@ -134,7 +134,7 @@ func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 		if env.chance(0.25) {
 			failure := &fsmpb.StepDone{Name: name, Index: tries, Error: "no", ConcurrentFailures: concurrentFailures}
 			if j.fence%4 == 0 { // the step is a compensation, and has failed through the step before it
-				failure.Result = fmt.Append(nil, "compensation\x00e", n-1)
+				failure.Result = fmt.Append(nil, "compensation\x00e", n-1, "\x00\x00e", n-2)
 			}
 			w.checkpoint(j, failure, func() { env.cover["step failed"]++ })
 			return
@@ -204,6 +204,9 @@ func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 		r := &fsmpb.Retry{Tasks: []uint64{t.ID}}
 		if done := t.Steps().Done; len(done) > 0 && env.chance(0.3) {
 			r.FromStep = done[env.rng.IntN(len(done))].Name
+		}
+		if kept := fsm.KeptFailuresFrom(t, r.FromStep); kept != nil && env.hasFeature(feature.Compensations) {
+			r.FromStep, r.FailedSteps = "", kept
 		}
 		env.chooseSteps(r)
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: r}}

@@ -82,6 +82,26 @@ async def fallback_then_unrecorded_failure() -> None:
     await plain()
 
 
+async def fallback_then_own_error(first=policy) -> None:
+    try:
+        await first()
+    except taskraft.Permanent:
+        await taskraft.step("voucher", do, "voucher")
+        if broken:
+            raise taskraft.Permanent(CLOSED) from None
+
+
+async def fallback_for_a_plain_step() -> None:
+    await fallback_then_own_error(plain)
+
+
+async def best_effort_plain_steps() -> None:
+    with contextlib.suppress(taskraft.Permanent):
+        await plain()
+    with contextlib.suppress(taskraft.Permanent):
+        await taskraft.step("voucher", do, "voucher")
+
+
 async def alert() -> None:
     try:
         await policy()
@@ -368,7 +388,6 @@ def await_wait(task: taskraft.Submitted, name: str) -> None:
         ),
         ("caught fallback", ["refund", "apologize"], ["phone"]),
         ("caught alert", ["alert", "refund", "apologize"], ["release"]),
-        ("caught collect_errors", ["mail", "refund", "apologize"], ["release", "void"]),
         ("before_another_saga plain", ["refund", "apologize"], ["release"]),
         ("two_failures", ["refund", "apologize"], ["release", "void"]),
         ("in_a_saga_that_fails_later", ["refund", "apologize"], ["release", "void"]),
@@ -384,6 +403,34 @@ def test_one_retry_undoes_the_rest(handler, form, before, after, futile_retries)
         expect_dead(task)
     assert effects == before
     assert (heal_and_retry(task), effects) == ("SUCCEEDED", before + after)
+
+
+@every_handler
+@pytest.mark.parametrize(
+    ("undo", "step", "effect", "after"),
+    [
+        ("fallback_then_own_error", None, "voucher", []),
+        ("fallback_then_own_error", "try to release", "voucher", ["release"]),
+        ("collect_errors", "try to void", "mail", ["release", "void"]),
+    ],
+)
+def test_a_failure_before_a_success_is_retried_only_on_request(client, handler, undo, step, effect, after):
+    task = handler.submit_sync(f"caught {undo}")
+    expect_dead(task)
+    assert f"step {step or 'try to release'!r} stays failed" in task.record_sync().error
+    broken.clear()
+    task.retry_sync(from_step=step)
+    assert (client.task(task.id).wait_sync(30).state, effects) == ("SUCCEEDED", [effect, "refund", "apologize", *after])
+
+
+@every_handler
+@pytest.mark.parametrize("undo", ["fallback_for_a_plain_step", "best_effort_plain_steps"])
+def test_no_step_follows_the_unrecorded_error_of_a_nested_step(handler, undo):
+    task = handler.submit_sync(f"caught {undo}")
+    expect_dead(task)
+    assert "cannot go on to step 'voucher'" in task.record_sync().error
+    after = ["release", "voucher"] if undo == "best_effort_plain_steps" else ["release"]
+    assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "apologize", *after])
 
 
 def test_blocking_code_is_retried_too():
@@ -408,8 +455,9 @@ def test_a_saga_inside_a_step_stops_its_task_until_the_code_is_corrected(client,
     ("undo", "listed"),
     [
         ("fallback", ["try to phone", "try to release"]),
-        ("fallback_then_failure", ["try to release"]),
-        ("fallback_then_unrecorded_failure", []),
+        ("fallback_then_failure", ["try to release", "", "try to phone"]),
+        ("fallback_then_unrecorded_failure", ["", "try to phone"]),
+        ("collect_errors", ["try to release", "", "try to void"]),
         ("alert", ["try to release"]),
     ],
 )

@@ -104,7 +104,7 @@ const sagas: Record<string, [Handler, string[][], string[]]> = {
   ],
   "with a step after a fallback": [
     (a, hotel) => hotel.book(a, () => hotel.call(a, "call").catch(() => hotel.step(a, "voucher").then(() => hotel.call(a, "write")))),
-    [["release", "write"]],
+    [["release", "write", "", "call"]],
     ["voucher", "refund", "write"],
   ],
   "with a step that has succeeded": [
@@ -159,6 +159,35 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
         assert.deepEqual(hotel.effects.toSorted(), [...effects, "apologize"].toSorted());
       });
     }
+
+    for (const [fromStep, after] of [[undefined, []], ["call", ["call"]]] as const) {
+      test(`a failure before a success is retried only on request: from ${fromStep}`, async (t) => {
+        const handler: Handler = (a, hotel) =>
+          hotel.book(a, () =>
+            hotel.call(a, "call").catch(async () => {
+              await hotel.step(a, "voucher");
+              if (!hotel.isOpen) {
+                throw new Permanent("no receipt");
+              }
+            }));
+        const [sent, hotel] = await start(t, handler, {}, worker);
+        await dies(sent, /no receipt \(step "call" stays failed/);
+        hotel.isOpen = true;
+        await sent.retry({ fromStep });
+        await dies(sent, /^sold out(?![^]*receipt)/);
+        assert.deepEqual(hotel.effects, ["voucher", "refund", ...after]);
+      });
+    }
+
+    test("no step follows the unrecorded error of a nested step, even if the refusal is caught", async (t) => {
+      const handler: Handler = (a, hotel) =>
+        hotel.book(a, () => a.step("call", () => hotel.desk("call")).catch(() => hotel.step(a, "voucher").catch(ignore)));
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await dies(sent, /cannot continue with step "voucher"/);
+      await heal(sent, hotel);
+      await dies(sent, /^sold out(?![^]*desk)/);
+      assert.deepEqual(hotel.effects, ["refund", "call"]);
+    });
 
     test("a cancellation does not hide a failed compensation, and a replay does not record it again", async (t) => {
       const [sent, hotel] = await start(t, (a, h) => h.book(a).catch(() => h.step(a, "apologize")).then(() => a.waitSignal("finish")), {}, worker);

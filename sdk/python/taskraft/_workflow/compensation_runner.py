@@ -41,11 +41,12 @@ async def compensate(steps: Steps, name: str, undo: functools.partial[Any], bloc
     except Exception as e:
         if not is_permanent(e):
             raise
-        failure = steps.sagas.note_failed_compensation(name, e)
+        result, advice = compensation.describe_failure(e)
+        failure = steps.sagas.note_failed_compensation(name, e, advice)
         with contextlib.suppress(Permanent):  # the other compensations have to run even if the history is full
             steps.check_name(name)
             if not (steps.attempt._dry or steps.park) and await steps.has_level(COMPENSATIONS, blocking):
-                await _record_failed_compensation(steps, name, describe_try(e), compensation.encode_failure(), blocking)
+                await _record_failed_compensation(steps, name, describe_try(e), result, blocking)
                 if place is None:
                     await _mark_place(steps, marker, blocking)
         return failure

@@ -14,6 +14,9 @@ from __future__ import annotations
 import base64
 import contextvars
 from dataclasses import dataclass, field
+from itertools import islice
+
+from .._values.tracebacks import find_permanent
 
 _MAX_LISTED_STEPS = 256
 
@@ -27,28 +30,36 @@ class Compensation:
 
     is_late: bool  # whether the call runs in the middle of a replay (see History.note_compensation)
     has_place: bool  # whether an earlier run has marked the point at which the compensation failed
-    # The inner steps that have raised their recorded final failures, in order.
-    _failed_steps: list[str] = field(default_factory=list)
+    # The inner steps that have raised their recorded final failures, in order, with those errors.
+    _failed_steps: list[tuple[str, Exception]] = field(default_factory=list)
     _failures_before_success: int = 0  # the length of _failed_steps when an inner step last succeeded
-    _has_last_step_failed: bool = False
 
-    def note_failure(self, step: str) -> None:
+    def note_failure(self, step: str, error: Exception) -> None:
         """Notes that an inner step raises its recorded final failure."""
-        self._failed_steps.append(step)
+        self._failed_steps.append((step, error))
 
-    def note_end(self, has_failed: bool) -> None:
-        """Notes that an inner step has returned, or has raised any error."""
-        self._has_last_step_failed = has_failed
-        if not has_failed:
-            self._failures_before_success = len(self._failed_steps)
+    def note_success(self) -> None:
+        """Notes that an inner step has returned."""
+        self._failures_before_success = len(self._failed_steps)
 
-    def encode_failure(self) -> str:
-        """Returns the result field of the compensation's failed try. All SDKs write the same format.
+    def describe_failure(self, error: Exception) -> tuple[str, str]:
+        """Returns the result field of the compensation's failed try, and advice to append to the text of its error.
 
-        If the last inner step has failed, the failures before the last success are not listed, because that success may
-        be a fallback that has replaced them. Otherwise the compensation has raised by itself, and any failure may be
-        the reason.
+        A manual retry keeps the failures that a success has followed, because that may be a fallback, unless the
+        compensation has raised their errors. They are listed after an empty name. All SDKs write the same format.
         """
-        first = self._failures_before_success if self._has_last_step_failed else 0
-        names = list(dict.fromkeys(self._failed_steps[first:]))
-        return base64.b64encode("\0".join(["compensation", *names[:_MAX_LISTED_STEPS]]).encode()).decode()
+        reason = find_permanent(error)
+        repeated: dict[str, None] = {}
+        kept: dict[str, None] = {}
+        for i, (step, failure) in enumerate(self._failed_steps):
+            is_repeated = i >= self._failures_before_success or find_permanent(failure) is reason
+            (repeated if is_repeated else kept)[step] = None
+        fields = ["compensation", *islice(repeated, _MAX_LISTED_STEPS)]
+        advice = ""
+        if kept:
+            fields += ["", *islice(kept, _MAX_LISTED_STEPS)]
+            advice = (
+                f" (step {next(iter(kept))!r} stays failed, because a later step has succeeded: "
+                "if that was no fallback, retry the task from the failed step)"
+            )
+        return base64.b64encode("\0".join(fields).encode()).decode(), advice

@@ -37,6 +37,7 @@ from .saga_block import awaiting_result, block_of
 from .saga_steps import run_shielded
 from .state import Steps, current
 from .step_records import await_confirmation, check_branch, mark, open_result, outcome_of, unreadable
+from .unrecorded_errors import NestedErrors
 from .unstarted import must_be_awaited
 
 log = logging.getLogger("taskraft")
@@ -214,8 +215,6 @@ async def run(
             done = await step.done()
     except BaseException as e:
         steps.history.used.discard((RUN, name, 0))  # the handler may call the step again
-        if step.enclosing_compensation is not None and isinstance(e, Exception):
-            step.enclosing_compensation.note_end(has_failed=True)
         if isinstance(e, Exception) and step.lacks_record and not inside.get():
             with steps.lock:
                 steps.reruns.note_failure(name)
@@ -226,7 +225,7 @@ async def run(
     finally:
         steps.history.without_policy.discard(name)
     if step.enclosing_compensation is not None:
-        step.enclosing_compensation.note_end(has_failed=False)
+        step.enclosing_compensation.note_success()
     if steps.reruns.unnamed or steps.history.rerun_markers:
         with steps.lock:
             steps.reruns.note_result(name)
@@ -371,6 +370,9 @@ class _Step:
         If the try fails and another try is allowed, this method waits for the backoff, and then returns None.
         """
         history, name, policy = self._steps.history, self._name, self._policy
+        if index == first and (siblings := self._steps.unrecorded.by_outer_step.get(self._outer)):
+            with self._steps.lock:
+                siblings.admit(name)
         is_due = await self._await_rerun()
         if not is_due and not self._precedes_cancellation and not self._is_in_place:
             await self._await_start()
@@ -550,16 +552,19 @@ class _Step:
         """Raises the error of a step whose last try has failed: StepFailed, or Permanent for a step without a policy."""
         self.lacks_record = False
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
-        if self._compensation is not None:
-            self._compensation.note_failure(self._name)
         is_plain = failure.get("content_type") == PLAIN_PERMANENT
         # Count the failure towards the history's limits only if every run receives it here. A saga may record the
         # failure of a step without a policy afterwards, and only a replay receives that record.
         if self._policy is not None or is_plain:
             self._consume(failure["error"], 0)
         if self._policy is None and is_plain:
-            raise cause or Permanent(failure["error"])
-        raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
+            error = cause or Permanent(failure["error"])
+        else:
+            error = StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0])
+            error.__cause__ = cause
+        if self._compensation is not None:
+            self._compensation.note_failure(self._name, error)
+        raise error
 
     def _consume(self, error: str, result_bytes: int) -> None:
         """Counts the finished step and its failed tries towards the history's size limits.
@@ -596,6 +601,7 @@ class _Step:
         steps.history.permanent.pop(self._name, None)
         steps.history.failed_before[self._name] = steps.history.failed
         steps.unrecorded.by_step.pop(self._name, None)
+        steps.unrecorded.by_outer_step.pop(self._name, None)
         before = inside.set(self._name)
         try:
             self._note_running(True)
@@ -628,6 +634,8 @@ class _Step:
                     steps.history.count -= 1
                     if self._error_blocks_handler:
                         steps.unrecorded.add(self._name, e, block_of.get(), failure | {"result": FINAL})
+                    elif self._outer:
+                        steps.unrecorded.by_outer_step.setdefault(self._outer, NestedErrors()).by_step[self._name] = e
                 # A saga must not record an error from a compensation, because a manual retry has to run that step again.
                 if is_permanent(e) and self._compensation is None:
                     steps.history.permanent[self._name] = failure
@@ -642,7 +650,7 @@ class _Step:
     def _error_blocks_handler(self) -> bool:
         """Whether an unrecorded error of this step forbids the handler to start new work.
 
-        Nested steps and compensations are exempt. So is a step in a replay that has yet to repeat a recorded reply,
+        NestedErrors covers nested steps. A compensation is exempt, and so is a step in a replay that has yet to repeat a recorded reply,
         because an earlier SDK release may have sent that reply after the error.
         """
         steps = self._steps
@@ -786,6 +794,8 @@ class _Step:
 
     def _encode(self, value: Any) -> Json:
         """Returns the record for the function's result, which is encrypted if the task has keys."""
+        if (nested := self._steps.unrecorded.by_outer_step.pop(self._name, None)) and nested.refusal:
+            raise nested.refusal
         self._returned = True
         self._note_running(False)
         if self._find_open_write is not None and self._find_open_write():

@@ -9,6 +9,8 @@
  * therefore keeps the place at which the handler has received the failure. Unlike the entry, it outlasts a manual retry.
  */
 
+import type { Permanent } from "../core/errors.js";
+import { permanentIn } from "../core/intentions.js";
 import type { Json } from "../core/values.js";
 import { FAILED_COMPENSATION, NESTED } from "./history.js";
 
@@ -19,32 +21,41 @@ const MAX_LISTED_STEPS = 256;
 export class CompensationCall {
   /** Whether a replay makes this call at the place of an earlier failure. */
   isLate = false;
-  /** The steps inside the compensation that have thrown their recorded failures. */
-  readonly #failedSteps: string[] = [];
+  /** What to append to the text of the compensation's error. `toEntry` sets it. */
+  advice = "";
+  /** The steps inside the compensation that have thrown their recorded failures, with those errors. */
+  readonly #failedSteps: [step: string, error: unknown][] = [];
   /** How many of `#failedSteps` came before the last step that has succeeded. */
   #handledCount = 0;
-  #hasLastStepFailed = false;
 
-  /** Notes that a step has ended. */
-  noteOutcome(hasFailed: boolean): void {
-    this.#hasLastStepFailed = hasFailed;
-    if (!hasFailed) {
-      this.#handledCount = this.#failedSteps.length;
-    }
+  /** Notes that a step has returned. */
+  noteSuccess(): void {
+    this.#handledCount = this.#failedSteps.length;
   }
 
   /** Notes that a step throws its recorded failure. */
-  noteFailure(step: string): void {
-    this.#failedSteps.push(step);
+  noteFailure(step: string, error: unknown): void {
+    this.#failedSteps.push([step, error]);
   }
 
   /**
-   * Converts the compensation's failed try to the entry that records a permanent failure. The entry leaves out a step if
-   * a fallback has replaced that step, and a later step has failed.
+   * Converts the compensation's failed try to the entry that records a permanent failure.
+   *
+   * A manual retry keeps the failures that a success has followed, because that may be a fallback, unless `reason` is
+   * their error. The entry lists those steps after an empty name.
    */
-  toEntry(failure: Json): Json {
-    const steps = this.#failedSteps.slice(this.#hasLastStepFailed ? this.#handledCount : 0);
-    const result = [FAILED_COMPENSATION, ...steps.slice(0, MAX_LISTED_STEPS)].join("\0");
-    return { ...failure, result: Buffer.from(result).toString("base64"), content_type: NESTED };
+  toEntry(failure: Json, reason: Permanent): Json {
+    const repeated: string[] = [];
+    const kept: string[] = [];
+    for (const [i, [step, error]] of this.#failedSteps.entries()) {
+      (i >= this.#handledCount || permanentIn(error) === reason ? repeated : kept).push(step);
+    }
+    const fields = [FAILED_COMPENSATION, ...repeated.slice(0, MAX_LISTED_STEPS)];
+    if (kept.length > 0) {
+      fields.push("", ...kept.slice(0, MAX_LISTED_STEPS));
+      this.advice = ` (step "${kept[0]}" stays failed, because a later step has succeeded: `
+        + "if that was no fallback, retry the task from the failed step)";
+    }
+    return { ...failure, result: Buffer.from(fields.join("\0")).toString("base64"), content_type: NESTED };
   }
 }

@@ -4,12 +4,15 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { CompensationCall } from "./compensation.js";
 import type { Block } from "./saga-block.js";
+import type { NestedErrors } from "./unrecorded-errors.js";
 
 /** @internal A step, as the code inside its function sees it. */
 export interface StepScope {
   readonly name: string;
   /** The compensation that contains the step, or that the step runs. */
   readonly call?: CompensationCall | undefined;
+  /** The errors of the steps inside the running try. The first such error creates the object. */
+  nestedErrors?: NestedErrors | undefined;
 }
 
 const scopes = new AsyncLocalStorage<{ step?: StepScope; block?: Block | undefined }>();

@@ -376,7 +376,8 @@ export class Saga implements OpenSaga {
           flow.replay.suspender.mustReplay = true; // the next wait fails the attempt
           throw e;
         }
-        texts.push(`compensation "${name}" failed: ${permanent.message}`);
+        const advice = flow.session.compensations.get(name)?.call.advice ?? "";
+        texts.push(`compensation "${name}" failed: ${permanent.message}${advice}`);
         flow.sagas.failedCompensations.set(name, texts.at(-1)!);
         failed.push(name);
         block.undos.delete(name);
@@ -436,9 +437,10 @@ export class Saga implements OpenSaga {
         return never();
       }
       const call = new CompensationCall();
-      started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, call)));
+      const ended = insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, call));
+      started.set(name, { call, ended });
     }
-    return started.get(name)!;
+    return started.get(name)!.ended;
   }
 
   /**

@@ -25,10 +25,12 @@ import { markerName } from "./marker-name.js";
 import { RERUN } from "./reruns.js";
 import { type Act, backoffSeconds, callWithTimeout, checkPolicy, type StepPolicy } from "./step-policy.js";
 import { keyOfOwn, read, record, type StepHost } from "./step-records.js";
+import { NestedErrors } from "./unrecorded-errors.js";
 import { type Durable, never } from "./wait.js";
 
 /** @internal One call of `step`, with all its tries. `StepScope` documents the members that this class implements. */
 export class Step implements StepScope {
+  nestedErrors: NestedErrors | undefined;
   readonly #outer = enclosingStep();
   readonly #nested = this.#outer !== undefined;
   /** The content type to record for the step's result, or undefined for plain JSON. */
@@ -74,10 +76,9 @@ export class Step implements StepScope {
     try {
       const result = await this.#replay();
       reruns.noteResult(this.name);
-      this.#outer?.call?.noteOutcome(false);
+      this.#outer?.call?.noteSuccess();
       return result;
     } catch (e) {
-      this.#outer?.call?.noteOutcome(true);
       if (this.#lacksRecord && !this.#nested) {
         reruns.noteFailure(this.name);
       }
@@ -312,6 +313,10 @@ export class Step implements StepScope {
   async #runTries(index: number, first: number): Promise<unknown> {
     const { policy } = this;
     const { session, replay, admission } = this.flow;
+    if (index === first) {
+      this.#outer?.nestedErrors?.admit(this.name);
+    }
+    this.nestedErrors = undefined;
     const isDue = this.#rerunMarker !== undefined && (await this.#awaitRerun(this.#rerunMarker));
     while (!isDue && !this.#canStartNow() && !(this.#isLate && !this.#nested)) {
       await this.#waitUntilWanted();
@@ -459,6 +464,7 @@ export class Step implements StepScope {
     flow.attempt.noteStep(name, true);
     try {
       const value = await (policy ? callWithTimeout(policy.timeout, session.attempt.signal, (signal) => insideStep(this, () => this.act({ signal }))) : insideStep(this, this.act as () => unknown));
+      this.nestedErrors?.checkComplete();
       returned = true;
       step = this.#encode(value);
     } catch (e) {
@@ -479,7 +485,7 @@ export class Step implements StepScope {
           }
           this.#leaveUnrecorded(step, e, isHandlerStep ? new Frontier(session, flow.replay.signals) : undefined);
           if (this.compensation && intention instanceof Permanent) {
-            await this.#recordFailedCompensation(this.compensation.toEntry(step), flow.failed - failed);
+            await this.#recordFailedCompensation(this.compensation.toEntry(step, intention), flow.failed - failed);
           }
           throw e;
         }
@@ -563,8 +569,8 @@ export class Step implements StepScope {
   }
 
   /**
-   * Does the bookkeeping for a failed try that is not recorded in the history. If `frontier` is undefined, the handler
-   * is allowed to continue after the error.
+   * Does the bookkeeping for a failed try that is not recorded in the history. `frontier` is undefined for a
+   * compensation, after whose error the handler may continue, and for a nested step.
    */
   #leaveUnrecorded(failure: Json, error: unknown, frontier: Frontier | undefined): void {
     const { flow, name, promise } = this;
@@ -581,6 +587,10 @@ export class Step implements StepScope {
       // The attempt has to fail even if the error never reaches the handler. A suspension would wrongly tell the
       // masters that no step was interrupted.
       flow.sagas.failure ??= { error: new Stopped(flow.attempt.stopReason) };
+    }
+    if (this.#outer) {
+      this.#outer.nestedErrors ??= new NestedErrors();
+      this.#outer.nestedErrors.byStep.set(name, error);
     }
     if (frontier && !this.#wasContinued) {
       flow.admission.unrecorded.add({ step: name, error, promise, frontier });
@@ -605,12 +615,12 @@ export class Step implements StepScope {
   #throwFailure({ index = 0, error }: Json, cause?: unknown): never {
     this.#lacksRecord = false;
     this.flow.tries.set(this.name, index + 1);
-    this.#outer?.call?.noteFailure(this.name);
     this.#countUsage(error, 0);
-    if (!this.policy) {
-      throw cause ?? new Permanent(textOfTry(error));
-    }
-    throw new StepFailed(this.name, textOfTry(error), cause === undefined ? undefined : { cause });
+    const failure = this.policy
+      ? new StepFailed(this.name, textOfTry(error), cause === undefined ? undefined : { cause })
+      : (cause ?? new Permanent(textOfTry(error)));
+    this.#outer?.call?.noteFailure(this.name, failure);
+    throw failure;
   }
 
   #read(step: Json): unknown {

@@ -72,7 +72,7 @@ export class UnrecordedErrors {
  * @internal Returns the error that fails an attempt whose handler has tried to continue after an unrecorded error.
  * `next` describes the operation that the handler has tried to start.
  */
-export function explainUnrecorded({ step, error }: UnrecordedError, next: string): unknown {
+export function explainUnrecorded({ step, error }: Pick<UnrecordedError, "step" | "error">, next: string): unknown {
   const intention = intentionIn(error);
   if ([RetryAfter, Snooze, CannotRun, Unwell].some((type) => intention instanceof type)) {
     return error; // these errors specify what happens to the task, so they are passed on unchanged
@@ -81,4 +81,26 @@ export function explainUnrecorded({ step, error }: UnrecordedError, next: string
   const remedy = "Catch the error inside the step and return a value, or give the step a policy such as { maxAttempts: 1 } and catch StepFailed.";
   const type = intention instanceof Permanent ? Permanent : TaskraftError;
   return new type(`${problem} ${remedy}`, { cause: error });
+}
+
+/** @internal The unrecorded errors of the steps inside one try of an outer step. */
+export class NestedErrors {
+  readonly byStep = new Map<string, unknown>();
+  #refusal: { error: unknown } | undefined;
+
+  /** Throws if the step would follow the error of another step. */
+  admit(name: string): void {
+    const [oldest] = this.byStep;
+    if (oldest && !this.byStep.delete(name)) {
+      this.#refusal = { error: explainUnrecorded({ step: oldest[0], error: oldest[1] }, `step "${name}"`) };
+      this.checkComplete();
+    }
+  }
+
+  /** Throws if a step has been refused, because the try has then not done all its work. */
+  checkComplete(): void {
+    if (this.#refusal) {
+      throw this.#refusal.error;
+    }
+  }
 }
