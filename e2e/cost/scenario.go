@@ -28,6 +28,7 @@ func deterministicScenario(s shape.Shape) scenario {
 		name: string(s), shape: s, queues: 1,
 		warmupTasks:  110_000, // a queue retains 100,000 finished tasks
 		countedTasks: 50_000, pauseFactor: 3,
+		flags:    []string{"--snapshot-bytes", "4GiB"},
 		env:      []string{"GOGC=off", "GOMEMLIMIT=off", "GOMAXPROCS=1"},
 		mustGrow: []string{archived},
 	}

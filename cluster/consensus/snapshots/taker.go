@@ -37,7 +37,7 @@ type Config struct {
 	LowDisk           func() bool // reports whether disk space is low, which a snapshot relieves by compacting the log
 	RestoreInProgress func() bool // reports whether a restore is in progress, whose entries must stay in the log
 	Log               *slog.Logger
-	Bytes             int64         // the growth of the log that triggers a snapshot
+	Bytes             int64         // the growth of the log that triggers a snapshot; see scaleThreshold
 	Age               time.Duration // the time after which any new entry triggers a snapshot
 	TailBytes         int64         // how much log to retain before a snapshot
 	MinEntries        uint64        // the minimum number of entries to retain regardless of their size, or 0 for the default
@@ -99,9 +99,9 @@ const quietLogGrowthSeconds = 64
 // grown is the growth of the log during the last second.
 func (s *Taker) exceedsThreshold(logBytes, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
-	bytes := s.Bytes
-	if s.canPostponeSnapshot(grown) {
-		bytes = scaleThreshold(bytes, s.Snapshots.newestBytesWithoutLinks.Load())
+	bytes := scaleThreshold(s.Bytes, s.Snapshots.newestBytesWithoutLinks.Load())
+	if !s.canPostponeSnapshot(grown) {
+		bytes = min(bytes, s.Bytes)
 	}
 	return logBytes >= staggerThreshold(bytes, members, s.Self)
 }
@@ -122,10 +122,10 @@ func (s *Taker) canPostponeSnapshot(grown int64) bool {
 // only hard-linked do not count, because each of them is written only once.
 //
 // The result is three times lastSnapshotBytes, so that rewriting a large state does not cost more
-// than the work that changed it. It is at least baseBytes. It is at most four times baseBytes,
-// because a restart replays all of that log.
+// than the work that changed it. It is between a quarter of baseBytes and four times baseBytes,
+// because each snapshot has a fixed cost, and a restart after a crash replays all of that log.
 func scaleThreshold(baseBytes, lastSnapshotBytes int64) int64 {
-	return max(baseBytes, min(3*lastSnapshotBytes, 4*baseBytes))
+	return max(baseBytes/4, min(3*lastSnapshotBytes, 4*baseBytes))
 }
 
 // staggerThreshold lowers the threshold bytes by one eighth for each member before self, down to one
