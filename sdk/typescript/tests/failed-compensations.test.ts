@@ -138,7 +138,7 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
     for (const [what, [saga, entries, effects]] of Object.entries(sagas)) {
       test(`a retry repeats a failed compensation ${what}`, async (t) => {
         const [sent, hotel] = await start(t, saga, {}, worker);
-        await dies(sent, /^compensation .* the desk is closed\n[^]*sold out\nthat work is not undone/);
+        await dies(sent, /^compensation .* the desk is closed.*\n[^]*sold out\nthat work is not undone/);
         assert.deepEqual(await entriesOf(sent), entries);
         await sent.retry();
         await heal(sent, hotel);

@@ -4,7 +4,6 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { CompensationCall } from "./compensation.js";
 import type { Block } from "./saga-block.js";
-import type { NestedErrors } from "./unrecorded-errors.js";
 
 /** @internal A step, as the code inside its function sees it. */
 export interface StepScope {
@@ -12,7 +11,7 @@ export interface StepScope {
   /** The compensation that contains the step, or that the step runs. */
   readonly call?: CompensationCall | undefined;
   /** The errors of the steps inside the running try. The first such error creates the object. */
-  nestedErrors?: NestedErrors | undefined;
+  nestedErrors?: { readonly byStep: Map<string, unknown>; admit(name: string): void } | undefined;
 }
 
 const scopes = new AsyncLocalStorage<{ step?: StepScope; block?: Block | undefined }>();
