@@ -75,7 +75,7 @@ func TestFailingScheduleComesFirstAmongAllPages(t *testing.T) {
 	if first := findSubmatches(page, `id="s-([^"]+)"`)[0]; first != "digest-201" {
 		t.Errorf("the list starts with %s", first)
 	}
-	mustContain(t, "the first page", page, "Showing 1 to 200 of 202 schedules", "Showing 20 of 21 unfinished runs")
+	mustContain(t, "the first page", page, "Showing 1 to 50 of 202 schedules", "Showing 20 of 21 unfinished runs")
 	_, found := m.visit("/ui/find?q=schedule+digest-200", nil)
 	mustContain(t, "the page that the search leads to", found, `id="s-digest-200"`)
 }

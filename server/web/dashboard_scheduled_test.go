@@ -87,12 +87,12 @@ func TestDashboardSeparatesRetriesFromReminders(t *testing.T) {
 
 func TestSchedulesPageLinksToTheRest(t *testing.T) {
 	m := startMaster(t)
-	for i := range 201 {
+	for i := range 51 {
 		m.wantStatus(201, "POST", "/v1/schedules", fmt.Sprintf(`{"name": "digest-%03d", "spec": {"cron": "0 9 1 1 *", "task": {"kind": "digest"}}}`, i))
 	}
 	next := findSubmatches(m.mustGetPage("/ui/schedules"), `rel="next" href="([^"]*)"`)
 	if len(next) != 1 {
 		t.Fatalf("the first page has the links %q to the next", next)
 	}
-	mustContain(t, "the second page", m.mustGetPage("/"+next[0]), "digest-200", "Previous")
+	mustContain(t, "the second page", m.mustGetPage("/"+next[0]), "digest-050", "Previous")
 }

@@ -39,7 +39,7 @@ type scheduleListPage struct {
 // schedule that the parameter "show" names.
 func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
 	all := h.sortedSchedules(r.Context())
-	paging := newListPaging(r, 4*pageSize)
+	paging := newListPaging(r, pageSize)
 	shownName := r.URL.Query().Get("show")
 	if i := slices.IndexFunc(all, func(s *fsm.Schedule) bool { return s.Name == shownName }); i >= 0 {
 		paging.offset = i - i%paging.size
