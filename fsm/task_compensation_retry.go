@@ -22,7 +22,7 @@ const failedCompensationTag = "compensation"
 // failedCompensation is the recorded failure of a compensation.
 type failedCompensation struct {
 	name           string
-	repeated, kept []string // the failed steps inside the compensation, in the order of their failures
+	repeated, kept []string // the failed steps inside the compensation
 }
 
 // failedCompensations returns the recorded failures of the compensations that have yet to succeed. lastFailures is the
@@ -55,15 +55,56 @@ func stepsOfFailedCompensations(s *Steps, lastFailures map[string]int) map[strin
 	return names
 }
 
-// KeptFailuresFrom returns the named step and the later steps of the same failed compensation whose failures a plain
-// retry of t would keep. It returns nil if the named step is not one of those.
-func KeptFailuresFrom(t *Task, name string) []string {
-	for _, c := range slices.Backward(failedCompensations(t.Steps(), failingSteps(t.Steps()))) {
-		if i := slices.Index(c.kept, name); i >= 0 {
-			return c.kept[i:]
+// CountFailedSagas counts the marker steps that the SDKs record before a saga's first compensation.
+func CountFailedSagas(steps []Step) (n int) {
+	for i := range steps {
+		if steps[i].Kind == StepRun && strings.Contains(steps[i].Name, " (compensating") {
+			n++
 		}
 	}
-	return nil
+	return n
+}
+
+// HasStoppedWhileCompensating reports whether t has run out of attempts, or was killed, after one of its sagas had begun
+// to compensate. The masters do not know whether that saga has finished.
+func HasStoppedWhileCompensating(t *Task) bool {
+	isInterrupted := t.State == Dead && t.Reason != ReasonPermanent && t.Reason != ReasonDeadline
+	return isInterrupted && t.Saga != NoSaga && CountFailedSagas(t.Steps().Done) > 0
+}
+
+// KeptFailures returns the failed steps inside the unfinished compensations of a Dead task that a plain retry would not
+// repeat, because a fallback may have replaced them. They are sorted by name.
+func KeptFailures(t *Task) (names []string) {
+	s := t.Steps()
+	if t.State != Dead || s.Len() == 0 {
+		return nil
+	}
+	lastFailures := failingSteps(s)
+	for _, c := range failedCompensations(s, lastFailures) {
+		names = append(names, c.kept...)
+	}
+	if HasStoppedWhileCompensating(t) { // that compensation has no recorded failure that lists its steps
+		effects := findLatestEffects(s)
+		for i := startOfLastOuterStep(s); i < len(s.Done); i++ {
+			if last, isFailing := lastFailures[s.Done[i].Name]; isFailing && last == i && effects.anyStartedAfterStep(s, i) {
+				names = append(names, s.Done[i].Name)
+			}
+		}
+	}
+	repeated := stepsOfFailedCompensations(s, lastFailures)
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return repeated[name] })
+}
+
+// startOfLastOuterStep returns the position after the last result of a step that is not nested in another. It skips the
+// SDKs' markers for the start of a step.
+func startOfLastOuterStep(s *Steps) int {
+	for i, d := range slices.Backward(s.Done) {
+		if d.Kind == StepRun && !strings.HasSuffix(d.ContentType, "; nested=1") && !strings.Contains(d.Name, " (started") {
+			return i + 1
+		}
+	}
+	return 0
 }
 
 // HasFailedCompensation reports whether one of t's compensations has failed permanently, and not succeeded since.

@@ -50,22 +50,29 @@ func TestRetryDropsTheFailuresOfACompensation(t *testing.T) {
 	}
 }
 
-func TestARetryCanDropTheKeptFailuresOfACompensation(t *testing.T) {
-	w := newSagaTest(t)
-	id := w.submit(&fsmpb.TaskSpec{})
-	w.startAttempt(id)
-	w.sendSteps(id,
-		&fsmpb.StepDone{Name: "call", Error: "no"}, &fsmpb.StepDone{Name: "write", Error: "no"}, &fsmpb.StepDone{Name: "visit", Error: "no"},
-		&fsmpb.StepDone{Name: "alert"}, &fsmpb.StepDone{Name: "release", Error: "no", Result: []byte("compensation\x00\x00call\x00write\x00visit")},
-	)
-	w.failPermanently(id)
-	if got := KeptFailuresFrom(w.task(id), "alert"); got != nil {
-		t.Errorf("got %q for a step that has succeeded, want nil", got)
+func TestARetryCanDropAKeptFailureOfACompensation(t *testing.T) {
+	const nested = "application/json; nested=1"
+	inner := []*fsmpb.StepDone{
+		{Name: "order (compensating)"}, {Name: "earlier", Error: "no"}, {Name: "unlock"}, {Name: "call", Error: "no"}, {Name: "write", Error: "no"},
+		{Name: "alert (started)"}, {Name: "alert", ContentType: nested}, {Name: "visit", Error: "no"},
 	}
-	retry := retryCmd(id)
-	retry.GetRetry().FailedSteps = append(KeptFailuresFrom(w.task(id), "write"), "alert")
-	w.do(retry)
-	w.wantHistory(id, "call! alert")
+	entry := &fsmpb.StepDone{Name: "release", Error: "no", Result: []byte("compensation\x00visit\x00\x00call\x00write")}
+	for _, steps := range [][]*fsmpb.StepDone{inner, append(inner, entry)} {
+		w := newSagaTest(t)
+		id := w.submit(&fsmpb.TaskSpec{})
+		w.suspendInSaga(id)
+		w.startAttempt(id)
+		w.sendSteps(id, steps...)
+		w.suspend(id, signalWait("go", 0))
+		w.do(killCmd("", id))
+		if got, want := KeptFailures(w.task(id)), []string{"call", "write"}; !slices.Equal(got, want) {
+			t.Errorf("got the kept failures %q, want %q", got, want)
+		}
+		retry := retryCmd(id)
+		retry.GetRetry().FailedStep = "write"
+		w.do(retry)
+		w.wantHistory(id, "charge order (compensating) earlier! unlock call! alert (started) alert")
+	}
 }
 
 // newAbandonedSaga returns a Dead workflow that has reacted to the failure of its child. That child, or its descendant

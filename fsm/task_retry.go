@@ -19,8 +19,8 @@ type retryOptions struct {
 	waitsForGroupLimit bool
 	redo               Redo
 	keepsSteps         bool // the client has asked to keep all steps, even for a new payload
-	// failedSteps names the steps that run again even if the handler has reacted to their failures.
-	failedSteps []string
+	// failedStep names a step that runs again even if the handler has reacted to its failure.
+	failedStep string
 	// retryDependents also retries the tasks that were cancelled because this task failed.
 	retryDependents bool
 	change          *fsmpb.Change // may be nil
@@ -48,7 +48,7 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 	if m.atLevel(feature.Workflows) {
 		opts.redo = RedoOf(c)
 		opts.keepsSteps = c.GetKeepSteps()
-		opts.failedSteps = c.GetFailedSteps()
+		opts.failedStep = c.GetFailedStep()
 	}
 	m.archive.settleParents(c.GetSettledParents())
 	for i, id := range c.GetTasks() {

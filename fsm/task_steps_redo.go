@@ -38,8 +38,8 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, opts retryOptions
 		t.ReplaceSteps(opts.redo.Kept(s)).Round++
 		q.withdrawCancellation(t)
 	}
-	if len(opts.failedSteps) > 0 {
-		t.ReplaceSteps(withoutFailuresOf(t.Steps(), opts.failedSteps), t.Steps().Calls)
+	if opts.failedStep != "" {
+		t.ReplaceSteps(withoutFailuresOf(t.Steps(), opts.failedStep), t.Steps().Calls)
 	}
 	s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps()))
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
@@ -52,13 +52,12 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, opts retryOptions
 	q.updateRequiredWorkerFeatures(t)
 }
 
-// withoutFailuresOf returns the steps of s without the failed tries and backoffs of the named steps
-// that have never succeeded.
-func withoutFailuresOf(s *Steps, names []string) []Step {
-	lastFailures := failingSteps(s)
+// withoutFailuresOf returns the steps of s without the failed tries and backoffs of the named step,
+// unless that step has succeeded.
+func withoutFailuresOf(s *Steps, name string) []Step {
+	_, isFailing := failingSteps(s)[name]
 	return slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool {
-		_, isFailing := lastFailures[d.Name]
-		return (d.Kind == StepFailure || d.Kind == StepBackoff) && isFailing && slices.Contains(names, d.Name)
+		return isFailing && d.Name == name && (d.Kind == StepFailure || d.Kind == StepBackoff)
 	})
 }
 

@@ -95,7 +95,7 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 		out.DeadlineTime = toTimestamp(t.Extras.TimeLimitAt)
 		out.Compensating = t.IsCompensating() && t.AfterKill == 0
 		out.InSaga = isInSaga(t)
-		out.Error = withAdvice(out.Error, describeCutOff(t))
+		out.Error = withAdvice(withAdvice(out.Error, describeCutOff(t)), describeKeptFailures(t))
 		out.Successor = t.SignalSuccessor()
 		out.ReplacedBy = t.Extras.ReplacedBy
 		if t.Extras.Called {

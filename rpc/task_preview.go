@@ -129,7 +129,7 @@ func (s *Server) selectByID(ctx context.Context, read leader.ReadOptions, p *pre
 			p.skip(fsm.Forgotten)
 		case !isArchived:
 			f.IDs = append(f.IDs, id)
-			if f.Redo.IsSet() && fsm.KeptFailuresFrom(r.Task, f.Redo.From) != nil {
+			if f.Redo.IsSet() && slices.Contains(fsm.KeptFailures(r.Task), f.Redo.From) {
 				f.Redo = fsm.Redo{} // see chooseRepeatedSteps
 			}
 		case p.action != fsm.SweepRetry:

@@ -146,16 +146,13 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
-// chooseRepeatedSteps checks the steps of t that req asks to run again. A retry from a failed step inside a
-// compensation repeats only failed steps of that compensation, because the other work must stay undone.
+// chooseRepeatedSteps checks the steps of t that req asks to run again. A retry from one of the fsm.KeptFailures
+// drops only the failures of that step, because the other compensations must not run again.
 func chooseRepeatedSteps(retry *fsmpb.Retry, req *taskraftv1.RetryTaskRequest, t *fsm.Task) error {
-	if !redoOf(req).IsSet() {
-		return nil
-	}
-	retry.FailedSteps = fsm.KeptFailuresFrom(t, req.GetFromStep())
 	switch {
-	case retry.FailedSteps != nil:
-		retry.FromStep = ""
+	case !redoOf(req).IsSet():
+	case slices.Contains(fsm.KeptFailures(t), req.GetFromStep()):
+		retry.FromStep, retry.FailedStep = "", req.GetFromStep()
 	case !req.GetAtOnce():
 		return checkCompensatedSteps(t, redoOf(req))
 	}
@@ -188,7 +185,7 @@ func checkCompensatedSteps(t *fsm.Task, redo fsm.Redo) error {
 	}
 	from := redo.From
 	kept, _ := redo.Kept(t.Steps())
-	if !t.State.Terminal() || countFailedSagas(kept) == countFailedSagas(t.Steps().Done) {
+	if !t.State.Terminal() || fsm.CountFailedSagas(kept) == fsm.CountFailedSagas(t.Steps().Done) {
 		return nil
 	}
 	for _, step := range slices.Backward(kept) {

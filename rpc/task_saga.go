@@ -31,14 +31,32 @@ func describeCutOff(t *fsm.Task) string {
 	case t.Saga == fsm.NoSaga && t.IsChild():
 		return "An earlier attempt was cut off, and may have had its effect. The saga that has called this task does not " +
 			"compensate a child that has failed. Check whether there is anything to undo."
-	case t.Saga == fsm.SagaOpen && countFailedSagas(steps) > 0:
+	case t.Saga == fsm.SagaOpen && fsm.CountFailedSagas(steps) > 0:
 		return "An earlier attempt was cut off, so a step that has failed since may have had its effect. The saga does not " +
 			"compensate such a step. Check whether there is anything to undo."
 	}
-	if hasStoppedWhileCompensating(t) {
+	if fsm.HasStoppedWhileCompensating(t) {
 		return "A saga of this task has begun to compensate, and may have work left to undo. Retry the task to continue."
 	}
 	return ""
+}
+
+// describeKeptFailures returns the advice that follows the error of a task with fsm.KeptFailures, and otherwise "".
+func describeKeptFailures(t *fsm.Task) string {
+	const maxNamed = 10
+	names := fsm.KeptFailures(t)
+	if len(names) == 0 {
+		return ""
+	}
+	var list []string
+	for _, name := range names[:min(len(names), maxNamed)] {
+		list = append(list, quoted(name))
+	}
+	if len(names) > maxNamed {
+		list = append(list, "and others")
+	}
+	return fmt.Sprintf("A retry does not repeat these failed steps of a compensation, because a later step may have been their fallback: %s. "+
+		"If the history shows that nothing has replaced such a step, retry task %d from that step.", strings.Join(list, ", "), t.ID)
 }
 
 // withAdvice appends advice to an error as a new paragraph. Either may be empty.
@@ -49,23 +67,16 @@ func withAdvice(errorText, advice string) string {
 	return errorText + "\n\n" + advice
 }
 
-// hasStoppedWhileCompensating reports whether t has run out of attempts, or was killed, after one of its sagas had begun
-// to compensate. The masters do not know whether that saga has finished.
-func hasStoppedWhileCompensating(t *fsm.Task) bool {
-	isInterrupted := t.State == fsm.Dead && t.Reason != fsm.ReasonPermanent && t.Reason != fsm.ReasonDeadline
-	return isInterrupted && t.Saga != fsm.NoSaga && countFailedSagas(t.Steps().Done) > 0
-}
-
 // owesCompensations reports whether t has died with compensations that a retry would run.
 func owesCompensations(t *fsm.Task) bool {
-	return hasStoppedWhileCompensating(t) || (t.State == fsm.Dead && fsm.HasFailedCompensation(t))
+	return fsm.HasStoppedWhileCompensating(t) || (t.State == fsm.Dead && fsm.HasFailedCompensation(t))
 }
 
 // isInSaga reports whether cancelling t would run compensations. A saga that has failed is still open
 // in the state of its Dead task, although it has compensated.
 func isInSaga(t *fsm.Task) bool {
 	hasStopped := t.State == fsm.Dead || (t.State == fsm.Cancelled && t.AfterKill != 0)
-	isOpen := t.Saga == fsm.SagaOpen && (t.Unfinished() || (hasStopped && countFailedSagas(t.Steps().Done) == 0))
+	isOpen := t.Saga == fsm.SagaOpen && (t.Unfinished() || (hasStopped && fsm.CountFailedSagas(t.Steps().Done) == 0))
 	hasFailedToCompensate := t.State == fsm.Dead && t.MustCompensate() && t.Reason != fsm.ReasonDeadline
 	return isOpen || hasFailedToCompensate || (t.Saga != fsm.NoSaga && owesCompensations(t))
 }
@@ -78,15 +89,5 @@ func hasDiedBeforeCompensating(t *fsm.Task) bool {
 	}
 	steps := t.Steps().Done
 	cancellation := slices.IndexFunc(steps, func(s fsm.Step) bool { return s.StepKey == fsm.CancellationKey })
-	return cancellation >= 0 && countFailedSagas(steps[cancellation:]) == 0
-}
-
-// countFailedSagas counts the marker steps that the SDKs record before a saga's first compensation.
-func countFailedSagas(steps []fsm.Step) (n int) {
-	for i := range steps {
-		if steps[i].Kind == fsm.StepRun && strings.Contains(steps[i].Name, " (compensating") {
-			n++
-		}
-	}
-	return n
+	return cancellation >= 0 && fsm.CountFailedSagas(steps[cancellation:]) == 0
 }

@@ -55,6 +55,9 @@ type workflowRun struct {
 	nextTryIndex    map[string]uint32 // by step name: the index of its next failed try
 	permanentErrors map[string]string // by step name: a permanent error that is not recorded
 	failedTryCount  uint32            // number of failed tries that this attempt has recorded
+	// unconfirmedFailures is how many of those tries the masters have yet to confirm. A step that starts
+	// meanwhile cannot be a reaction to them.
+	unconfirmedFailures uint32
 	// failedTriesAtStart holds, for each running step, how many failed tries this attempt had
 	// recorded when the step's function was called.
 	failedTriesAtStart map[string]uint32

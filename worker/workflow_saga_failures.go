@@ -22,8 +22,7 @@ const (
 	failedCompensationTag = "compensation"
 	maxListedSteps        = 256
 
-	notUndoneAdvice   = "that work is not undone: retry the task, or catch the error inside the compensation"
-	keptFailureAdvice = " (step %q stays failed, because a later step has succeeded: if that was no fallback, retry the task from the failed step)"
+	notUndoneAdvice = "that work is not undone: retry the task, or catch the error inside the compensation"
 )
 
 // compensationCall is one call of a compensation. It is guarded by workflowRun.mu.
@@ -79,16 +78,14 @@ func (wf *workflowRun) runCompensation(ctx context.Context, b *branch, u *compen
 	}
 	repeated, kept := call.sortFailedSteps(wf, err)
 	fields := append([]string{failedCompensationTag}, repeated...)
-	advice := ""
 	if len(kept) > 0 {
 		fields = slices.Concat(fields, []string{""}, kept)
-		advice = fmt.Sprintf(keptFailureAdvice, kept[0])
 	}
 	recordErr := b.keepTurn(ctx, func(ctx context.Context) error { return wf.recordFailedCompensation(ctx, u.name, fields, err) })
 	if recordErr != nil && !IsPermanent(recordErr) { // a full history must not stop the other compensations
 		return recordErr
 	}
-	failure := fmt.Errorf("compensation %q failed: %w%s", u.name, err, advice)
+	failure := fmt.Errorf("compensation %q failed: %w", u.name, err)
 	wf.mu.Lock()
 	defer wf.mu.Unlock()
 	wf.failedCompensations = append(wf.failedCompensations, failure)

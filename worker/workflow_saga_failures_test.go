@@ -309,8 +309,8 @@ func TestARetryKeepsAFailureThatAFallbackMayHaveReplaced(t *testing.T) {
 		from                   string
 		failure, before, after string
 	}{
-		"a plain retry":           {true, "", `no receipt (step "bank" stays failed`, "voucher, release", "voucher, release"},
-		"a retry from that step":  {true, "bank", `no receipt (step "bank" stays failed`, "voucher, release", "voucher, release, bank"},
+		"a plain retry":           {true, "", `their fallback: "bank"`, "voucher, release", "voucher, release"},
+		"a retry from that step":  {true, "bank", `their fallback: "bank"`, "voucher, release", "voucher, release, bank"},
 		"a step without a policy": {false, "", `step "voucher" cannot follow it`, "release", "release, bank"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -31,7 +31,7 @@ type stepTries struct {
 	failedTries  []stepTry                // oldest first
 	timedOutTry  stepTry                  // the oldest try that was running when the attempt timed out
 	tryDurations map[string]time.Duration // by step name, until the try is recorded
-	nestedErrors map[string]*nestedErrors // by the name of the outer step
+	innerSteps   map[string]*innerSteps   // by the name of the outer step
 }
 
 // callStep calls a step's function, and records its duration and its error or panic.
@@ -44,10 +44,11 @@ func (wf *workflowRun) callStep(ctx context.Context, name string, fn func(contex
 		timedOut := startedInTime && context.Cause(handlerCtx) == ErrTimedOut
 		wf.mu.Lock()
 		defer wf.mu.Unlock()
-		try.err = wf.endNestedSteps(name, wf.keepSuspension(ctx, name, try.err))
+		try.err = wf.endInnerSteps(name, wf.keepSuspension(ctx, name, try.err))
 		wf.finishTry(try, timedOut)
 		err = wf.checkRejectedSaga(try)
 	}()
+	wf.beginInnerSteps(name)
 	try.err = fn(context.WithValue(ctx, stepNameKey{}, name))
 	return try.err
 }

@@ -3779,9 +3779,9 @@ type Retry struct {
 	// Instead of from_step: whether a workflow keeps all of its recorded steps, or none. If it is
 	// unset, the workflow keeps them, but cannot get a new payload.
 	KeepSteps *bool `protobuf:"varint,84,opt,name=keep_steps,json=keepSteps,proto3,oneof" json:"keep_steps,omitempty"` // feature.ChosenSteps
-	// The steps whose recorded failures the retry drops even if the handler has reacted to them. A step
-	// that has succeeded since keeps its failures.
-	FailedSteps []string `protobuf:"bytes,85,rep,name=failed_steps,json=failedSteps,proto3" json:"failed_steps,omitempty"` // feature.Compensations
+	// A step whose recorded failures the retry drops even if the handler has reacted to them, unless
+	// the step has succeeded since.
+	FailedStep string `protobuf:"bytes,85,opt,name=failed_step,json=failedStep,proto3" json:"failed_step,omitempty"` // feature.Compensations
 	// An encoded ArchivedTasks (see snapshot.proto), for the retry of one task. The encoding
 	// continues in the blobs of archived_blobs, in the order of that list.
 	Archived      []byte   `protobuf:"bytes,200,opt,name=archived,proto3" json:"archived,omitempty"`                                // feature.Reloads
@@ -3865,11 +3865,11 @@ func (x *Retry) GetKeepSteps() bool {
 	return false
 }
 
-func (x *Retry) GetFailedSteps() []string {
+func (x *Retry) GetFailedStep() string {
 	if x != nil {
-		return x.FailedSteps
+		return x.FailedStep
 	}
-	return nil
+	return ""
 }
 
 func (x *Retry) GetArchived() []byte {
@@ -8156,7 +8156,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"4\n" +
 	"\x04Kill\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe6\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe4\x02\n" +
 	"\x05Retry\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x1e\n" +
 	"\n" +
@@ -8166,8 +8166,9 @@ const file_log_proto_rawDesc = "" +
 	"\tfrom_step\x18R \x01(\tR\bfromStep\x12,\n" +
 	"\x06change\x18S \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\x12\"\n" +
 	"\n" +
-	"keep_steps\x18T \x01(\bH\x00R\tkeepSteps\x88\x01\x01\x12!\n" +
-	"\ffailed_steps\x18U \x03(\tR\vfailedSteps\x12\x1b\n" +
+	"keep_steps\x18T \x01(\bH\x00R\tkeepSteps\x88\x01\x01\x12\x1f\n" +
+	"\vfailed_step\x18U \x01(\tR\n" +
+	"failedStep\x12\x1b\n" +
 	"\barchived\x18\xc8\x01 \x01(\fR\barchived\x12&\n" +
 	"\x0earchived_blobs\x18\xc9\x01 \x03(\tR\rarchivedBlobs\x12(\n" +
 	"\x0fsettled_parents\x18\xca\x01 \x01(\x04R\x0esettledParentsB\r\n" +

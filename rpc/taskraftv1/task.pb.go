@@ -5357,7 +5357,8 @@ type RetryTaskRequest struct {
 	// Run without waiting for the task's own parents, and even if its workflow has gone on without it or
 	// from_step keeps steps that a saga may have undone.
 	AtOnce bool `protobuf:"varint,81,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	// Redo the workflow step with this name, and all that the handler did after it, under new step keys.
+	// Redo the workflow step with this name, and all that the handler did after it, under new step keys. If the task's
+	// error lists the step among the failed steps of a compensation, only that step's failures are dropped.
 	FromStep string       `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"`
 	Changes  *TaskChanges `protobuf:"bytes,83,opt,name=changes,proto3" json:"changes,omitempty"` // Options for the new generation.
 	// A new payload. The caller must be allowed to submit such a task.

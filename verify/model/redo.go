@@ -125,7 +125,7 @@ func (t *Task) mustChooseSteps(c *fsmpb.Retry) bool {
 
 // rewind drops the steps that a retry asks to run again, if any.
 func (t *Task) rewind(c *fsmpb.Retry) {
-	defer t.forgetFailures(c.GetFailedSteps())
+	defer t.forgetFailures(c.GetFailedStep())
 	switch {
 	case c.KeepSteps != nil && !c.GetKeepSteps() && len(t.steps)+len(t.waits) > 0:
 		t.rewindToStart()

@@ -33,14 +33,12 @@ func (t *Task) failingSteps() map[string]bool {
 	return isFailing
 }
 
-// forgetFailures drops the tries of those named steps whose last try has failed.
-func (t *Task) forgetFailures(names []string) {
-	for _, name := range names {
-		if t.failingSteps()[name] {
-			t.steps = slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool {
-				return s.name == name && (s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay)
-			})
-		}
+// forgetFailures drops the tries of the named step if its last try has failed.
+func (t *Task) forgetFailures(name string) {
+	if t.failingSteps()[name] {
+		t.steps = slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool {
+			return s.name == name && (s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay)
+		})
 	}
 }
 

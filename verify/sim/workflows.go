@@ -205,8 +205,8 @@ func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 		if done := t.Steps().Done; len(done) > 0 && env.chance(0.3) {
 			r.FromStep = done[env.rng.IntN(len(done))].Name
 		}
-		if kept := fsm.KeptFailuresFrom(t, r.FromStep); kept != nil && env.hasFeature(feature.Compensations) {
-			r.FromStep, r.FailedSteps = "", kept
+		if slices.Contains(fsm.KeptFailures(t), r.FromStep) && env.hasFeature(feature.Compensations) {
+			r.FromStep, r.FailedStep = "", r.FromStep
 		}
 		env.chooseSteps(r)
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: r}}

@@ -94,7 +94,7 @@ var addedFields = map[string]uint16{
 	"Retry.from_step":                   feature.Workflows,
 	"Retry.change":                      feature.Updates,
 	"Retry.keep_steps":                  feature.ChosenSteps,
-	"Retry.failed_steps":                feature.Compensations,
+	"Retry.failed_step":                 feature.Compensations,
 	"Retry.archived":                    feature.Reloads,
 	"Retry.archived_blobs":              feature.Reloads,
 	"Retry.settled_parents":             feature.ArchivedDependents,

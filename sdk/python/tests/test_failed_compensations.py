@@ -121,6 +121,41 @@ async def collect_errors() -> None:
         raise errors[0]
 
 
+async def group_errors() -> None:
+    results = [(await asyncio.gather(policy(what), return_exceptions=True))[0] for what in ("release", "void", "mail")]
+    if errors := list(filter(None, results)):
+        raise ExceptionGroup("not undone", errors)
+
+
+async def retried_after_a_fallback() -> None:
+    async def pay() -> None:
+        try:
+            await policy("phone")
+        except taskraft.StepFailed:
+            await taskraft.step("voucher", do, "voucher")
+        broken.discard("phone")
+        do("release")
+
+    await POLICY.step("pay", pay)
+
+
+async def slow_fallback_beside_a_failure() -> None:
+    has_begun = asyncio.Event()
+
+    async def refund() -> None:
+        try:
+            await policy("phone")
+        except taskraft.StepFailed:
+            has_begun.set()
+            await taskraft.step("voucher", asyncio.sleep, 0.2)
+
+    async def release() -> None:
+        await has_begun.wait()
+        await policy()
+
+    await asyncio.gather(refund(), release())
+
+
 async def nested_policies() -> None:
     await POLICY.step("outer", policy)
 
@@ -386,6 +421,8 @@ def await_wait(task: taskraft.Submitted, name: str) -> None:
             (f"caught {undo}", ["refund", "apologize"], ["release"])
             for undo in ("policy", "fallback_then_failure", "nested_policies", "concurrent_steps")
         ),
+        ("caught group_errors", ["mail", "refund", "apologize"], ["release", "void"]),
+        ("caught retried_after_a_fallback", ["voucher", "refund", "apologize"], ["release"]),
         ("caught fallback", ["refund", "apologize"], ["phone"]),
         ("caught alert", ["alert", "refund", "apologize"], ["release"]),
         ("before_another_saga plain", ["refund", "apologize"], ["release"]),
@@ -417,7 +454,7 @@ def test_one_retry_undoes_the_rest(handler, form, before, after, futile_retries)
 def test_a_failure_before_a_success_is_retried_only_on_request(client, handler, undo, step, effect, after):
     task = handler.submit_sync(f"caught {undo}")
     expect_dead(task)
-    assert f"step {step or 'try to release'!r} stays failed" in task.record_sync().error
+    assert f'their fallback: "{step or "try to release"}"' in task.record_sync().error
     broken.clear()
     task.retry_sync(from_step=step)
     assert (client.task(task.id).wait_sync(30).state, effects) == ("SUCCEEDED", [effect, "refund", "apologize", *after])
@@ -431,6 +468,31 @@ def test_no_step_follows_the_unrecorded_error_of_a_nested_step(handler, undo):
     assert "cannot go on to step 'voucher'" in task.record_sync().error
     after = ["release", "voucher"] if undo == "best_effort_plain_steps" else ["release"]
     assert (heal_and_retry(task), effects) == ("SUCCEEDED", ["refund", "apologize", *after])
+
+
+@define
+async def compensation_in_a_step() -> None:
+    async with taskraft.Saga() as saga:
+        await taskraft.step("book", lambda: saga.on_failure("refund", do, "refund") or do("charge"))
+
+
+def test_a_compensation_cannot_be_added_inside_a_step(client):
+    record = client.task(compensation_in_a_step.submit_sync().id).wait_sync(30)
+    assert (record.state, "'refund' is added inside step 'book'" in record.error, effects) == ("DEAD", True, [])
+
+
+@define
+async def fails_beside_a_step() -> None:
+    async def release() -> None:
+        if broken:
+            raise taskraft.Permanent(CLOSED)
+
+    await asyncio.gather(taskraft.step("release", release), taskraft.step("mail", asyncio.sleep, 0))
+
+
+def test_a_retry_repeats_a_step_that_has_failed_before_its_sibling_started(client):
+    task = fails_beside_a_step.submit_sync()
+    assert (client.task(task.id).wait_sync(30).state, heal_and_retry(task)) == ("DEAD", "SUCCEEDED")
 
 
 def test_blocking_code_is_retried_too():
@@ -458,6 +520,7 @@ def test_a_saga_inside_a_step_stops_its_task_until_the_code_is_corrected(client,
         ("fallback_then_failure", ["try to release", "", "try to phone"]),
         ("fallback_then_unrecorded_failure", ["", "try to phone"]),
         ("collect_errors", ["try to release", "", "try to void"]),
+        ("slow_fallback_beside_a_failure", ["try to release", "", "try to phone"]),
         ("alert", ["try to release"]),
     ],
 )

@@ -107,6 +107,25 @@ const sagas: Record<string, [Handler, string[][], string[]]> = {
     [["release", "write", "", "call"]],
     ["voucher", "refund", "write"],
   ],
+  "with a later try after a fallback": [
+    (a, hotel) =>
+      hotel.book(a, () =>
+        a.step("pay", () => hotel.call(a, "call").catch(() => hotel.step(a, "voucher")).then(() => hotel.desk("mail", Error)), POLICY)),
+    [["release", "pay", "", "call"]],
+    ["voucher", "refund", "mail"],
+  ],
+  "with collected errors": [
+    (a, hotel) =>
+      hotel.book(a, async () => {
+        const errors: unknown[] = [];
+        await hotel.call(a, "call").catch((e) => errors.push(e));
+        await hotel.call(a, "write").catch((e) => errors.push(e));
+        await hotel.step(a, "mail");
+        await (errors.length > 0 && Promise.reject(new AggregateError(errors)));
+      }),
+    [["release", "call", "write"]],
+    ["mail", "refund", "call", "write"],
+  ],
   "with a step that has succeeded": [
     (a, hotel) => hotel.book(a, () => hotel.step(a, "look up").then(() => hotel.call(a, "call"))),
     [["release", "call"]],
@@ -138,7 +157,7 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
     for (const [what, [saga, entries, effects]] of Object.entries(sagas)) {
       test(`a retry repeats a failed compensation ${what}`, async (t) => {
         const [sent, hotel] = await start(t, saga, {}, worker);
-        await dies(sent, /^compensation .* the desk is closed.*\n[^]*sold out\nthat work is not undone/);
+        await dies(sent, /^compensation .* the desk is closed\n[^]*sold out\nthat work is not undone/);
         assert.deepEqual(await entriesOf(sent), entries);
         await sent.retry();
         await heal(sent, hotel);
@@ -171,7 +190,7 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
               }
             }));
         const [sent, hotel] = await start(t, handler, {}, worker);
-        await dies(sent, /no receipt \(step "call" stays failed/);
+        await dies(sent, /no receipt[^]*their fallback: "call"/);
         hotel.isOpen = true;
         await sent.retry({ fromStep });
         await dies(sent, /^sold out(?![^]*receipt)/);
@@ -187,6 +206,25 @@ for (const [mode, worker] of Object.entries({ kept: {}, replayed: { maxKept: 0 }
       await heal(sent, hotel);
       await dies(sent, /^sold out(?![^]*desk)/);
       assert.deepEqual(hotel.effects, ["refund", "call"]);
+    });
+
+    test("a fallback that is still running when its compensation fails keeps the failure before it", async (t) => {
+      const handler: Handler = (a, hotel) =>
+        hotel.book(a, () => {
+          const failed = hotel.call(a, "call");
+          return Promise.all([failed.catch(() => a.step("voucher", () => setTimeout(200))), failed.catch(() => hotel.call(a, "write"))]);
+        });
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await heal(sent, hotel);
+      await dies(sent, /^sold out(?![^]*desk)/);
+      assert.deepEqual(hotel.effects, ["refund", "write"]);
+    });
+
+    test("a compensation cannot be added inside a step", async (t) => {
+      const handler: Handler = (a, hotel) => a.saga((onFailure) => a.step("book", () => (onFailure("refund", ignore), hotel.effects.push("charge"))));
+      const [sent, hotel] = await start(t, handler, {}, worker);
+      await dies(sent, /compensation "refund" is added inside step "book"/);
+      assert.deepEqual(hotel.effects, []);
     });
 
     test("a cancellation does not hide a failed compensation, and a replay does not record it again", async (t) => {

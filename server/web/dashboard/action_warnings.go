@@ -76,12 +76,18 @@ func (h *Handler) warnOfRepeatedSteps(r *http.Request, f *form, target string) s
 		return ""
 	}
 	var effects, signals []string
+	var isKeptFailure bool
 	id, _ := strconv.ParseUint(target, 10, 64) // the preview has found the task
 	h.readState(r.Context(), func(m stateview.View) {
 		if t, _ := m.Task(id); t != nil && requestViewer(r).May("read", t.Queue) {
 			effects, signals = droppedSteps(t.Steps(), from)
+			isKeptFailure = slices.Contains(fsm.KeptFailures(t), from)
 		}
 	})
+	if isKeptFailure {
+		return "The failed step " + shortenText(from) + " will run again, and its compensation will continue. No finished step is repeated. " +
+			"If a later step was its fallback, both take effect."
+	}
 	text := "The step " + shortenText(from) + " and everything that the workflow did after it will run again, under new step keys. " +
 		"Their effects, such as a payment, can happen twice."
 	if len(effects) > 0 {

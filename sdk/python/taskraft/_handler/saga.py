@@ -25,7 +25,7 @@ from .._transport.background import may_block
 from .._values.tracebacks import MAX_ERROR, cut, find_final_error, headline
 from .._workflow import compensation_runner, idle, replay_errors, step_records, waits
 from .._workflow.compensations import compensation_of
-from .._workflow.context import inside
+from .._workflow.context import MistakeInStep, inside
 from .._workflow.history import CALL, FAILURE, RUN, Json, marker_name
 from .._workflow.saga_block import Block, Compensating, block_of
 from .._workflow.state import Steps, current
@@ -117,6 +117,9 @@ class Saga:
         undo = to_function(undo, "undo")
         if self._blocking and inspect.iscoroutinefunction(undo):  # report the mistake now, not when the saga fails
             raise TypeError(f"compensation {name!r} is async: it needs an async handler")
+        if step := inside.get():
+            problem = f"compensation {name!r} is added inside step {step!r}, which a replay skips"
+            raise MistakeInStep(Permanent(f"{problem}: add the compensation before or after the step, and retry the task"))
         steps, given = current(), name
         history = steps.history
         with steps.lock:

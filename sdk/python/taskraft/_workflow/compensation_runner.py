@@ -41,8 +41,8 @@ async def compensate(steps: Steps, name: str, undo: functools.partial[Any], bloc
     except Exception as e:
         if not is_permanent(e):
             raise
-        result, advice = compensation.describe_failure(e)
-        failure = steps.sagas.note_failed_compensation(name, e, advice)
+        result = compensation.fail(e)
+        failure = steps.sagas.note_failed_compensation(name, e)
         with contextlib.suppress(Permanent):  # the other compensations have to run even if the history is full
             steps.check_name(name)
             if not (steps.attempt._dry or steps.park) and await steps.has_level(COMPENSATIONS, blocking):

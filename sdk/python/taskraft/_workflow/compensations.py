@@ -32,34 +32,43 @@ class Compensation:
     has_place: bool  # whether an earlier run has marked the point at which the compensation failed
     # The inner steps that have raised their recorded final failures, in order, with those errors.
     _failed_steps: list[tuple[str, Exception]] = field(default_factory=list)
-    _failures_before_success: int = 0  # the length of _failed_steps when an inner step last succeeded
+    # For each inner step that is running or has succeeded, the length of _failed_steps at its start.
+    _failures_at_start: dict[str, int] = field(default_factory=dict)
+    _error: Exception | None = None  # the compensation's permanent failure
+
+    def note_start(self, step: str) -> None:
+        """Notes that the compensation calls an inner step."""
+        self._failures_at_start[step] = len(self._failed_steps)
+
+    def note_error(self, step: str) -> None:
+        """Notes that an inner step raises any error."""
+        self._failures_at_start.pop(step, None)
 
     def note_failure(self, step: str, error: Exception) -> None:
         """Notes that an inner step raises its recorded final failure."""
         self._failed_steps.append((step, error))
 
-    def note_success(self) -> None:
-        """Notes that an inner step has returned."""
-        self._failures_before_success = len(self._failed_steps)
+    def check_running(self) -> None:
+        """Raises if the compensation has failed. A branch that it has left behind must then start no fallback."""
+        if self._error is not None:
+            raise self._error
 
-    def describe_failure(self, error: Exception) -> tuple[str, str]:
-        """Returns the result field of the compensation's failed try, and advice to append to the text of its error.
+    def fail(self, error: Exception) -> str:
+        """Notes the compensation's permanent failure, and returns the result field of its failed try.
 
-        A manual retry keeps the failures that a success has followed, because that may be a fallback, unless the
-        compensation has raised their errors. They are listed after an empty name. All SDKs write the same format.
+        A manual retry keeps a failure after which a step has started that has not failed, because that may be a
+        fallback, unless the compensation has raised that failure again. The kept steps are listed after an empty name.
+        All SDKs write the same format.
         """
-        reason = find_permanent(error)
+        self._error, reason = error, find_permanent(error)
+        members = error.exceptions if isinstance(error, ExceptionGroup) else ()
+        handled = max(self._failures_at_start.copy().values(), default=0)
         repeated: dict[str, None] = {}
         kept: dict[str, None] = {}
         for i, (step, failure) in enumerate(self._failed_steps):
-            is_repeated = i >= self._failures_before_success or find_permanent(failure) is reason
+            is_repeated = i >= handled or failure is reason or failure in members
             (repeated if is_repeated else kept)[step] = None
         fields = ["compensation", *islice(repeated, _MAX_LISTED_STEPS)]
-        advice = ""
         if kept:
             fields += ["", *islice(kept, _MAX_LISTED_STEPS)]
-            advice = (
-                f" (step {next(iter(kept))!r} stays failed, because a later step has succeeded: "
-                "if that was no fallback, retry the task from the failed step)"
-            )
-        return base64.b64encode("\0".join(fields).encode()).decode(), advice
+        return base64.b64encode("\0".join(fields).encode()).decode()

@@ -20,6 +20,13 @@ process_handlers: PerProcess[list[Callable[[], Iterable[HandlerRun]]]] = PerProc
 VALIDATOR = "the check of validate"  # the value of `inside` while a request's validator runs
 
 
+class MistakeInStep(BaseException):
+    """Unwinds a step's function, so that the step is not recorded and the attempt ends with `error`."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
+
+
 def find_handler(cluster: str, task: int) -> HandlerRun | None:
     """Returns the handler of a task, if this process belongs to a worker and runs that task."""
     running = (steps for handlers in process_handlers.get() for steps in handlers())

@@ -186,6 +186,8 @@ class History:
         # By step name, the value of `failed` when the step's function was called. The difference shows how many tries
         # have failed while the step was running.
         self.failed_before: dict[str, int] = {}
+        # The steps whose failures the masters have yet to confirm. A step that starts meanwhile is no reaction to them.
+        self.unconfirmed_failures: set[str] = set()
         self.seen: Moment = ("", None)  # the recording time of the latest step that the handler has received
         # By signal name, the indexes of the signals that were received out of order, ahead of _first_unreceived.
         self._received: dict[str, set[int]] = {}

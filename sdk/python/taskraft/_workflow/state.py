@@ -30,6 +30,7 @@ from .failed_steps import FailedSteps, Try
 from .history import MAX_NAME, NESTED, RUN, SIGNAL, History, Json, Key, Match
 from .history_usage import NEARLY_FULL, HistoryUsage
 from .idle import Task, has_just_scheduled
+from .inner_steps import InnerSteps
 from .matching import CallMatcher
 from .pending_requests import PendingRequests
 from .protocols import Running, Sealing
@@ -133,6 +134,7 @@ class Steps:
                     history = History(self.attempt.assignment)
                     self.reruns = Reruns(history)
                     self.unrecorded = UnrecordedErrors(history)
+                    self.inner_steps: dict[str, InnerSteps] = {}  # by the name of the outer step
                     self.call_matcher = CallMatcher(history)
                     self._history = history
         return self._history

@@ -28,16 +28,16 @@ from .._values.tracebacks import MAX_ERROR, cut, describe, find_permanent, is_pe
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, TaskraftError, Unwell
 from . import admission, cut_off, idle, resources, waits
 from .compensations import Compensation, compensation_of
-from .context import inside
+from .context import MistakeInStep, inside
 from .failed_steps import Try
 from .history import BACKOFF, FAILURE, NESTED, PLAIN_PERMANENT, RUN, Json, park_of
+from .inner_steps import InnerSteps
 from .postponement import postpone_cancellation
 from .reruns import RERUN
 from .saga_block import awaiting_result, block_of
 from .saga_steps import run_shielded
 from .state import Steps, current
 from .step_records import await_confirmation, check_branch, mark, open_result, outcome_of, unreadable
-from .unrecorded_errors import NestedErrors
 from .unstarted import must_be_awaited
 
 log = logging.getLogger("taskraft")
@@ -205,9 +205,19 @@ async def run(
     """
     steps = current()
     name = to_step_name(name)
+    if (outer := inside.get()) and outer in steps.inner_steps:
+        with steps.lock:
+            earlier = steps.inner_steps[outer].take_earlier(name)
+        if isinstance(earlier, Exception):
+            raise earlier
+        if earlier is not None:
+            return _Step(steps, name, do, policy, blocking, discard).read(earlier)
     steps.take(RUN, name)
     step = _Step(steps, name, do, policy, blocking, discard)
     step.details = details
+    compensation = step.enclosing_compensation
+    if compensation is not None:
+        compensation.note_start(name)
     try:
         if policy is None:
             steps.history.without_policy.add(name)
@@ -215,6 +225,8 @@ async def run(
             done = await step.done()
     except BaseException as e:
         steps.history.used.discard((RUN, name, 0))  # the handler may call the step again
+        if compensation is not None and isinstance(e, Exception):
+            compensation.note_error(name)
         if isinstance(e, Exception) and step.lacks_record and not inside.get():
             with steps.lock:
                 steps.reruns.note_failure(name)
@@ -224,16 +236,13 @@ async def run(
         raise
     finally:
         steps.history.without_policy.discard(name)
-    if step.enclosing_compensation is not None:
-        step.enclosing_compensation.note_success()
+    if step.siblings is not None:
+        with steps.lock:
+            step.siblings.outcomes.append((name, done))
     if steps.reruns.unnamed or steps.history.rerun_markers:
         with steps.lock:
             steps.reruns.note_result(name)
     return step.read(done)
-
-
-class _OpenWrite(BaseException):
-    """Prevents the recording of a step that has an uncommitted database write, because a rollback could undo the write."""
 
 
 class _Step:
@@ -253,6 +262,7 @@ class _Step:
     enclosing_compensation: Compensation | None = None  # the compensation that this step is inside
     # Whether this step is a compensation that is repeated at the point of its earlier failure (see compensations.py).
     # The step's turn has then come already, both to start and to deliver its outcome.
+    siblings: InnerSteps | None = None  # the steps inside the enclosing step
     _is_in_place = False
     _is_spared = False  # whether the step has continued although its branch was cancelled
     _running = False  # whether the step's function is running
@@ -273,6 +283,9 @@ class _Step:
         self._annotation = Any if discard else _return_annotation(do)
         self._outer = inside.get()
         self._nested = NESTED if self._outer else ""
+        if self._outer:
+            with steps.lock:
+                self.siblings = steps.inner_steps.setdefault(self._outer, InnerSteps())
         self._retried: list[Json] = []  # the failed tries that were followed by another try
         if (discard or self._outer) and (compensation := compensation_of.get()) is not None:
             self._compensation, self._is_in_place = compensation, discard and compensation.has_place
@@ -370,9 +383,11 @@ class _Step:
         If the try fails and another try is allowed, this method waits for the backoff, and then returns None.
         """
         history, name, policy = self._steps.history, self._name, self._policy
-        if index == first and (siblings := self._steps.unrecorded.by_outer_step.get(self._outer)):
+        if index == first and self.siblings is not None:
             with self._steps.lock:
-                siblings.admit(name)
+                self.siblings.admit(name)
+            if self.enclosing_compensation is not None:
+                self.enclosing_compensation.check_running()
         is_due = await self._await_rerun()
         if not is_due and not self._precedes_cancellation and not self._is_in_place:
             await self._await_start()
@@ -564,6 +579,9 @@ class _Step:
             error.__cause__ = cause
         if self._compensation is not None:
             self._compensation.note_failure(self._name, error)
+        if self.siblings is not None:
+            with self._steps.lock:
+                self.siblings.outcomes.append((self._name, error))
         raise error
 
     def _consume(self, error: str, result_bytes: int) -> None:
@@ -599,9 +617,11 @@ class _Step:
         steps, policy = self._steps, self._policy
         self._returned = False
         steps.history.permanent.pop(self._name, None)
-        steps.history.failed_before[self._name] = steps.history.failed
+        steps.history.failed_before[self._name] = steps.history.failed - len(steps.history.unconfirmed_failures)
         steps.unrecorded.by_step.pop(self._name, None)
-        steps.unrecorded.by_outer_step.pop(self._name, None)
+        if (inner := steps.inner_steps.get(self._name)) is not None:
+            with steps.lock:
+                inner.begin_try()
         before = inside.set(self._name)
         try:
             self._note_running(True)
@@ -611,9 +631,9 @@ class _Step:
                 if self._outer or block_of.get() is None:
                     return await self._call(), None
                 return await run_shielded(self._call(), self._may_finish, lambda: bool(steps.park or steps.attempt._stopping)), None
-        except _OpenWrite:
+        except MistakeInStep as mistake:
             inside.set(self._outer)
-            await steps.fail(resources.describe_open_write(self._name), self._blocking)
+            await steps.fail(mistake.error, self._blocking)
         except Exception as e:
             self._note_running(False)
             last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
@@ -634,8 +654,8 @@ class _Step:
                     steps.history.count -= 1
                     if self._error_blocks_handler:
                         steps.unrecorded.add(self._name, e, block_of.get(), failure | {"result": FINAL})
-                    elif self._outer:
-                        steps.unrecorded.by_outer_step.setdefault(self._outer, NestedErrors()).by_step[self._name] = e
+                    elif self.siblings is not None:
+                        self.siblings.unrecorded[self._name] = e
                 # A saga must not record an error from a compensation, because a manual retry has to run that step again.
                 if is_permanent(e) and self._compensation is None:
                     steps.history.permanent[self._name] = failure
@@ -650,7 +670,7 @@ class _Step:
     def _error_blocks_handler(self) -> bool:
         """Whether an unrecorded error of this step forbids the handler to start new work.
 
-        NestedErrors covers nested steps. A compensation is exempt, and so is a step in a replay that has yet to repeat a recorded reply,
+        InnerSteps covers nested steps. A compensation is exempt, and so is a step in a replay that has yet to repeat a recorded reply,
         because an earlier SDK release may have sent that reply after the error.
         """
         steps = self._steps
@@ -778,8 +798,14 @@ class _Step:
         return done
 
     async def _record_failure(self, failure: Json) -> Json:
-        done, answer = self._steps.record(failure)
-        self._confirm(await outcome_of(self._steps, answer, self._blocking))
+        history = self._steps.history
+        with self._steps.lock:
+            done, answer = self._steps.record(failure)
+            history.unconfirmed_failures.add(self._name)
+        try:
+            self._confirm(await outcome_of(self._steps, answer, self._blocking))
+        finally:
+            history.unconfirmed_failures.discard(self._name)
         return done
 
     def _confirm(self, answer: str) -> None:
@@ -794,12 +820,14 @@ class _Step:
 
     def _encode(self, value: Any) -> Json:
         """Returns the record for the function's result, which is encrypted if the task has keys."""
-        if (nested := self._steps.unrecorded.by_outer_step.pop(self._name, None)) and nested.refusal:
-            raise nested.refusal
+        if (inner := self._steps.inner_steps.get(self._name)) is not None:
+            if inner.refusal is not None:
+                raise inner.refusal
+            del self._steps.inner_steps[self._name]
         self._returned = True
         self._note_running(False)
         if self._find_open_write is not None and self._find_open_write():
-            raise _OpenWrite
+            raise MistakeInStep(resources.describe_open_write(self._name))  # a rollback could undo the write
         if self._discard:
             value = None
         name, attempt, keys = self._name, self._steps.attempt, self._steps.keys

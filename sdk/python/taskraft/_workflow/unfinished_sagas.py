@@ -423,9 +423,9 @@ class UnfinishedSagas:
             self.note_cancelled(next(iter(self._interrupted)))
             await self.compensate_cancelled(blocking)
 
-    def note_failed_compensation(self, name: str, error: Exception, advice: str) -> str:
+    def note_failed_compensation(self, name: str, error: Exception) -> str:
         """Notes that a compensation has failed permanently, and returns the description of the failure."""
-        text = self.failed_compensations[name] = f"compensation {name!r} failed: {find_permanent(error)}{advice}"
+        text = self.failed_compensations[name] = f"compensation {name!r} failed: {find_permanent(error)}"
         return text
 
     def describe_failed_compensations(self, error: BaseException | None = None) -> Permanent:

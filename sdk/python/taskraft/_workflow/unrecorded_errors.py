@@ -47,28 +47,12 @@ class UnrecordedError:
         return explained
 
 
-class NestedErrors:
-    """The unrecorded errors of the steps inside one try of an outer step. The caller must hold Steps.lock."""
-
-    def __init__(self) -> None:
-        self.by_step: dict[str, Exception] = {}
-        self.refusal: Exception | None = None  # once a step is refused, the try raises this error instead of returning
-
-    def admit(self, step: str) -> None:
-        """Raises if the step would follow the error of another step."""
-        if self.by_step.pop(step, None) is None and self.by_step:
-            failed, error = next(iter(self.by_step.items()))
-            self.refusal = UnrecordedError(failed, error, None, set()).explain(f"step {step!r}")
-            raise self.refusal
-
-
 class UnrecordedErrors:
     """The unrecorded errors of one run of a handler. The caller must hold Steps.lock."""
 
     def __init__(self, history: History) -> None:
         self._history = history
         self.by_step: dict[str, UnrecordedError] = {}
-        self.by_outer_step: dict[str, NestedErrors] = {}
 
     def add(self, step: str, error: Exception | None, block: Block | None, failure: Json | None = None) -> None:
         """Stores the failure of a try that has left no entry in the history."""

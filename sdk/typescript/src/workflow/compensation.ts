@@ -9,7 +9,6 @@
  * therefore keeps the place at which the handler has received the failure. Unlike the entry, it outlasts a manual retry.
  */
 
-import type { Permanent } from "../core/errors.js";
 import { permanentIn } from "../core/intentions.js";
 import type { Json } from "../core/values.js";
 import { FAILED_COMPENSATION, NESTED } from "./history.js";
@@ -21,16 +20,20 @@ const MAX_LISTED_STEPS = 256;
 export class CompensationCall {
   /** Whether a replay makes this call at the place of an earlier failure. */
   isLate = false;
-  /** What to append to the text of the compensation's error. `toEntry` sets it. */
-  advice = "";
   /** The steps inside the compensation that have thrown their recorded failures, with those errors. */
   readonly #failedSteps: [step: string, error: unknown][] = [];
-  /** How many of `#failedSteps` came before the last step that has succeeded. */
-  #handledCount = 0;
+  /** For each inner step that is running or has succeeded, the length of `#failedSteps` at its start. */
+  readonly #failuresAtStart = new Map<string, number>();
+  #failure: { error: unknown } | undefined;
 
-  /** Notes that a step has returned. */
-  noteSuccess(): void {
-    this.#handledCount = this.#failedSteps.length;
+  /** Notes that the compensation calls a step. */
+  noteStart(step: string): void {
+    this.#failuresAtStart.set(step, this.#failedSteps.length);
+  }
+
+  /** Notes that a step throws any error. */
+  noteError(step: string): void {
+    this.#failuresAtStart.delete(step);
   }
 
   /** Notes that a step throws its recorded failure. */
@@ -38,24 +41,32 @@ export class CompensationCall {
     this.#failedSteps.push([step, error]);
   }
 
+  /** Throws if the compensation has failed. A branch that it has left behind must then start no fallback. */
+  checkRunning(): void {
+    if (this.#failure) {
+      throw this.#failure.error;
+    }
+  }
+
   /**
-   * Converts the compensation's failed try to the entry that records a permanent failure.
+   * Notes the compensation's permanent failure, and converts its failed try to the entry that records that.
    *
-   * A manual retry keeps the failures that a success has followed, because that may be a fallback, unless `reason` is
-   * their error. The entry lists those steps after an empty name.
+   * A manual retry keeps a failure after which a step has started that has not failed, because that may be a fallback,
+   * unless the compensation has thrown that failure again. The entry lists the kept steps after an empty name.
    */
-  toEntry(failure: Json, reason: Permanent): Json {
+  fail(failedTry: Json, error: unknown): Json {
+    this.#failure = { error };
+    const reasons: unknown[] = [permanentIn(error), ...(error instanceof AggregateError ? error.errors : [])];
+    const handled = this.#failuresAtStart.values().reduce((a, b) => Math.max(a, b), 0);
     const repeated: string[] = [];
     const kept: string[] = [];
-    for (const [i, [step, error]] of this.#failedSteps.entries()) {
-      (i >= this.#handledCount || permanentIn(error) === reason ? repeated : kept).push(step);
+    for (const [i, [step, failure]] of this.#failedSteps.entries()) {
+      (i >= handled || reasons.includes(failure) ? repeated : kept).push(step);
     }
     const fields = [FAILED_COMPENSATION, ...repeated.slice(0, MAX_LISTED_STEPS)];
     if (kept.length > 0) {
       fields.push("", ...kept.slice(0, MAX_LISTED_STEPS));
-      this.advice = ` (step "${kept[0]}" stays failed, because a later step has succeeded: `
-        + "if that was no fallback, retry the task from the failed step)";
     }
-    return { ...failure, result: Buffer.from(fields.join("\0")).toString("base64"), content_type: NESTED };
+    return { ...failedTry, result: Buffer.from(fields.join("\0")).toString("base64"), content_type: NESTED };
   }
 }

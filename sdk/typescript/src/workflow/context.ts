@@ -10,8 +10,6 @@ export interface StepScope {
   readonly name: string;
   /** The compensation that contains the step, or that the step runs. */
   readonly call?: CompensationCall | undefined;
-  /** The errors of the steps inside the running try. The first such error creates the object. */
-  nestedErrors?: { readonly byStep: Map<string, unknown>; admit(name: string): void } | undefined;
 }
 
 const scopes = new AsyncLocalStorage<{ step?: StepScope; block?: Block | undefined }>();

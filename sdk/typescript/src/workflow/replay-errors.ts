@@ -83,6 +83,12 @@ export function sagaInStepError(step: string, compensation: boolean): Permanent 
   return new Permanent(`${problem}: start the saga outside the step, or in a child task, and retry the task`);
 }
 
+/** Returns the error for a compensation that is added inside a step. */
+export function compensationInStepError(name: string, step: string): Permanent {
+  const problem = `compensation "${name}" is added inside step "${step}", which a replay skips`;
+  return new Permanent(`${problem}: add the compensation before or after the step, and retry the task`);
+}
+
 /**
  * Returns the warning for a restart with these pending requests, or undefined if no sender is waiting for an answer.
  */

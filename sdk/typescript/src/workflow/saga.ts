@@ -12,12 +12,13 @@ import { COMPENSATIONS } from "../core/feature.js";
 import { permanentIn } from "../core/intentions.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import { CompensationCall } from "./compensation.js";
-import { insideBlock, runningBlock } from "./context.js";
+import { insideBlock, runningBlock, runningStep } from "./context.js";
 import { isFinal, MAX_ERROR, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { keyOf } from "./history.js";
 import { markerName } from "./marker-name.js";
 import { unobserved } from "./promises.js";
+import { compensationInStepError } from "./replay-errors.js";
 import { Block } from "./saga-block.js";
 import type { Act, StepPolicy } from "./step-policy.js";
 import { read, record, type StepHost } from "./step-records.js";
@@ -325,6 +326,12 @@ export class Saga implements OpenSaga {
   }
 
   #addCompensation(given: string, undo: () => unknown): void {
+    const step = runningStep();
+    if (step !== undefined) {
+      const error = compensationInStepError(given, step);
+      this.flow.session.fail(error);
+      throw error;
+    }
     const uses = this.flow.claimCompensation(given);
     // A duplicate name fails the saga, but the compensation must still run.
     const name = uses > 1 ? markerName(given, String(uses)) : given;
@@ -376,8 +383,7 @@ export class Saga implements OpenSaga {
           flow.replay.suspender.mustReplay = true; // the next wait fails the attempt
           throw e;
         }
-        const advice = flow.session.compensations.get(name)?.call.advice ?? "";
-        texts.push(`compensation "${name}" failed: ${permanent.message}${advice}`);
+        texts.push(`compensation "${name}" failed: ${permanent.message}`);
         flow.sagas.failedCompensations.set(name, texts.at(-1)!);
         failed.push(name);
         block.undos.delete(name);
@@ -437,10 +443,9 @@ export class Saga implements OpenSaga {
         return never();
       }
       const call = new CompensationCall();
-      const ended = insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, call));
-      started.set(name, { call, ended });
+      started.set(name, insideBlock(undefined, () => flow.step(name, async () => void (await undo()), undefined, call)));
     }
-    return started.get(name)!.ended;
+    return started.get(name)!;
   }
 
   /**

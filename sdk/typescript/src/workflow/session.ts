@@ -4,7 +4,6 @@ import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import { decodedSize } from "../core/size-limits.js";
 import type { Json } from "../core/values.js";
-import type { CompensationCall } from "./compensation.js";
 import { History, keyOf, SAGA_WAIT } from "./history.js";
 import { HistoryUsage, NEARLY_FULL } from "./history-usage.js";
 import { PendingRequests } from "./pending-requests.js";
@@ -52,7 +51,7 @@ export class Session {
    * The compensations that have been started, by name. A saga that takes over from an inner saga awaits the same
    * promises.
    */
-  readonly compensations = new Map<string, { call: CompensationCall; ended: Promise<unknown> }>();
+  readonly compensations = new Map<string, Promise<unknown>>();
   #flushing: Promise<void> | undefined;
   #sagaSteps: SagaSteps | undefined;
   #announcing: Promise<void> | undefined;

@@ -6,6 +6,7 @@ import type { Admission } from "./admission.js";
 import type { Cancellation } from "./cancellation.js";
 import { runningStep } from "./context.js";
 import { keyOf, type ResultSource } from "./history.js";
+import type { InnerSteps } from "./inner-steps.js";
 import type { Leftovers } from "./leftovers.js";
 import type { WorkflowAttempt } from "./protocols.js";
 import type { Replay } from "./replay.js";
@@ -30,6 +31,7 @@ export interface StepHost {
     start(name: string): Promise<void>;
   };
   readonly tries: Map<string, number>;
+  innerSteps: Map<string, InnerSteps> | undefined;
   readonly permanent: Map<string, Json>;
   readonly cancelling: boolean;
   readonly draining: boolean;

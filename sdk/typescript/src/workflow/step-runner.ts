@@ -21,16 +21,15 @@ import { enclosingStep, insideStep, type StepScope } from "./context.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { Frontier } from "./frontier.js";
 import { FINAL, keyOf, NESTED, type ResultSource } from "./history.js";
+import { InnerSteps } from "./inner-steps.js";
 import { markerName } from "./marker-name.js";
 import { RERUN } from "./reruns.js";
 import { type Act, backoffSeconds, callWithTimeout, checkPolicy, type StepPolicy } from "./step-policy.js";
 import { keyOfOwn, read, record, type StepHost } from "./step-records.js";
-import { NestedErrors } from "./unrecorded-errors.js";
 import { type Durable, never } from "./wait.js";
 
 /** @internal One call of `step`, with all its tries. `StepScope` documents the members that this class implements. */
 export class Step implements StepScope {
-  nestedErrors: NestedErrors | undefined;
   readonly #outer = enclosingStep();
   readonly #nested = this.#outer !== undefined;
   /** The content type to record for the step's result, or undefined for plain JSON. */
@@ -70,15 +69,34 @@ export class Step implements StepScope {
     return this.compensation ?? this.#outer?.call;
   }
 
+  /** The steps inside the enclosing step, or undefined if this step is not nested. */
+  get #siblings(): InnerSteps | undefined {
+    if (!this.#outer) {
+      return undefined;
+    }
+    const byOuterStep = (this.flow.innerSteps ??= new Map<string, InnerSteps>());
+    if (!byOuterStep.has(this.#outer.name)) {
+      byOuterStep.set(this.#outer.name, new InnerSteps());
+    }
+    return byOuterStep.get(this.#outer.name);
+  }
+
+  /** Returns the outcome that this step has had in an earlier try of the enclosing step, if any. */
+  takeEarlier(): Promise<unknown> | undefined {
+    const outcome = this.#siblings?.takeEarlier(this.name);
+    return outcome && ("record" in outcome ? Promise.resolve(read(outcome.record)) : Promise.reject(outcome.error));
+  }
+
   /** Returns the step's recorded result. If the history has no result, the step's function runs first. */
   async run(): Promise<unknown> {
     const { reruns } = this.flow.session;
+    this.#outer?.call?.noteStart(this.name);
     try {
       const result = await this.#replay();
       reruns.noteResult(this.name);
-      this.#outer?.call?.noteSuccess();
       return result;
     } catch (e) {
+      this.#outer?.call?.noteError(this.name);
       if (this.#lacksRecord && !this.#nested) {
         reruns.noteFailure(this.name);
       }
@@ -314,9 +332,10 @@ export class Step implements StepScope {
     const { policy } = this;
     const { session, replay, admission } = this.flow;
     if (index === first) {
-      this.#outer?.nestedErrors?.admit(this.name);
+      this.#siblings?.admit(this.name);
+      this.#outer?.call?.checkRunning();
     }
-    this.nestedErrors = undefined;
+    this.flow.innerSteps?.get(this.name)?.beginTry();
     const isDue = this.#rerunMarker !== undefined && (await this.#awaitRerun(this.#rerunMarker));
     while (!isDue && !this.#canStartNow() && !(this.#isLate && !this.#nested)) {
       await this.#waitUntilWanted();
@@ -464,7 +483,8 @@ export class Step implements StepScope {
     flow.attempt.noteStep(name, true);
     try {
       const value = await (policy ? callWithTimeout(policy.timeout, session.attempt.signal, (signal) => insideStep(this, () => this.act({ signal }))) : insideStep(this, this.act as () => unknown));
-      this.nestedErrors?.checkComplete();
+      flow.innerSteps?.get(name)?.checkComplete();
+      flow.innerSteps?.delete(name);
       returned = true;
       step = this.#encode(value);
     } catch (e) {
@@ -485,7 +505,7 @@ export class Step implements StepScope {
           }
           this.#leaveUnrecorded(step, e, isHandlerStep ? new Frontier(session, flow.replay.signals) : undefined);
           if (this.compensation && intention instanceof Permanent) {
-            await this.#recordFailedCompensation(this.compensation.toEntry(step, intention), flow.failed - failed);
+            await this.#recordFailedCompensation(this.compensation.fail(step, e), flow.failed - failed);
           }
           throw e;
         }
@@ -588,10 +608,7 @@ export class Step implements StepScope {
       // masters that no step was interrupted.
       flow.sagas.failure ??= { error: new Stopped(flow.attempt.stopReason) };
     }
-    if (this.#outer) {
-      this.#outer.nestedErrors ??= new NestedErrors();
-      this.#outer.nestedErrors.byStep.set(name, error);
-    }
+    this.#siblings?.unrecorded.set(name, error);
     if (frontier && !this.#wasContinued) {
       flow.admission.unrecorded.add({ step: name, error, promise, frontier });
     }
@@ -620,11 +637,13 @@ export class Step implements StepScope {
       ? new StepFailed(this.name, textOfTry(error), cause === undefined ? undefined : { cause })
       : (cause ?? new Permanent(textOfTry(error)));
     this.#outer?.call?.noteFailure(this.name, failure);
+    this.#siblings?.outcomes.push({ name: this.name, error: failure });
     throw failure;
   }
 
   #read(step: Json): unknown {
     this.#lacksRecord = false;
+    this.#siblings?.outcomes.push({ name: this.name, record: step });
     this.#countUsage("", decodedSize(step.result));
     return read(step);
   }

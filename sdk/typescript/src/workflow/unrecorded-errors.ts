@@ -82,25 +82,3 @@ export function explainUnrecorded({ step, error }: Pick<UnrecordedError, "step" 
   const type = intention instanceof Permanent ? Permanent : TaskraftError;
   return new type(`${problem} ${remedy}`, { cause: error });
 }
-
-/** @internal The unrecorded errors of the steps inside one try of an outer step. */
-export class NestedErrors {
-  readonly byStep = new Map<string, unknown>();
-  #refusal: { error: unknown } | undefined;
-
-  /** Throws if the step would follow the error of another step. */
-  admit(name: string): void {
-    const [oldest] = this.byStep;
-    if (oldest && !this.byStep.delete(name)) {
-      this.#refusal = { error: explainUnrecorded({ step: oldest[0], error: oldest[1] }, `step "${name}"`) };
-      this.checkComplete();
-    }
-  }
-
-  /** Throws if a step has been refused, because the try has then not done all its work. */
-  checkComplete(): void {
-    if (this.#refusal) {
-      throw this.#refusal.error;
-    }
-  }
-}

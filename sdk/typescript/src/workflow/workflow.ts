@@ -23,6 +23,7 @@ import type { CompensationCall } from "./compensation.js";
 import { enclosingStep, runningBlock, runningStep } from "./context.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { isMarker, keyOf, MAX_NAME, SIGNAL, type ResultSource } from "./history.js";
+import type { InnerSteps } from "./inner-steps.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
@@ -151,6 +152,8 @@ export class Workflow {
   readonly cancellation: Cancellation;
   /** For each step name, the index that the step's next failed try gets in the history. */
   readonly tries = new Map<string, number>();
+  /** The steps inside other steps, by the name of the outer step. The first nested step creates the map. */
+  innerSteps: Map<string, InnerSteps> | undefined;
   /**
    * For each step name, the failed try with a permanent error that is not recorded yet. A saga records it before
    * compensating.
@@ -194,9 +197,14 @@ export class Workflow {
 
   step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation?: CompensationCall): Durable<any> {
     const step = this.#startTracked("step", name, async (promise) => {
+      const call = new Step(this, promise, name, act, policy, compensation);
+      const earlier = call.takeEarlier();
+      if (earlier) {
+        return await earlier;
+      }
       const key = this.#claimName("STEP_RUN", name);
       try {
-        return await new Step(this, promise, name, act, policy, compensation).run();
+        return await call.run();
       } catch (e) {
         this.#usedKeys.delete(key); // the handler may call the failed step again
         throw e;

@@ -129,7 +129,8 @@ A workflow resumes with its recorded steps and its child tasks, and repeats none
 Use --from to redo a step. With the name of a signal, it drops all signals of that name
 and their answers, and the workflow waits for new ones. If a saga has compensated, --from
 needs --at-once if it keeps earlier or parallel steps, because they may have been undone.
-It also needs --at-once while a compensation has yet to succeed.
+It also needs --at-once while a compensation has yet to succeed, except for a failed step of
+that compensation which the task's error lists. No other work is then redone.
 Recorded steps hold results of the old payload, so a new payload for such a workflow needs
 --from, --from-start or --keep-steps.
 
