@@ -73,7 +73,7 @@ func (c *compressor) Flush() error {
 		c.rawFramesLeft--
 		c.out = appendRawFrame(c.out[:0], c.in)
 	} else {
-		c.out = c.z.EncodeAll(c.in, c.out[:0])
+		c.out = c.z.EncodeAll(c.in, slices.Grow(c.out[:0], len(c.in)/2))
 		if len(c.out) > len(c.in)*int(c.maxRatio)/100 {
 			c.rawFramesLeft = rawFramesAfterPoorCompression
 		}

@@ -122,10 +122,10 @@ func (s *Taker) canPostponeSnapshot(grown int64) bool {
 // only hard-linked do not count, because each of them is written only once.
 //
 // The result is three times lastSnapshotBytes, so that rewriting a large state does not cost more
-// than the work that changed it. It is between a quarter of baseBytes and four times baseBytes,
+// than the work that changed it. It is between half of baseBytes and four times baseBytes,
 // because each snapshot has a fixed cost, and a restart after a crash replays all of that log.
 func scaleThreshold(baseBytes, lastSnapshotBytes int64) int64 {
-	return max(baseBytes/4, min(3*lastSnapshotBytes, 4*baseBytes))
+	return max(baseBytes/2, min(3*lastSnapshotBytes, 4*baseBytes))
 }
 
 // staggerThreshold lowers the threshold bytes by one eighth for each member before self, down to one

@@ -8,7 +8,7 @@ import (
 )
 
 func TestLargeStatesAreWrittenLessOften(t *testing.T) {
-	for size, want := range map[int64]int64{0: 25, 8: 25, 33: 99, 50: 150, 133: 399, 134: 400, 1 << 40: 400} {
+	for size, want := range map[int64]int64{0: 50, 16: 50, 33: 99, 50: 150, 133: 399, 134: 400, 1 << 40: 400} {
 		if got := scaleThreshold(100, size); got != want {
 			t.Errorf("after a snapshot of %d bytes the next comes with %d of log, want %d", size, got, want)
 		}

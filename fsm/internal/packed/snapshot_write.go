@@ -77,7 +77,8 @@ func (s *itemStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 			return err
 		}
 	}
-	var run []byte
+	const maxLocationBytes = 3 * binary.MaxVarintLen64
+	run := make([]byte, 0, min(s.Len()*maxLocationBytes, maxLocationListBytes+maxLocationBytes))
 	var lastID uint64
 	flush := func() bool {
 		more := len(run) == 0 || sink.Locations(run)

@@ -166,7 +166,7 @@ func (m *masterConfig) tuningRows() settings.Table {
 		}),
 		app.Setting("master.snapshot_bytes", settings.Row{
 			Flag: "snapshot-bytes", Arg: "SIZE", Default: settings.FormatSize(defaults.SnapshotBytes), Value: settings.Size(&m.snapshotBytes, 64<<10, 64<<30),
-			Doc: "take a snapshot after this much log; after as little as a quarter of it if the last snapshot was small, up to four times as much if it was large and the master is busy, and an eighth less on each successive master to stagger them",
+			Doc: "take a snapshot after this much log; after as little as half of it if the last snapshot was small, up to four times as much if it was large and the master is busy, and an eighth less on each successive master to stagger them",
 		}),
 		app.Setting("master.tail_bytes", settings.Row{
 			Flag: "tail-bytes", Arg: "SIZE", Default: settings.FormatSize(defaults.TailBytes), Value: settings.Size(&m.tailBytes, 1<<20, 64<<30),
