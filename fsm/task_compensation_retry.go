@@ -93,7 +93,10 @@ func KeptFailures(t *Task) (names []string) {
 	}
 	repeated := stepsOfFailedCompensations(s, lastFailures)
 	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return repeated[name] })
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		_, isFailing := lastFailures[name]
+		return !isFailing || repeated[name]
+	})
 }
 
 // startOfLastOuterStep returns the position after the last result of a step that is not nested in another. It skips the

@@ -146,8 +146,8 @@ func (s *Server) proposeRetry(ctx context.Context, req *taskraftv1.RetryTaskRequ
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
-// chooseRepeatedSteps checks the steps of t that req asks to run again. A retry from one of the fsm.KeptFailures
-// drops only the failures of that step, because the other compensations must not run again.
+// chooseRepeatedSteps checks the steps of t that req asks to run again. A retry from a step in
+// fsm.KeptFailures drops only the failures of that step, because the other compensations must not run again.
 func chooseRepeatedSteps(retry *fsmpb.Retry, req *taskraftv1.RetryTaskRequest, t *fsm.Task) error {
 	switch {
 	case !redoOf(req).IsSet():

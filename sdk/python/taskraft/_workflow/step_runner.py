@@ -260,9 +260,9 @@ class _Step:
     _precedes_cancellation = False
     _compensation: Compensation | None = None  # the compensation that this step is, or is inside
     enclosing_compensation: Compensation | None = None  # the compensation that this step is inside
+    siblings: InnerSteps | None = None  # the steps inside the enclosing step
     # Whether this step is a compensation that is repeated at the point of its earlier failure (see compensations.py).
     # The step's turn has then come already, both to start and to deliver its outcome.
-    siblings: InnerSteps | None = None  # the steps inside the enclosing step
     _is_in_place = False
     _is_spared = False  # whether the step has continued although its branch was cancelled
     _running = False  # whether the step's function is running
@@ -670,8 +670,8 @@ class _Step:
     def _error_blocks_handler(self) -> bool:
         """Whether an unrecorded error of this step forbids the handler to start new work.
 
-        InnerSteps covers nested steps. A compensation is exempt, and so is a step in a replay that has yet to repeat a recorded reply,
-        because an earlier SDK release may have sent that reply after the error.
+        InnerSteps covers nested steps. A compensation is exempt. So is a step in a replay that has yet to repeat a
+        recorded reply, because an earlier SDK release may have sent that reply after the error.
         """
         steps = self._steps
         return not (self._outer or self._discard or steps.requests.replays_reply)
