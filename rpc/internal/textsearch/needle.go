@@ -3,6 +3,7 @@ package textsearch
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json"
 	"strconv"
 	"strings"
 	"unicode"
@@ -19,10 +20,12 @@ type Needle struct {
 
 // New returns the needle for a text.
 func New(text string) *Needle {
-	n := &Needle{lowercaseText: []byte(strings.ToLower(text))}
-	n.isASCII = !bytes.ContainsFunc(n.lowercaseText, func(r rune) bool { return r >= utf8.RuneSelf })
-	return n
+	isASCII := !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
+	return &Needle{lowercaseText: bytes.Map(foldCase, []byte(text)), isASCII: isASCII}
 }
+
+// foldCase converts a letter to lower case. Letters that share a capital, such as σ and ς, become equal.
+func foldCase(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
 // Clone returns a copy with its own buffers, for use by another goroutine.
 func (n *Needle) Clone() *Needle { return &Needle{lowercaseText: n.lowercaseText, isASCII: n.isASCII} }
@@ -32,14 +35,15 @@ func (n *Needle) In(data []byte) bool {
 	if len(data) == 0 {
 		return false
 	}
-	if n.inLiteral(data) {
-		return true
-	}
 	if bytes.IndexByte(data, '\\') < 0 {
-		return false
+		return n.inLiteral(data)
 	}
 	n.decoded = unescape(n.decoded[:0], data)
-	return n.inLiteral(n.decoded)
+	if n.inLiteral(n.decoded) {
+		return true
+	}
+	// In JSON, the letters of an escape sequence are not text, unless the user searches for the sequence.
+	return n.inLiteral(data) && (bytes.IndexByte(n.lowercaseText, '\\') >= 0 || !json.Valid(data))
 }
 
 // HasSpace reports whether the text contains a space.
@@ -52,7 +56,7 @@ func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
 // sequences.
 func (n *Needle) inLiteral(data []byte) bool {
 	if !n.isASCII {
-		return bytes.Contains(bytes.ToLower(data), n.lowercaseText)
+		return bytes.Contains(bytes.Map(foldCase, data), n.lowercaseText)
 	}
 	n.folded = append(append(n.folded[:0], data...), 0, 0, 0, 0, 0, 0, 0)
 	for rest := n.folded; len(rest) >= 8; rest = rest[8:] {
