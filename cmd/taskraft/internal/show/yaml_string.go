@@ -88,6 +88,9 @@ func isAmbiguous(s []byte) bool {
 		number = number[1:]
 	}
 	number = bytes.TrimPrefix(number, []byte("."))
+	if len(number) < len(s) && len(number) > 0 && number[0] == '_' { // YAML 1.1 counts an underscore as a digit there
+		return true
+	}
 	if len(number) > 0 && number[0] >= '0' && number[0] <= '9' {
 		return len(bytes.TrimLeft(number, "0123456789abcdefABCDEFxXoO_.,:+-TtZz ")) == 0
 	}

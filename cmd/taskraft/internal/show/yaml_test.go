@@ -16,7 +16,7 @@ func toYAML(data []byte) ([]byte, error) { return new(yamlWriter).appendDocument
 func TestYAMLQuotesAmbiguousStrings(t *testing.T) {
 	for _, text := range []string{
 		"no", "No", "yes", "on", "OFF", "y", "N", "true", "null", "~", "=", "<<", "", ".inf", "-.INF", ".nan",
-		"12", "-1", "+1", "1_000", "0o7", "0777", "0x1F", "0b11", "1e3", "1.5", ".5", "12:30:45", "190:20:30.15",
+		"12", "-1", "+1", "1_000", "0o7", "0777", "0x1F", "0b11", "1e3", "1.5", ".5", "._", "12:30:45", "190:20:30.15",
 		"2026-12-24", "2026-12-24T00:00:00Z", "2001-12-14 21:59:43.10 -5", "a\x7fb", "a\u0085b", "a\u2028b", "\x1b[31m", " x", "x ", "\ufeffx",
 	} {
 		data, err := json.Marshal(map[string]string{"v": text})
