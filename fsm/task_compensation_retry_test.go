@@ -53,8 +53,14 @@ func TestRetryDropsTheFailuresOfACompensation(t *testing.T) {
 func TestARetryCanDropAKeptFailureOfACompensation(t *testing.T) {
 	const nested = "application/json; nested=1"
 	inner := []*fsmpb.StepDone{
-		{Name: "order (compensating)"}, {Name: "earlier", Error: "no"}, {Name: "unlock"}, {Name: "call", Error: "no"}, {Name: "write", Error: "no"},
-		{Name: "alert (started)"}, {Name: "alert", ContentType: nested}, {Name: "visit", Error: "no"},
+		{Name: "order (compensating)"},
+		{Name: "earlier", Error: "no"},
+		{Name: "unlock"},
+		{Name: "call", Error: "no"},
+		{Name: "write", Error: "no"},
+		{Name: "alert (started)"},
+		{Name: "alert", ContentType: nested},
+		{Name: "visit", Error: "no"},
 	}
 	entry := &fsmpb.StepDone{Name: "release", Error: "no", Result: []byte("compensation\x00visit\x00\x00call\x00write")}
 	for _, steps := range [][]*fsmpb.StepDone{inner, append(inner, entry)} {

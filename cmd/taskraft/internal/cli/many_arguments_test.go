@@ -70,11 +70,12 @@ func TestWaitForManyTasksNamesTheFirstUnfinished(t *testing.T) {
 	}
 }
 
-func TestDeleteManyReportsDuplicatesAndErrorsInOrder(t *testing.T) {
+func TestDeleteManySkipsDuplicatesAndReportsErrorsInOrder(t *testing.T) {
 	c := newScriptedCluster(t)
 	c.do("submit --kind a --count 100", "", "")
 	c.do("task cancel "+lines("%d", 1, 99), "", "")
-	c.want("task delete "+lines("%d", 1, 100)+" 99", exit.Conflict, "", lines("task %d deleted", 1, 99)+"taskraft: task 100: ", "taskraft: task 99: ")
+	c.want("task delete "+lines("%d", 1, 100)+" 99 999", exit.Conflict, "", lines("task %d deleted", 1, 99)+"taskraft: task 100: ", "taskraft: task 999: ")
+	c.want("task cancel -o name 100 100", exit.OK, "100\n")
 	c.want("task list -o name", exit.OK, "100\n")
 }
 

@@ -234,7 +234,14 @@ func parseIDsOrFlags(args []string, hasFilterFlags bool, example string) ([]uint
 	case len(args) == 0 && !hasFilterFlags:
 		return nil, app.MissingArg("ID", example)
 	}
-	return app.ParseIDs(args)
+	ids, bad := app.ParseIDs(args)
+	// A repeated id counts once. Otherwise a task that dies again at once would be retried twice.
+	seen := make(map[uint64]bool, len(ids))
+	return slices.DeleteFunc(ids, func(id uint64) bool {
+		isRepeated := seen[id]
+		seen[id] = true
+		return isRepeated
+	}), bad
 }
 
 // newBulkRetry returns the operation that retries the tasks that match a filter.

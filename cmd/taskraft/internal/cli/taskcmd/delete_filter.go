@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -32,6 +33,7 @@ type bulkDeletion struct {
 
 	preview         *taskraftv1.PreviewTasksResponse
 	archived, sagas int       // the counted tasks that are archived, and that are DEAD inside a saga
+	parents         int       // the counted tasks that have called child tasks
 	lastFinishTime  time.Time // a task that has finished later was not counted
 
 	deleted   uint64
@@ -112,6 +114,9 @@ func (d *bulkDeletion) count(ctx context.Context) error {
 		if t.GetInSaga() && t.GetState() == taskraftv1.TaskState_DEAD {
 			d.sagas++
 		}
+		if slices.ContainsFunc(t.GetSteps(), func(s *taskraftv1.Step) bool { return s.GetKind() == taskraftv1.StepKind_STEP_CALL }) {
+			d.parents++
+		}
 		if finished := t.GetFinishTime().AsTime(); finished.After(d.lastFinishTime) {
 			d.lastFinishTime = finished
 		}
@@ -126,6 +131,9 @@ func (d *bulkDeletion) printRemarks(unfinished uint64) {
 	}
 	if d.archived > 0 {
 		d.app.Info("the matches include %s", phrase.Plural(d.archived, "archived task"))
+	}
+	if d.parents > 0 {
+		d.app.Info("the matches include %s with child tasks, which are deleted too, in any queue, and are not counted", phrase.Plural(d.parents, "workflow"))
 	}
 	if d.sagas > 0 {
 		d.app.Warn("the matches include %s inside a saga, whose compensations will not run after a deletion", phrase.Plural(d.sagas, "DEAD workflow"))
@@ -152,7 +160,7 @@ func (d *bulkDeletion) deleteAll(ctx context.Context) error {
 		case round.rejected == 0:
 			return nil
 		case round.deleted == 0 || (previous.rejected > 0 && round.rejected >= previous.rejected):
-			return exit.With(exit.Conflict, "run the command again when the tasks that need them have finished",
+			return exit.With(exit.Conflict, "finish or cancel the tasks that need them, and run the command again",
 				"%s cannot be deleted yet, for example: %w", phrase.Plural(int(round.rejected), "matching task"), round.firstRejection)
 		}
 		previous = round
