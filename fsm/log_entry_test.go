@@ -477,7 +477,7 @@ func setLevel8Fields(c *fsmpb.Command) {
 		case *fsmpb.OpenSession:
 			m.Supervises, m.Compensates = true, true
 		case *fsmpb.Retry:
-			m.KeepSteps, m.SettledParents = new(false), 3
+			m.KeepSteps, m.FailedStep, m.SettledParents = new(false), "refund", 3
 		case *fsmpb.Sweep:
 			m.Kill = true
 		case *fsmpb.UpdateSession:
