@@ -70,7 +70,7 @@ func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}, nil
 }
 
-var numberLikePattern = regexp.MustCompile(`^[-+]?\.?[0-9][0-9a-fA-FxXoObB_.,:+\-TtZz ]*$`)
+var numberLikePattern = regexp.MustCompile(`^[-+]?\.?[0-9][0-9a-fA-FxXoObB_.,:+\-TtZz ]*$|^([-+]\.?|\.)_`)
 
 func referenceStyle(s string) yaml.Style {
 	special := strings.ContainsFunc(s, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
