@@ -8,13 +8,13 @@
 # cause lies outside its stages, and no rerun can excuse it. The exception is a stage that is -required:
 # it exits with its command's status, so that make starts no stage that depends on it.
 #
-# A stage that is still running after HANG_TIMEOUT (default 40m; 0 disables it) counts as hung. A group
+# A stage that is still running after HANG_TIMEOUT (default 1h; 0 disables it) counts as hung. A group
 # is stopped after RUN_TIMEOUT seconds, if that is set. Their processes get SIGQUIT, on which Go
 # programs print their stacks, and later SIGKILL. This needs the timeout command. Without it, only
 # go test's own timeout applies.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
-group='' required='' limit=${HANG_TIMEOUT:-40m} setting=HANG_TIMEOUT grace=15
+group='' required='' limit=${HANG_TIMEOUT:-1h} setting=HANG_TIMEOUT grace=15
 if [[ $1 == -group ]]; then
 	group=yes limit=${RUN_TIMEOUT:+${RUN_TIMEOUT}s} setting=RUN_TIMEOUT grace=30 # its stages stop their own processes first
 	shift

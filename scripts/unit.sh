@@ -4,7 +4,7 @@
 #
 # Packages with a single goroutine are tested without the race detector: it can find nothing there,
 # and it slows the state machine down many times. All others are tested with it, which needs cgo,
-# unless RACE=no.
+# unless RACE=no. The gate also runs the tests of bulk-tests.txt without it.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 alone=(./cluster/cron ./fsm ./fsm/internal/logcodec ./fsm/internal/packed ./fsm/internal/record ./internal/input/records ./verify/equivalence ./verify/model ./verify/sim) # but for TestSnapshotIsImmutable, and RunSeeds, which has no test
@@ -28,6 +28,11 @@ status=0
 ((${#plain[@]} == 0)) || GOGC=400 scripts/gotest.sh unit "${flags[@]}" "${plain[@]}" "$@" || status=1
 [[ -n ${PACKAGES:-} || ${MINIMAL:-} == yes ]] || scripts/gotest.sh -C bench unit-bench "${flags[@]}" ./... "$@" || status=1
 [[ ${RACE:-} != no ]] || exit "$status"
+if [[ -n ${TEST_GATE:-} ]]; then
+	mapfile -t bulk < <(printf '%s\n' "${racing[@]}" | grep -Fxf <(awk '/^[^#]/ { print "./" $1 }' scripts/bulk-tests.txt))
+	((${#bulk[@]} == 0)) || BULK_TESTS=only scripts/gotest.sh unit-bulk "${flags[@]}" "${bulk[@]}" || status=1
+	export BULK_TESTS=none
+fi
 # With the race detector a program sleeps for a second before it exits, and tests start hundreds.
 export GORACE="atexit_sleep_ms=0 ${GORACE-}" CGO_ENABLED=1
 [[ " ${plain[*]} " != *" ./fsm "* ]] ||

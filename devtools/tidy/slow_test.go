@@ -25,10 +25,15 @@ func TestSlowTestsAreSplitIntoTenths(t *testing.T) {
 	}
 }
 
-// TestSlowTestsExist keeps scripts/slow-tests.txt exact. After a rename, its entry would match nothing,
-// and the slow test would be back in make test unnoticed.
-func TestSlowTestsExist(t *testing.T) {
-	list, err := os.ReadFile(filepath.Join(repoRoot, "scripts/slow-tests.txt"))
+// After a rename, a test's entry would match nothing, and the test would slow down the gate unnoticed.
+func TestListedTestsExist(t *testing.T) {
+	for _, name := range []string{"slow-tests.txt", "bulk-tests.txt"} {
+		t.Run(name, func(t *testing.T) { checkListedTestsExist(t, name) })
+	}
+}
+
+func checkListedTestsExist(t *testing.T, listName string) {
+	list, err := os.ReadFile(filepath.Join(repoRoot, "scripts", listName))
 	if err != nil {
 		t.Fatal(err)
 	}
