@@ -150,6 +150,11 @@ def test_arrives_equal(send, annotation, value):
         (pydantic.Secret[date], pydantic.Secret[date](date(2030, 1, 2)), "a secret is sent only"),
         (Any, Login(password="open"), "this Login would arrive as plain JSON"),
         (Log, Log(event=Created(), details={"key": SecretStr("open")}), "details: a secret"),
+        (Log, Log(event=Created(), details={"sum": [Decimal(1)]}), "details: sum: 0: Decimal has no form in JSON"),
+        (Log, Log(event=Created(), details={"ids": {1}}), "details: ids: this set would arrive as plain JSON"),
+        (Log, Log(event=Created(), details={"names": {7: "a"}}), "details: names: key 7: it would arrive as a string"),
+        (Log, Log(event=Created(), details={"user": User(uid=7)}), "details: user: this User would arrive"),
+        (list[Log], [Log(event=Created(), more=b"a")], "item 0: more: this bytes would arrive"),
         (Patch, Admin(), "Admin would arrive as Patch"),
         (Page[Patch], Page[Patch](items=[Admin()]), "items: 0: Admin would arrive as Patch"),
         (Patch, User(uid=7), "got User, want Patch"),
@@ -171,6 +176,19 @@ def test_submit_fails(annotation, value, why):
 def test_unset_fields_stay_unset(changes):
     arrived = as_argument(Page[Patch], Page[Patch](items=changes))
     assert [patch.model_dump(exclude_unset=True) for patch in arrived.items] == changes
+
+
+class Ledger(BaseModel):
+    entries: dict[int, tuple[Decimal, Any]]
+
+
+def test_any_field_converts_what_a_parameter_without_an_annotation_converts():
+    ledger = Ledger(entries={7: (Decimal(1), (date(2030, 1, 2), ()))})
+    assert as_argument(Ledger, ledger).entries == {7: (Decimal(1), ["2030-01-02", []])}
+
+
+def test_any_field_of_a_result_is_converted():
+    assert as_result(Log, Log(event=Created(), details={"sum": Decimal(1), "ids": {1}})).details == {"sum": "1", "ids": [1]}
 
 
 def test_result_has_the_defaults_for_other_languages():

@@ -21,8 +21,8 @@ import pydantic
 import pydantic_core
 from pydantic.fields import FieldInfo
 
-from .plain import SCALARS, has_secret, received
-from .shape import Shape, WriteOptions
+from .plain import SCALARS, dumps, has_secret, received
+from .shape import ANY, Shape, WriteOptions, within
 
 # The validation options that accept both field names and aliases, which exist since pydantic 2.11. Results, and
 # payloads from earlier SDK versions, use field names instead of aliases.
@@ -125,7 +125,7 @@ class Model(Shape):
             except ValueError:
                 _reject_masks(data, dump(value, warnings=False, exclude=exclude, **options))
                 raise
-            _compare(value, arrived)
+            _compare(value, arrived, how)
         return data
 
     def read(self, data: Any) -> Any:
@@ -269,14 +269,16 @@ def _reject_masks(data: Any, dumped: Any, place: str = "") -> None:
         _reject_masks(part, other, f"{place}{key}: ")
 
 
-def _compare(sent: Any, arrived: Any, place: str = "", untyped: bool = False) -> None:
+def _compare(sent: Any, arrived: Any, how: WriteOptions, place: str = "", untyped: bool = False) -> None:
     """Raises ValueError with the first place at which two values differ."""
     if sent == arrived:
         return
     if hasattr(sent, "get_secret_value") or untyped and has_secret(sent):
         raise ValueError(place + _SECRET_MESSAGE)
     if untyped and pydantic_core.to_jsonable_python(sent) == pydantic_core.to_jsonable_python(arrived):
-        return  # values without an annotation travel as plain JSON
+        if how.argument:  # a result is converted, because the handler's work is already done
+            _check_conversions(sent, arrived, how, place)
+        return
     if isinstance(sent, datetime.datetime) and isinstance(arrived, datetime.datetime):
         # the datetimes never compare equal during a daylight saving time change
         if sent.isoformat() == arrived.isoformat():
@@ -291,11 +293,27 @@ def _compare(sent: Any, arrived: Any, place: str = "", untyped: bool = False) ->
         if _has_default(sent, key, part) and _same_json(part, others[key]):
             continue  # pydantic does not validate a default, so it may have another type than its field
         loose = _has_any(fields[key].annotation) if fields else untyped
-        _compare(part, others[key], f"{place}{key}: ", loose)
+        _compare(part, others[key], how, f"{place}{key}: ", loose)
     if fields:
-        _compare(sent.model_extra, arrived.model_extra, place, untyped=True)
+        _compare(sent.model_extra, arrived.model_extra, how, place, untyped=True)
         if sent.__pydantic_private__ != arrived.__pydantic_private__:
             raise ValueError(f"{place}the private attributes of {type(sent).__name__} would be lost")
+
+
+def _check_conversions(sent: Any, arrived: Any, how: WriteOptions, place: str) -> None:
+    """Applies the rule for arguments without an annotation to the parts of a field that pydantic has made plain JSON."""
+    if sent == arrived:
+        return
+    parts, others = dict(_parts(sent)), dict(_parts(arrived))
+    is_container = type(sent) is type(arrived) or isinstance(sent, (Mapping, list, tuple))
+    if is_container and parts and parts.keys() == others.keys():
+        for key, part in parts.items():
+            _check_conversions(part, others[key], how, f"{place}{key}: ")
+        return
+    try:
+        dumps(ANY.write(sent, how))
+    except ValueError as e:
+        raise within(place.removesuffix(": "), e) from None
 
 
 def _same_json(sent: Any, arrived: Any) -> bool:
