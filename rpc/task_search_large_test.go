@@ -1,12 +1,24 @@
 package rpc_test
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm"
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
+
+func TestEscapesOfALargeValueAreNotText(t *testing.T) {
+	m := startKeyedMaster(t).testMaster
+	value := slices.Concat([]byte(`"`), bytes.Repeat([]byte(`one\nancy `), fsm.BlobChunk/4), []byte(`"`))
+	id := submit(t, m, &v1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &v1.Upload{}, value)})
+	for filter, want := range map[string][]uint64{"text=ancy": {id}, "text=nancy": nil} {
+		if got := listIDs(t, m, filter); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", filter, got, want)
+		}
+	}
+}
 
 func TestTextFiltersSearchLargeValues(t *testing.T) {
 	m := startKeyedMaster(t).testMaster

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -20,12 +21,21 @@ type Needle struct {
 
 // New returns the needle for a text.
 func New(text string) *Needle {
-	isASCII := !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
-	return &Needle{lowercaseText: bytes.Map(foldCase, []byte(text)), isASCII: isASCII}
+	folded := foldCase([]byte(text))
+	isASCII := !bytes.ContainsFunc(folded, func(r rune) bool { return r >= utf8.RuneSelf })
+	return &Needle{lowercaseText: folded, isASCII: isASCII}
 }
 
-// foldCase converts a letter to lower case. Letters that share a capital, such as σ and ς, become equal.
-func foldCase(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
+// foldCase converts text to lower case. Spellings that share their capitals, such as σ and ς, or ß
+// and ss, become equal.
+func foldCase(text []byte) []byte {
+	lower := bytes.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
+	return bytes.ReplaceAll(lower, []byte("ß"), []byte("ss"))
+}
+
+// lettersFoldedToASCII lists all other letters that foldCase turns into ASCII. The last is the
+// Kelvin sign.
+var lettersFoldedToASCII = bytes.Fields([]byte("ß ẞ ſ İ ı \u212a"))
 
 // Clone returns a copy with its own buffers, for use by another goroutine.
 func (n *Needle) Clone() *Needle { return &Needle{lowercaseText: n.lowercaseText, isASCII: n.isASCII} }
@@ -56,18 +66,28 @@ func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
 // sequences.
 func (n *Needle) inLiteral(data []byte) bool {
 	if !n.isASCII {
-		return bytes.Contains(bytes.Map(foldCase, data), n.lowercaseText)
+		return bytes.Contains(foldCase(data), n.lowercaseText)
 	}
 	n.folded = append(append(n.folded[:0], data...), 0, 0, 0, 0, 0, 0, 0)
+	var seenBits uint64
 	for rest := n.folded; len(rest) >= 8; rest = rest[8:] {
-		binary.LittleEndian.PutUint64(rest, lowerASCII(binary.LittleEndian.Uint64(rest)))
+		word := binary.LittleEndian.Uint64(rest)
+		seenBits |= word
+		binary.LittleEndian.PutUint64(rest, lowerASCII(word))
 	}
-	return bytes.Contains(n.folded[:len(data)], n.lowercaseText)
+	if bytes.Contains(n.folded[:len(data)], n.lowercaseText) {
+		return true
+	}
+	isInData := func(letter []byte) bool { return bytes.Contains(data, letter) }
+	needsFullFolding := seenBits&highBits != 0 && slices.ContainsFunc(lettersFoldedToASCII, isInData)
+	return needsFullFolding && bytes.Contains(foldCase(data), n.lowercaseText)
 }
+
+// Masks for the eight bytes of a word.
+const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
 
 // lowerASCII converts the ASCII letters among eight bytes to lower case.
 func lowerASCII(word uint64) uint64 {
-	const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
 	lowBits := word &^ highBits
 	fromA := lowBits + (0x80-'A')*eachByte // a byte's high bit is set if the byte is at least 'A'
 	afterZ := lowBits + (0x7f-'Z')*eachByte

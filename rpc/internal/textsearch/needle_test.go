@@ -1,6 +1,9 @@
 package textsearch
 
-import "testing"
+import (
+	"testing"
+	"unicode"
+)
 
 func TestIn(t *testing.T) {
 	for _, c := range []struct {
@@ -22,6 +25,10 @@ func TestIn(t *testing.T) {
 		{`\u00eb`, `"Zo\u00eb"`, true},
 		{"οδος", "ΟΔΟΣ", true},
 		{"ılık", "ılık", true},
+		{"istanbul", `"\u0130stanbul"`, true},
+		{"STRASSE", "Straße", true},
+		{"Straße", "STRASSE", true},
+		{"strase", "Straße", false},
 		{"🙂", `"\ud83d\ude42"`, true},
 		{"x", `\ud83d\`, false},
 		{"x", `\u12`, false},
@@ -29,6 +36,15 @@ func TestIn(t *testing.T) {
 	} {
 		if got := New(c.text).In([]byte(c.data)); got != c.want {
 			t.Errorf("%q in %q: got %v", c.text, c.data, got)
+		}
+	}
+}
+
+func TestEveryLetterIsFoundByItsFoldedForm(t *testing.T) {
+	for r := range unicode.MaxRune {
+		letter := []byte(string(r))
+		if unicode.IsLetter(r) && !New(string(foldCase(letter))).In(letter) {
+			t.Errorf("%U is not found by %q", r, foldCase(letter))
 		}
 	}
 }
