@@ -102,7 +102,13 @@ func shrink(layouts []ColumnLayout, widths, kept []int, excess int) []int {
 
 // Width returns the number of terminal cells that s occupies. Most East Asian characters and emoji
 // occupy two.
-func Width(s string) int { return ansi.StringWidth(s) }
+func Width(s string) int {
+	// The library splits even plain ASCII into grapheme clusters, which took a third of a table's time.
+	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return len(s)
+	}
+	return ansi.StringWidth(s)
+}
 
 // Truncate shortens s to at most width terminal cells, and marks the cut with an ellipsis.
 func Truncate(s string, width int) string { return ansi.Truncate(s, max(width, 0), "…") }
