@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Action is an operation on tasks, for [Client.Preview].
+// Action is an operation on tasks, for [Client.Preview] and [Client.ChangeMany].
 type Action struct {
 	Kind taskraftv1.TaskAction
 	// Filter selects the tasks as in the operation's bulk call, such as [Client.CancelAll].
@@ -17,6 +17,7 @@ type Action struct {
 	IDs     []uint64
 	Changes Changes // for an update or a retry
 	Alone   bool    // as in [RetryOptions]
+	Reason  string  // for a cancellation or a kill
 }
 
 // Preview returns what an action would do now, and changes nothing. It counts the selected tasks, the related

@@ -480,6 +480,8 @@ func setLevel8Fields(c *fsmpb.Command) {
 			m.KeepSteps, m.FailedStep, m.SettledParents = new(false), "refund", 3
 		case *fsmpb.Sweep:
 			m.Kill = true
+		case *fsmpb.Delete:
+			m.SkipRemoved = true
 		case *fsmpb.UpdateSession:
 			m.Unreceived = []uint64{8, 11}
 		case *fsmpb.SetSchedule:
@@ -491,7 +493,7 @@ func setLevel8Fields(c *fsmpb.Command) {
 }
 
 func TestLevel8Golden(t *testing.T) {
-	for _, name := range []string{"fail", "fire", "open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
+	for _, name := range []string{"delete", "fail", "fire", "open_session", "retry", "set_schedule", "signal", "submit", "sweep", "update_session"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel8Fields(c)
 		checkGolden(t, name+"_level8", c)

@@ -12,6 +12,8 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	for i, id := range c.GetTasks() {
 		t, o := m.findTask(id)
 		switch {
+		case t == nil && c.GetSkipRemoved():
+			outcomes[i] = UnknownTask
 		case o == Forgotten && c.GetArchived():
 			m.eraseTask(id, c.GetRequestId())
 			if c.GetQueue() != "" {

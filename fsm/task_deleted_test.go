@@ -54,3 +54,20 @@ func TestDeletedSuccessorOfUniqueKeyIsTracked(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionCanSkipRemovedTasks(t *testing.T) {
+	w := newWorkflowTest(t)
+	removed := w.submit(&fsmpb.TaskSpec{})
+	w.failPermanently(removed)
+	w.advance(2 * DefaultRetainDead)
+	present := w.submit(&fsmpb.TaskSpec{})
+	w.failPermanently(present)
+	c := deleteCmd(removed, present)
+	c.GetDelete().SkipRemoved = true
+	if got := w.do(c).Outcomes; got[0] != UnknownTask || got[1] != Accepted {
+		t.Errorf("got the outcomes %v", got)
+	}
+	if got := w.m.Archive().Erasures; len(got) != 1 || got[0].Task != present {
+		t.Errorf("got the erasures %v, want only task %d", got, present)
+	}
+}

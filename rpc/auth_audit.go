@@ -122,6 +122,10 @@ func queuesWithContent(resp any) (queues []string) {
 		for _, x := range m.GetEnded() {
 			task(x)
 		}
+	case *taskraftv1.ChangeTasksResponse:
+		for _, x := range m.GetTasks() {
+			task(x)
+		}
 	case *taskraftv1.ListInputsResponse:
 		for _, x := range m.GetInputs() {
 			if len(x.GetPayload())+len(x.GetResult()) > 0 {

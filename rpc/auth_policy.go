@@ -33,6 +33,8 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.TaskService/UpdateTask":  {role: rights.Operate, authorize: authorizeChange},
 	"/taskraft.v1.TaskService/UpdateTasks": {role: rights.Operate, authorize: authorizeChangeByFilter},
 
+	"/taskraft.v1.TaskService/ChangeTasks": {role: rights.Operate, authorize: authorizeChangeOfMany},
+
 	"/taskraft.v1.TaskService/PreviewTasks": {role: rights.Watch, authorize: authorizePreview},
 
 	// The state machine decides which tasks ForgetRequests affects.

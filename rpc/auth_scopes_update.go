@@ -53,6 +53,18 @@ func authorizeChangeByFilter(a *accessRequest) error {
 	return err
 }
 
+// authorizeChangeOfMany leaves the tasks' queues to the handler, which skips the tasks that the caller
+// may not change. Any of the tasks may be a command, so a move requires the role to submit commands.
+func authorizeChangeOfMany(a *accessRequest) error {
+	if err := authorizeList(a); err != nil {
+		return err
+	}
+	if to := a.message.(changeRequest).GetChanges().GetQueue(); to != "" {
+		return a.checkSubmit(&taskraftv1.TaskSpec{Queue: to, Kind: fsm.KindCommand})
+	}
+	return nil
+}
+
 // authorizeSweep accepts any caller that could have started a bulk operation with the same filter.
 func authorizeSweep(a *accessRequest) error {
 	if a.call.Caller().May(rights.Operate, auth.AllQueues) {

@@ -103,7 +103,7 @@ func (s *Server) findTask(ctx context.Context, o leader.ReadOptions, id uint64) 
 
 // newDeleteCommand returns a command that deletes a task whether it is in the state or in the
 // archive when the command is applied. If part of the archive is unreachable, it assumes that the
-// task may be there.
+// task may be there. The caller must have made a linearizable read.
 func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete, error) {
 	d := &fsmpb.Delete{Tasks: []uint64{id}}
 	var t *fsm.Task
@@ -112,7 +112,7 @@ func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete
 		t, _ = m.Task(id)
 		archiveOn = m.ArchiveFor() > 0
 	}
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
+	if _, err := s.node.Read(ctx, staleRead, read); err != nil {
 		return d, err
 	}
 	if !archiveOn {

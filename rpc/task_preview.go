@@ -95,7 +95,7 @@ func (s *Server) parsePreview(ctx context.Context, v *violations, req *taskraftv
 		operation.Action = uint32(fsm.SweepUpdate)
 		operation.Change = s.parseUpdateChanges(v, req.GetChanges())
 	default:
-		v.add("action", "missing: want ACTION_CANCEL, ACTION_KILL, ACTION_RETRY or ACTION_UPDATE")
+		v.add("action", "want ACTION_CANCEL, ACTION_KILL, ACTION_RETRY or ACTION_UPDATE")
 	}
 	f := &fsm.Forecast{Operation: operation, ByID: len(req.GetIds()) > 0, Redo: fsm.Redo{From: req.GetFromStep()}}
 	if call := tokenCallFrom(ctx); call != nil && call.Caller().Token != nil {

@@ -90,6 +90,10 @@ func estimateTransitions(cmd *fsmpb.Command) int {
 		return len(k.Release.GetItems())
 	case *fsmpb.Command_Cancel:
 		return len(k.Cancel.GetTasks())
+	case *fsmpb.Command_Kill:
+		return len(k.Kill.GetTasks())
+	case *fsmpb.Command_Update:
+		return len(k.Update.GetTasks())
 	case *fsmpb.Command_Retry:
 		if len(k.Retry.GetArchived())+len(k.Retry.GetArchivedBlobs()) > 0 {
 			return fsm.MaxReloaded

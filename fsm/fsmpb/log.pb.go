@@ -4084,7 +4084,9 @@ type Delete struct {
 	// The fsm.Task.KeySlot of the first task, in case that task is archived.
 	KeySlot uint32 `protobuf:"varint,4,opt,name=key_slot,json=keySlot,proto3" json:"key_slot,omitempty"` // feature.DeletionTraces
 	// The queue of the archived tasks, for the events that report their deletion.
-	Queue         string `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"` // feature.Reloads
+	Queue string `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"` // feature.Reloads
+	// If set, a task that retention has already removed counts as unknown, and stays in the archive.
+	SkipRemoved   bool `protobuf:"varint,6,opt,name=skip_removed,json=skipRemoved,proto3" json:"skip_removed,omitempty"` // feature.GroupedChanges
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4152,6 +4154,13 @@ func (x *Delete) GetQueue() string {
 		return x.Queue
 	}
 	return ""
+}
+
+func (x *Delete) GetSkipRemoved() bool {
+	if x != nil {
+		return x.SkipRemoved
+	}
+	return false
 }
 
 // ForgetRequests frees request ids. The client must be sure that no submit with these ids can still
@@ -8198,14 +8207,15 @@ const file_log_proto_rawDesc = "" +
 	"\x06_delayB\n" +
 	"\n" +
 	"\b_payloadB\x0f\n" +
-	"\r_content_type\"\x8a\x01\n" +
+	"\r_content_type\"\xad\x01\n" +
 	"\x06Delete\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x1a\n" +
 	"\barchived\x18\x02 \x01(\bR\barchived\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x19\n" +
 	"\bkey_slot\x18\x04 \x01(\rR\akeySlot\x12\x14\n" +
-	"\x05queue\x18\x05 \x01(\tR\x05queue\"}\n" +
+	"\x05queue\x18\x05 \x01(\tR\x05queue\x12!\n" +
+	"\fskip_removed\x18\x06 \x01(\bR\vskipRemoved\"}\n" +
 	"\x0eForgetRequests\x12\x1f\n" +
 	"\vrequest_ids\x18\x01 \x03(\tR\n" +
 	"requestIds\x12%\n" +

@@ -540,6 +540,7 @@ const (
 	TaskAction_ACTION_KILL             TaskAction = 2
 	TaskAction_ACTION_RETRY            TaskAction = 3
 	TaskAction_ACTION_UPDATE           TaskAction = 4
+	TaskAction_ACTION_DELETE           TaskAction = 5 // Only in ChangeTasks.
 )
 
 // Enum value maps for TaskAction.
@@ -550,6 +551,7 @@ var (
 		2: "ACTION_KILL",
 		3: "ACTION_RETRY",
 		4: "ACTION_UPDATE",
+		5: "ACTION_DELETE",
 	}
 	TaskAction_value = map[string]int32{
 		"TASK_ACTION_UNSPECIFIED": 0,
@@ -557,6 +559,7 @@ var (
 		"ACTION_KILL":             2,
 		"ACTION_RETRY":            3,
 		"ACTION_UPDATE":           4,
+		"ACTION_DELETE":           5,
 	}
 )
 
@@ -6530,6 +6533,152 @@ func (x *DeleteTaskResponse) GetPosition() *Position {
 	return nil
 }
 
+type ChangeTasksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        TaskAction             `protobuf:"varint,1,opt,name=action,proto3,enum=taskraft.v1.TaskAction" json:"action,omitempty"`
+	Ids           []uint64               `protobuf:"varint,2,rep,packed,name=ids,proto3" json:"ids,omitempty"`              // From 1 to 1,000 tasks, which are changed in this order.
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                // For a cancellation or a kill: at most 256 bytes.
+	Changes       *TaskChanges           `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"`              // For an update or a retry.
+	Dependents    *bool                  `protobuf:"varint,5,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"` // As in RetryTaskRequest.
+	Call          *Call                  `protobuf:"bytes,6,opt,name=call,proto3" json:"call,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTasksRequest) Reset() {
+	*x = ChangeTasksRequest{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTasksRequest) ProtoMessage() {}
+
+func (x *ChangeTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTasksRequest.ProtoReflect.Descriptor instead.
+func (*ChangeTasksRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *ChangeTasksRequest) GetAction() TaskAction {
+	if x != nil {
+		return x.Action
+	}
+	return TaskAction_TASK_ACTION_UNSPECIFIED
+}
+
+func (x *ChangeTasksRequest) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *ChangeTasksRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ChangeTasksRequest) GetChanges() *TaskChanges {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ChangeTasksRequest) GetDependents() bool {
+	if x != nil && x.Dependents != nil {
+		return *x.Dependents
+	}
+	return false
+}
+
+func (x *ChangeTasksRequest) GetCall() *Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+type ChangeTasksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The changed tasks, in the order of the request. A task has only its id if it has been deleted, or if the response
+	// has no room for its record.
+	Tasks         []*Task   `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	Position      *Position `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string  `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // As in RetryTaskResponse.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTasksResponse) Reset() {
+	*x = ChangeTasksResponse{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTasksResponse) ProtoMessage() {}
+
+func (x *ChangeTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTasksResponse.ProtoReflect.Descriptor instead.
+func (*ChangeTasksResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *ChangeTasksResponse) GetTasks() []*Task {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *ChangeTasksResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *ChangeTasksResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type ForgetRequestsRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	RequestIds []string               `protobuf:"bytes,1,rep,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"` // At most 1,000. Send none to read the masters' clock.
@@ -6545,7 +6694,7 @@ type ForgetRequestsRequest struct {
 
 func (x *ForgetRequestsRequest) Reset() {
 	*x = ForgetRequestsRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6557,7 +6706,7 @@ func (x *ForgetRequestsRequest) String() string {
 func (*ForgetRequestsRequest) ProtoMessage() {}
 
 func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6570,7 +6719,7 @@ func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ForgetRequestsRequest) GetRequestIds() []string {
@@ -6614,7 +6763,7 @@ type ForgetRequestsResponse struct {
 
 func (x *ForgetRequestsResponse) Reset() {
 	*x = ForgetRequestsResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6775,7 @@ func (x *ForgetRequestsResponse) String() string {
 func (*ForgetRequestsResponse) ProtoMessage() {}
 
 func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6788,7 @@ func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ForgetRequestsResponse) GetForgotten() uint64 {
@@ -6673,7 +6822,7 @@ type WaitTaskRequest struct {
 
 func (x *WaitTaskRequest) Reset() {
 	*x = WaitTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6834,7 @@ func (x *WaitTaskRequest) String() string {
 func (*WaitTaskRequest) ProtoMessage() {}
 
 func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6847,7 @@ func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskRequest.ProtoReflect.Descriptor instead.
 func (*WaitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WaitTaskRequest) GetId() uint64 {
@@ -6726,7 +6875,7 @@ type WaitTaskResponse struct {
 
 func (x *WaitTaskResponse) Reset() {
 	*x = WaitTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6738,7 +6887,7 @@ func (x *WaitTaskResponse) String() string {
 func (*WaitTaskResponse) ProtoMessage() {}
 
 func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6751,7 +6900,7 @@ func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskResponse.ProtoReflect.Descriptor instead.
 func (*WaitTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WaitTaskResponse) GetTask() *Task {
@@ -6785,7 +6934,7 @@ type WatchTasksRequest struct {
 
 func (x *WatchTasksRequest) Reset() {
 	*x = WatchTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[65]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6797,7 +6946,7 @@ func (x *WatchTasksRequest) String() string {
 func (*WatchTasksRequest) ProtoMessage() {}
 
 func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[65]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6810,7 +6959,7 @@ func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksRequest.ProtoReflect.Descriptor instead.
 func (*WatchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchTasksRequest) GetIds() []uint64 {
@@ -6840,7 +6989,7 @@ type WatchTasksResponse struct {
 
 func (x *WatchTasksResponse) Reset() {
 	*x = WatchTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[66]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +7001,7 @@ func (x *WatchTasksResponse) String() string {
 func (*WatchTasksResponse) ProtoMessage() {}
 
 func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[66]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +7014,7 @@ func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksResponse.ProtoReflect.Descriptor instead.
 func (*WatchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WatchTasksResponse) GetEnded() []*Task {
@@ -6910,7 +7059,7 @@ type FollowTaskRequest struct {
 
 func (x *FollowTaskRequest) Reset() {
 	*x = FollowTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[67]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6922,7 +7071,7 @@ func (x *FollowTaskRequest) String() string {
 func (*FollowTaskRequest) ProtoMessage() {}
 
 func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[67]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6935,7 +7084,7 @@ func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskRequest.ProtoReflect.Descriptor instead.
 func (*FollowTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FollowTaskRequest) GetId() uint64 {
@@ -6993,7 +7142,7 @@ type FollowTaskResponse struct {
 
 func (x *FollowTaskResponse) Reset() {
 	*x = FollowTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[68]
+	mi := &file_taskraft_v1_task_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7005,7 +7154,7 @@ func (x *FollowTaskResponse) String() string {
 func (*FollowTaskResponse) ProtoMessage() {}
 
 func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[68]
+	mi := &file_taskraft_v1_task_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7018,7 +7167,7 @@ func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskResponse.ProtoReflect.Descriptor instead.
 func (*FollowTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FollowTaskResponse) GetTask() *Task {
@@ -7073,7 +7222,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[69]
+	mi := &file_taskraft_v1_task_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7085,7 +7234,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[69]
+	mi := &file_taskraft_v1_task_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7098,7 +7247,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadOutputRequest) GetId() uint64 {
@@ -7171,7 +7320,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[70]
+	mi := &file_taskraft_v1_task_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7183,7 +7332,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[70]
+	mi := &file_taskraft_v1_task_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7196,7 +7345,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{70}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadOutputResponse) GetOutput() []*OutputChunk {
@@ -7243,7 +7392,7 @@ type AttemptOutput struct {
 
 func (x *AttemptOutput) Reset() {
 	*x = AttemptOutput{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[71]
+	mi := &file_taskraft_v1_task_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7255,7 +7404,7 @@ func (x *AttemptOutput) String() string {
 func (*AttemptOutput) ProtoMessage() {}
 
 func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[71]
+	mi := &file_taskraft_v1_task_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7268,7 +7417,7 @@ func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptOutput.ProtoReflect.Descriptor instead.
 func (*AttemptOutput) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{71}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AttemptOutput) GetFence() uint64 {
@@ -7321,7 +7470,7 @@ type SearchOutputRequest struct {
 
 func (x *SearchOutputRequest) Reset() {
 	*x = SearchOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[72]
+	mi := &file_taskraft_v1_task_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7333,7 +7482,7 @@ func (x *SearchOutputRequest) String() string {
 func (*SearchOutputRequest) ProtoMessage() {}
 
 func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[72]
+	mi := &file_taskraft_v1_task_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7346,7 +7495,7 @@ func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputRequest.ProtoReflect.Descriptor instead.
 func (*SearchOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{72}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SearchOutputRequest) GetText() string {
@@ -7413,7 +7562,7 @@ type SearchOutputResponse struct {
 
 func (x *SearchOutputResponse) Reset() {
 	*x = SearchOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[73]
+	mi := &file_taskraft_v1_task_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7425,7 +7574,7 @@ func (x *SearchOutputResponse) String() string {
 func (*SearchOutputResponse) ProtoMessage() {}
 
 func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[73]
+	mi := &file_taskraft_v1_task_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7438,7 +7587,7 @@ func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputResponse.ProtoReflect.Descriptor instead.
 func (*SearchOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{73}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SearchOutputResponse) GetLines() []*OutputLine {
@@ -7492,7 +7641,7 @@ type OutputLine struct {
 
 func (x *OutputLine) Reset() {
 	*x = OutputLine{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[74]
+	mi := &file_taskraft_v1_task_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7504,7 +7653,7 @@ func (x *OutputLine) String() string {
 func (*OutputLine) ProtoMessage() {}
 
 func (x *OutputLine) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[74]
+	mi := &file_taskraft_v1_task_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7517,7 +7666,7 @@ func (x *OutputLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLine.ProtoReflect.Descriptor instead.
 func (*OutputLine) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{74}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *OutputLine) GetTask() uint64 {
@@ -8133,7 +8282,21 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"G\n" +
 	"\x12DeleteTaskResponse\x121\n" +
-	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xab\x01\n" +
+	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xfe\x01\n" +
+	"\x12ChangeTasksRequest\x12/\n" +
+	"\x06action\x18\x01 \x01(\x0e2\x17.taskraft.v1.TaskActionR\x06action\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x122\n" +
+	"\achanges\x18\x04 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12#\n" +
+	"\n" +
+	"dependents\x18\x05 \x01(\bH\x00R\n" +
+	"dependents\x88\x01\x01\x12%\n" +
+	"\x04call\x18\x06 \x01(\v2\x11.taskraft.v1.CallR\x04callB\r\n" +
+	"\v_dependents\"\x8d\x01\n" +
+	"\x13ChangeTasksResponse\x12'\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x11.taskraft.v1.TaskR\x05tasks\x121\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xab\x01\n" +
 	"\x15ForgetRequestsRequest\x12\x1f\n" +
 	"\vrequest_ids\x18\x01 \x03(\tR\n" +
 	"requestIds\x12%\n" +
@@ -8274,14 +8437,15 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fLINEARIZABLE\x10\x01\x12\t\n" +
-	"\x05STALE\x10\x02*r\n" +
+	"\x05STALE\x10\x02*\x85\x01\n" +
 	"\n" +
 	"TaskAction\x12\x1b\n" +
 	"\x17TASK_ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CANCEL\x10\x01\x12\x0f\n" +
 	"\vACTION_KILL\x10\x02\x12\x10\n" +
 	"\fACTION_RETRY\x10\x03\x12\x11\n" +
-	"\rACTION_UPDATE\x10\x04*\xc9\x01\n" +
+	"\rACTION_UPDATE\x10\x04\x12\x11\n" +
+	"\rACTION_DELETE\x10\x05*\xc9\x01\n" +
 	"\fTaskRelation\x12\x1d\n" +
 	"\x19TASK_RELATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11RELATION_SELECTED\x10\x01\x12\x16\n" +
@@ -8303,7 +8467,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\tFORGOTTEN\x10\b\x12\x10\n" +
 	"\fUNKNOWN_TASK\x10\t\x12\x12\n" +
 	"\x0eSIGNAL_PENDING\x10\n" +
-	"2\xc1\x0f\n" +
+	"2\x93\x10\n" +
 	"\vTaskService\x12M\n" +
 	"\n" +
 	"SubmitTask\x12\x1e.taskraft.v1.SubmitTaskRequest\x1a\x1f.taskraft.v1.SubmitTaskResponse\x12P\n" +
@@ -8323,7 +8487,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\vUpdateTasks\x12\x1f.taskraft.v1.UpdateTasksRequest\x1a .taskraft.v1.UpdateTasksResponse\x12S\n" +
 	"\fPreviewTasks\x12 .taskraft.v1.PreviewTasksRequest\x1a!.taskraft.v1.PreviewTasksResponse\x12M\n" +
 	"\n" +
-	"DeleteTask\x12\x1e.taskraft.v1.DeleteTaskRequest\x1a\x1f.taskraft.v1.DeleteTaskResponse\x12Y\n" +
+	"DeleteTask\x12\x1e.taskraft.v1.DeleteTaskRequest\x1a\x1f.taskraft.v1.DeleteTaskResponse\x12P\n" +
+	"\vChangeTasks\x12\x1f.taskraft.v1.ChangeTasksRequest\x1a .taskraft.v1.ChangeTasksResponse\x12Y\n" +
 	"\x0eForgetRequests\x12\".taskraft.v1.ForgetRequestsRequest\x1a#.taskraft.v1.ForgetRequestsResponse\x12G\n" +
 	"\bWaitTask\x12\x1c.taskraft.v1.WaitTaskRequest\x1a\x1d.taskraft.v1.WaitTaskResponse\x12Q\n" +
 	"\n" +
@@ -8355,7 +8520,7 @@ func file_taskraft_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_taskraft_v1_task_proto_goTypes = []any{
 	(TaskState)(0),                 // 0: taskraft.v1.TaskState
 	(AfterPolicy)(0),               // 1: taskraft.v1.AfterPolicy
@@ -8430,90 +8595,92 @@ var file_taskraft_v1_task_proto_goTypes = []any{
 	(*SkippedTasks)(nil),           // 70: taskraft.v1.SkippedTasks
 	(*DeleteTaskRequest)(nil),      // 71: taskraft.v1.DeleteTaskRequest
 	(*DeleteTaskResponse)(nil),     // 72: taskraft.v1.DeleteTaskResponse
-	(*ForgetRequestsRequest)(nil),  // 73: taskraft.v1.ForgetRequestsRequest
-	(*ForgetRequestsResponse)(nil), // 74: taskraft.v1.ForgetRequestsResponse
-	(*WaitTaskRequest)(nil),        // 75: taskraft.v1.WaitTaskRequest
-	(*WaitTaskResponse)(nil),       // 76: taskraft.v1.WaitTaskResponse
-	(*WatchTasksRequest)(nil),      // 77: taskraft.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),     // 78: taskraft.v1.WatchTasksResponse
-	(*FollowTaskRequest)(nil),      // 79: taskraft.v1.FollowTaskRequest
-	(*FollowTaskResponse)(nil),     // 80: taskraft.v1.FollowTaskResponse
-	(*ReadOutputRequest)(nil),      // 81: taskraft.v1.ReadOutputRequest
-	(*ReadOutputResponse)(nil),     // 82: taskraft.v1.ReadOutputResponse
-	(*AttemptOutput)(nil),          // 83: taskraft.v1.AttemptOutput
-	(*SearchOutputRequest)(nil),    // 84: taskraft.v1.SearchOutputRequest
-	(*SearchOutputResponse)(nil),   // 85: taskraft.v1.SearchOutputResponse
-	(*OutputLine)(nil),             // 86: taskraft.v1.OutputLine
-	nil,                            // 87: taskraft.v1.TaskSpec.RequireEntry
-	nil,                            // 88: taskraft.v1.TaskSpec.LabelsEntry
-	nil,                            // 89: taskraft.v1.TaskSpec.NeedsEntry
-	nil,                            // 90: taskraft.v1.BroadcastSpec.SelectorEntry
-	(*durationpb.Duration)(nil),    // 91: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),  // 92: google.protobuf.Timestamp
+	(*ChangeTasksRequest)(nil),     // 73: taskraft.v1.ChangeTasksRequest
+	(*ChangeTasksResponse)(nil),    // 74: taskraft.v1.ChangeTasksResponse
+	(*ForgetRequestsRequest)(nil),  // 75: taskraft.v1.ForgetRequestsRequest
+	(*ForgetRequestsResponse)(nil), // 76: taskraft.v1.ForgetRequestsResponse
+	(*WaitTaskRequest)(nil),        // 77: taskraft.v1.WaitTaskRequest
+	(*WaitTaskResponse)(nil),       // 78: taskraft.v1.WaitTaskResponse
+	(*WatchTasksRequest)(nil),      // 79: taskraft.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),     // 80: taskraft.v1.WatchTasksResponse
+	(*FollowTaskRequest)(nil),      // 81: taskraft.v1.FollowTaskRequest
+	(*FollowTaskResponse)(nil),     // 82: taskraft.v1.FollowTaskResponse
+	(*ReadOutputRequest)(nil),      // 83: taskraft.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),     // 84: taskraft.v1.ReadOutputResponse
+	(*AttemptOutput)(nil),          // 85: taskraft.v1.AttemptOutput
+	(*SearchOutputRequest)(nil),    // 86: taskraft.v1.SearchOutputRequest
+	(*SearchOutputResponse)(nil),   // 87: taskraft.v1.SearchOutputResponse
+	(*OutputLine)(nil),             // 88: taskraft.v1.OutputLine
+	nil,                            // 89: taskraft.v1.TaskSpec.RequireEntry
+	nil,                            // 90: taskraft.v1.TaskSpec.LabelsEntry
+	nil,                            // 91: taskraft.v1.TaskSpec.NeedsEntry
+	nil,                            // 92: taskraft.v1.BroadcastSpec.SelectorEntry
+	(*durationpb.Duration)(nil),    // 93: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),  // 94: google.protobuf.Timestamp
 }
 var file_taskraft_v1_task_proto_depIdxs = []int32{
-	91,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
-	91,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
-	91,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
-	91,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
-	92,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
-	91,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
+	93,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
+	93,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
+	93,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
+	93,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
+	94,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
+	93,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
 	14,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
-	91,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
-	91,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
-	87,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
+	93,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
+	93,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
+	89,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
 	3,   // 10: taskraft.v1.TaskSpec.unique_until:type_name -> taskraft.v1.UniqueUntil
-	88,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
+	90,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
 	1,   // 12: taskraft.v1.TaskSpec.after_policy:type_name -> taskraft.v1.AfterPolicy
 	15,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
 	15,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
 	16,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
 	2,   // 16: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
-	91,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
-	89,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
-	91,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
-	90,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
-	91,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
-	92,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	92,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
-	92,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
-	92,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
+	93,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
+	91,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
+	93,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
+	92,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
+	93,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
+	94,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
+	94,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
+	94,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
 	24,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
-	92,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	94,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
 	0,   // 28: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
 	15,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	92,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	92,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	92,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	92,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	94,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	94,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	94,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	94,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
 	17,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
 	18,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
 	19,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	92,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	94,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
 	26,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
 	27,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
 	24,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
 	21,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
 	23,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
 	23,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	92,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	92,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	94,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	94,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
 	22,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
 	4,   // 47: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	92,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	92,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	94,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	94,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
 	5,   // 50: taskraft.v1.Step.outcome:type_name -> taskraft.v1.RequestOutcome
-	92,  // 51: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 51: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
 	4,   // 52: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	92,  // 53: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	92,  // 54: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	92,  // 55: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	94,  // 53: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	94,  // 54: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	94,  // 55: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
 	6,   // 56: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	92,  // 57: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	92,  // 58: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	94,  // 57: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	94,  // 58: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
 	7,   // 59: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	92,  // 60: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	92,  // 61: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	94,  // 60: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 61: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
 	8,   // 62: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
 	20,  // 63: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
 	28,  // 64: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
@@ -8523,7 +8690,7 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	12,  // 68: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
 	15,  // 69: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
 	13,  // 70: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	92,  // 71: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	94,  // 71: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
 	12,  // 72: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
 	8,   // 73: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
 	20,  // 74: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
@@ -8537,11 +8704,11 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	12,  // 82: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
 	13,  // 83: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
 	15,  // 84: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	91,  // 85: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	93,  // 85: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
 	21,  // 86: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
 	12,  // 87: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
 	0,   // 88: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
-	91,  // 89: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	93,  // 89: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
 	21,  // 90: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
 	0,   // 91: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
 	12,  // 92: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
@@ -8555,8 +8722,8 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	13,  // 100: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
 	12,  // 101: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
 	52,  // 102: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	92,  // 103: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	92,  // 104: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	94,  // 103: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 104: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
 	8,   // 105: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
 	53,  // 106: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
 	12,  // 107: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
@@ -8571,9 +8738,9 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	62,  // 116: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
 	13,  // 117: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
 	12,  // 118: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	91,  // 119: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	92,  // 120: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	91,  // 121: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	93,  // 119: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	94,  // 120: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	93,  // 121: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
 	62,  // 122: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
 	13,  // 123: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
 	20,  // 124: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
@@ -8589,87 +8756,94 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	70,  // 134: taskraft.v1.PreviewTasksResponse.skipped:type_name -> taskraft.v1.SkippedTasks
 	20,  // 135: taskraft.v1.PreviewTasksResponse.tasks:type_name -> taskraft.v1.Task
 	52,  // 136: taskraft.v1.PreviewTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	92,  // 137: taskraft.v1.PreviewTasksResponse.last_finish_time:type_name -> google.protobuf.Timestamp
+	94,  // 137: taskraft.v1.PreviewTasksResponse.last_finish_time:type_name -> google.protobuf.Timestamp
 	12,  // 138: taskraft.v1.PreviewTasksResponse.position:type_name -> taskraft.v1.Position
 	0,   // 139: taskraft.v1.AffectedTasks.state:type_name -> taskraft.v1.TaskState
 	10,  // 140: taskraft.v1.AffectedTasks.relation:type_name -> taskraft.v1.TaskRelation
 	13,  // 141: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
 	12,  // 142: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	13,  // 143: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	12,  // 144: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	92,  // 145: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	91,  // 146: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	20,  // 147: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 148: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	20,  // 149: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	12,  // 150: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	20,  // 151: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	25,  // 152: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	24,  // 153: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	12,  // 154: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 155: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	25,  // 156: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	83,  // 157: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	12,  // 158: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	8,   // 159: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	86,  // 160: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	12,  // 161: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	6,   // 162: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	31,  // 163: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	33,  // 164: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	35,  // 165: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	37,  // 166: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	48,  // 167: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	50,  // 168: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	54,  // 169: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	56,  // 170: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	58,  // 171: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	60,  // 172: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	63,  // 173: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	65,  // 174: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	67,  // 175: taskraft.v1.TaskService.PreviewTasks:input_type -> taskraft.v1.PreviewTasksRequest
-	71,  // 176: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	73,  // 177: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	75,  // 178: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	77,  // 179: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	79,  // 180: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	81,  // 181: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	84,  // 182: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	39,  // 183: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	41,  // 184: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	43,  // 185: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	45,  // 186: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	29,  // 187: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	32,  // 188: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	34,  // 189: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	36,  // 190: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	38,  // 191: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	49,  // 192: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	51,  // 193: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	55,  // 194: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	57,  // 195: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	59,  // 196: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	61,  // 197: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	64,  // 198: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	66,  // 199: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	68,  // 200: taskraft.v1.TaskService.PreviewTasks:output_type -> taskraft.v1.PreviewTasksResponse
-	72,  // 201: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	74,  // 202: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	76,  // 203: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	78,  // 204: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	80,  // 205: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	82,  // 206: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	85,  // 207: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	40,  // 208: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	42,  // 209: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	44,  // 210: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	46,  // 211: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	30,  // 212: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	188, // [188:213] is the sub-list for method output_type
-	163, // [163:188] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	9,   // 143: taskraft.v1.ChangeTasksRequest.action:type_name -> taskraft.v1.TaskAction
+	62,  // 144: taskraft.v1.ChangeTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 145: taskraft.v1.ChangeTasksRequest.call:type_name -> taskraft.v1.Call
+	20,  // 146: taskraft.v1.ChangeTasksResponse.tasks:type_name -> taskraft.v1.Task
+	12,  // 147: taskraft.v1.ChangeTasksResponse.position:type_name -> taskraft.v1.Position
+	13,  // 148: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	12,  // 149: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	94,  // 150: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	93,  // 151: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	20,  // 152: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 153: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	20,  // 154: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	12,  // 155: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	20,  // 156: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	25,  // 157: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	24,  // 158: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	12,  // 159: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 160: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	25,  // 161: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	85,  // 162: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	12,  // 163: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	8,   // 164: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	88,  // 165: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	12,  // 166: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	6,   // 167: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	31,  // 168: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	33,  // 169: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	35,  // 170: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	37,  // 171: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	48,  // 172: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	50,  // 173: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	54,  // 174: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	56,  // 175: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	58,  // 176: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	60,  // 177: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	63,  // 178: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	65,  // 179: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	67,  // 180: taskraft.v1.TaskService.PreviewTasks:input_type -> taskraft.v1.PreviewTasksRequest
+	71,  // 181: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	73,  // 182: taskraft.v1.TaskService.ChangeTasks:input_type -> taskraft.v1.ChangeTasksRequest
+	75,  // 183: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	77,  // 184: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	79,  // 185: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	81,  // 186: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	83,  // 187: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	86,  // 188: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	39,  // 189: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	41,  // 190: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	43,  // 191: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	45,  // 192: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	29,  // 193: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	32,  // 194: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	34,  // 195: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	36,  // 196: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	38,  // 197: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	49,  // 198: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	51,  // 199: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	55,  // 200: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	57,  // 201: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	59,  // 202: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	61,  // 203: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	64,  // 204: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	66,  // 205: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	68,  // 206: taskraft.v1.TaskService.PreviewTasks:output_type -> taskraft.v1.PreviewTasksResponse
+	72,  // 207: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	74,  // 208: taskraft.v1.TaskService.ChangeTasks:output_type -> taskraft.v1.ChangeTasksResponse
+	76,  // 209: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	78,  // 210: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	80,  // 211: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	82,  // 212: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	84,  // 213: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	87,  // 214: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	40,  // 215: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	42,  // 216: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	44,  // 217: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	46,  // 218: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	30,  // 219: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	194, // [194:220] is the sub-list for method output_type
+	168, // [168:194] is the sub-list for method input_type
+	168, // [168:168] is the sub-list for extension type_name
+	168, // [168:168] is the sub-list for extension extendee
+	0,   // [0:168] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }
@@ -8693,13 +8867,14 @@ func file_taskraft_v1_task_proto_init() {
 		(*TaskChanges_KeepStart)(nil),
 	}
 	file_taskraft_v1_task_proto_msgTypes[55].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[61].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_task_proto_rawDesc), len(file_taskraft_v1_task_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ const (
 	TaskService_UpdateTasks_FullMethodName    = "/taskraft.v1.TaskService/UpdateTasks"
 	TaskService_PreviewTasks_FullMethodName   = "/taskraft.v1.TaskService/PreviewTasks"
 	TaskService_DeleteTask_FullMethodName     = "/taskraft.v1.TaskService/DeleteTask"
+	TaskService_ChangeTasks_FullMethodName    = "/taskraft.v1.TaskService/ChangeTasks"
 	TaskService_ForgetRequests_FullMethodName = "/taskraft.v1.TaskService/ForgetRequests"
 	TaskService_WaitTask_FullMethodName       = "/taskraft.v1.TaskService/WaitTask"
 	TaskService_WatchTasks_FullMethodName     = "/taskraft.v1.TaskService/WatchTasks"
@@ -96,6 +97,11 @@ type TaskServiceClient interface {
 	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
 	// stays until it expires.
 	DeleteTask(ctx context.Context, in *DeleteTaskRequest, opts ...grpc.CallOption) (*DeleteTaskResponse, error)
+	// ChangeTasks cancels, kills, retries, updates or deletes many tasks by id in one log entry, and lists the tasks that
+	// it has changed. It skips a task that is archived or that the action does not apply to, and the retry or deletion of
+	// a workflow or a child task. For each skipped id, make the action's own call, such as RetryTask: that call changes the
+	// task or explains why it cannot. ChangeTasks needs feature level 8.
+	ChangeTasks(ctx context.Context, in *ChangeTasksRequest, opts ...grpc.CallOption) (*ChangeTasksResponse, error)
 	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,
 	// and release the ids only after a response shows a later time.
@@ -280,6 +286,16 @@ func (c *taskServiceClient) DeleteTask(ctx context.Context, in *DeleteTaskReques
 	return out, nil
 }
 
+func (c *taskServiceClient) ChangeTasks(ctx context.Context, in *ChangeTasksRequest, opts ...grpc.CallOption) (*ChangeTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeTasksResponse)
+	err := c.cc.Invoke(ctx, TaskService_ChangeTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *taskServiceClient) ForgetRequests(ctx context.Context, in *ForgetRequestsRequest, opts ...grpc.CallOption) (*ForgetRequestsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ForgetRequestsResponse)
@@ -450,6 +466,11 @@ type TaskServiceServer interface {
 	// DeleteTask deletes the record of a finished task and of its child tasks, also from the archive. Its request id
 	// stays until it expires.
 	DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error)
+	// ChangeTasks cancels, kills, retries, updates or deletes many tasks by id in one log entry, and lists the tasks that
+	// it has changed. It skips a task that is archived or that the action does not apply to, and the retry or deletion of
+	// a workflow or a child task. For each skipped id, make the action's own call, such as RetryTask: that call changes the
+	// task or explains why it cannot. ChangeTasks needs feature level 8.
+	ChangeTasks(context.Context, *ChangeTasksRequest) (*ChangeTasksResponse, error)
 	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,
 	// and release the ids only after a response shows a later time.
@@ -535,6 +556,9 @@ func (UnimplementedTaskServiceServer) PreviewTasks(context.Context, *PreviewTask
 }
 func (UnimplementedTaskServiceServer) DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTask not implemented")
+}
+func (UnimplementedTaskServiceServer) ChangeTasks(context.Context, *ChangeTasksRequest) (*ChangeTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeTasks not implemented")
 }
 func (UnimplementedTaskServiceServer) ForgetRequests(context.Context, *ForgetRequestsRequest) (*ForgetRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForgetRequests not implemented")
@@ -842,6 +866,24 @@ func _TaskService_DeleteTask_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TaskService_ChangeTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TaskServiceServer).ChangeTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TaskService_ChangeTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TaskServiceServer).ChangeTasks(ctx, req.(*ChangeTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TaskService_ForgetRequests_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ForgetRequestsRequest)
 	if err := dec(in); err != nil {
@@ -1084,6 +1126,10 @@ var TaskService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTask",
 			Handler:    _TaskService_DeleteTask_Handler,
+		},
+		{
+			MethodName: "ChangeTasks",
+			Handler:    _TaskService_ChangeTasks_Handler,
 		},
 		{
 			MethodName: "ForgetRequests",

@@ -123,6 +123,7 @@ func callTasks(m *testMaster) {
 	m.wantProblem(m.call("PATCH", delayed, `{"priority": 1}`), 409, "NOT_CHANGEABLE", "a retry takes the same changes")
 	m.wantStatus(200, "POST", "/v1/tasks:retry", `{"filter": "queue=delayed", "validate_only": true}`)
 	m.wantStatus(200, "POST", "/v1/tasks:preview", `{"action": "ACTION_RETRY", "filter": "queue=delayed"}`)
+	m.wantStatus(200, "POST", "/v1/tasks:change", `{"action": "ACTION_CANCEL", "ids": ["999999"]}`)
 	m.wantStatus(200, "DELETE", delayed, "")
 	if got := m.wantStatus(200, "PATCH", "/v1/queues/delayed", `{"ordered": "strict"}`); got.stringAt("settings", "ordered") != "ORDERING_STRICT" {
 		m.t.Errorf("an ordered queue: %s", got.raw)

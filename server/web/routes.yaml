@@ -59,6 +59,9 @@ http:
       body: "*"
     - selector: taskraft.v1.TaskService.DeleteTask
       delete: /v1/tasks/{id}
+    - selector: taskraft.v1.TaskService.ChangeTasks
+      post: /v1/tasks:change
+      body: "*"
     - selector: taskraft.v1.TaskService.ForgetRequests
       post: /v1/requests:forget
       body: "*"

@@ -223,6 +223,10 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
 		t := m.ensureTaskRecord(id)
+		if c.GetSkipRemoved() && t == nil {
+			r.Outcomes = append(r.Outcomes, "UNKNOWN_TASK")
+			continue
+		}
 		outcome := "ACCEPTED"
 		if c.GetArchived() || m.level >= 5 {
 			delete(m.archive.records, id)

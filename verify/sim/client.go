@@ -81,7 +81,9 @@ func (c *client) nextCommand() *fsmpb.Command {
 	case (env.cfg.schedules || env.hasApps()) && env.chance(0.1):
 		return c.scheduleCommand()
 	case env.chance(0.02):
-		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.randomTaskIDs(), Archived: env.hasFeature(feature.Archive) && env.chance(0.5)}}}
+		d := &fsmpb.Delete{Tasks: c.randomTaskIDs(), Archived: env.hasFeature(feature.Archive) && env.chance(0.5)}
+		d.SkipRemoved = env.hasFeature(feature.GroupedChanges) && len(d.Tasks)%2 == 0
+		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: d}}
 	case env.atLevel2() && env.chance(0.02):
 		return &fsmpb.Command{Kind: &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{RequestIds: []string{c.randomRequestID(), c.randomRequestID()}}}}
 	case len(c.parents) > 0 && env.chance(0.1):

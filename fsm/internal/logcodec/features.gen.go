@@ -104,6 +104,7 @@ var addedFields = map[string]uint16{
 	"Delete.request_id":                 feature.Archive,
 	"Delete.key_slot":                   feature.DeletionTraces,
 	"Delete.queue":                      feature.Reloads,
+	"Delete.skip_removed":               feature.GroupedChanges,
 	"ForgetRequests.batch_requests":     feature.Output,
 	"ForgetRequests.batch_results":      feature.Output,
 	"Sweep.action":                      feature.Updates,

@@ -94,3 +94,23 @@ func TestScheduleCommandsReportEveryChangeAfterAnError(t *testing.T) {
 		t.Errorf("the command has not stopped at the error, and has kept\n%s", kept)
 	}
 }
+
+func TestRetryOfManyAcceptsADependentThatCameBackWithItsParent(t *testing.T) {
+	c := newScriptedCluster(t)
+	c.do("submit --kind a --count 20", "", "")
+	c.do("submit --kind b --after 20", "21", "")
+	c.do("task kill "+lines("%d", 1, 20), "", "")
+	c.want("task retry --priority 5 -o name "+lines("%d", 1, 21), exit.OK, lines("%d", 1, 21))
+	if got := c.run("task get 21 -o jsonl").out; !strings.Contains(got, `"priority":5`) {
+		t.Errorf("the dependent lacks the change: %s", got)
+	}
+}
+
+func TestChangeOfManyPrintsLargeRecords(t *testing.T) {
+	c := newScriptedCluster(t)
+	payload := writeTempFile(t, "payload", strings.Repeat("x", 60_000))
+	c.do("submit --kind a --count 600 --payload-file "+payload, "", "")
+	if got := strings.Count(c.run("task cancel -o jsonl "+lines("%d", 1, 600)).out, `"state":"CANCELLED"`); got != 600 {
+		t.Errorf("got %d records, want 600", got)
+	}
+}

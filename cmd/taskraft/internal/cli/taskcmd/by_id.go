@@ -1,9 +1,11 @@
 package taskcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
@@ -43,8 +45,13 @@ func printTasks(ctx context.Context, a *app.App, count int, produce func(taskRep
 
 // taskChange describes a change to tasks by id.
 type taskChange struct {
-	call    taskCall // runs concurrently for unrelated tasks
-	toQueue string   // the queue to which the tasks move, if any
+	call taskCall // runs concurrently for unrelated tasks
+	// action has the same effect as call, for a group of tasks. Its Kind is unset if no action has that
+	// effect, but its Changes are always those of call.
+	action client.Action
+	// reconsider receives the error of a call after the command has changed another task, which may have
+	// changed this task too. Its results replace those of the call. It can be nil.
+	reconsider func(ctx context.Context, c *client.Client, id uint64, err error) (*taskraftv1.Task, error)
 	// explain may print a remark about a changed task. It can be nil.
 	explain func(id uint64, t *taskraftv1.Task)
 }
@@ -52,11 +59,11 @@ type taskChange struct {
 // run changes the tasks, and prints them.
 func (change taskChange) run(ctx context.Context, a *app.App, ids []uint64) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		warnAboutMove(ctx, a, c, ids, change.toQueue)
+		warnAboutMove(ctx, a, c, ids, change.action.Changes.Queue)
 		return printTasks(ctx, a, len(ids), func(report taskReport) error {
 			return fanout.Calls[uint64, *taskraftv1.Task]{
 				Conflict: readConflicts(ctx, a, c, ids, taskRelations.mayInteract),
-				Call:     func(ctx context.Context, id uint64) (*taskraftv1.Task, error) { return change.call(ctx, c, id) },
+				Call:     change.newCall(a, c, len(ids)),
 				Report: func(id uint64, t *taskraftv1.Task, err error) error {
 					if err == nil && change.explain != nil {
 						change.explain(id, t)
@@ -66,4 +73,36 @@ func (change taskChange) run(ctx context.Context, a *app.App, ids []uint64) erro
 			}.Run(ctx, a, slices.Values(ids))
 		})
 	})
+}
+
+// newCall returns the function that changes one of count tasks, in a group or else with its own call.
+func (change taskChange) newCall(a *app.App, c *client.Client, count int) func(context.Context, uint64) (*taskraftv1.Task, error) {
+	groups := newChangeGroups(a, c, change.action, count)
+	var hasChangedAny atomic.Bool
+	return func(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
+		t, err := groups.try(ctx, id)
+		if t != nil {
+			t = withRecord(ctx, a, c, t)
+		} else if err == nil {
+			t, err = change.call(ctx, c, id)
+		}
+		if err == nil {
+			hasChangedAny.Store(true)
+		} else if change.reconsider != nil && hasChangedAny.Load() {
+			return change.reconsider(ctx, c, id, err)
+		}
+		return t, err
+	}
+}
+
+// withRecord reads the record of a changed task for which the response has had no room. The change has
+// taken effect, so after an error it returns t, which has only an id.
+func withRecord(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) *taskraftv1.Task {
+	if t.GetSpec() != nil {
+		return t
+	}
+	ctx, cancel := a.CallContext(ctx)
+	defer cancel()
+	record, _ := c.Get(ctx, t.GetId(), client.WithLinearizable())
+	return cmp.Or(record, t)
 }

@@ -87,7 +87,7 @@ func stopCommand(a *app.App, v stopVerb, spec app.Spec) *cobra.Command {
 
 // stopEach cancels or kills tasks by id, and prints them.
 func stopEach(ctx context.Context, a *app.App, v stopVerb, ids []uint64, reason string) error {
-	return taskChange{call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+	return taskChange{action: client.Action{Kind: v.action, Reason: reason}, call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		outcome, t, err := v.byID(c, ctx, id, reason)

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // finishedStates are the states in which a task can be deleted.
@@ -44,7 +45,7 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 					return deleteMatches(ctx, a, c, f)
 				}
 				failures := fanout.Failures{App: a, ArgCount: len(ids), Noun: "task"}
-				calls := fanout.WithoutResult(a, c.Delete, func(id uint64, err error) error {
+				calls := deletionCalls(a, c, len(ids), func(id uint64, err error) error {
 					if err == nil {
 						a.Info("task %d deleted", id)
 					}
@@ -55,4 +56,18 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 			})
 		},
 	})
+}
+
+// deletionCalls returns the calls that delete about count tasks by id.
+func deletionCalls(a *app.App, c *client.Client, count int, report func(id uint64, err error) error) fanout.Calls[uint64, struct{}] {
+	groups := newChangeGroups(a, c, client.Action{Kind: taskraftv1.TaskAction_ACTION_DELETE}, count)
+	calls := fanout.WithoutResult(a, c.Delete, report)
+	deleteAlone := calls.Call
+	calls.Call = func(ctx context.Context, id uint64) (struct{}, error) {
+		if t, err := groups.try(ctx, id); t != nil || err != nil {
+			return struct{}{}, err
+		}
+		return deleteAlone(ctx, id)
+	}
+	return calls
 }

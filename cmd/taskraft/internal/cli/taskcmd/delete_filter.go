@@ -12,7 +12,6 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -186,7 +185,8 @@ func (d *bulkDeletion) deleteOnce(ctx context.Context) (*deletionRound, error) {
 			return errStopSearch
 		})
 	}
-	err := fanout.WithoutResult(d.app, d.client.Delete, func(_ uint64, err error) error { return d.record(round, err) }).Run(ctx, d.app, ids)
+	calls := deletionCalls(d.app, d.client, int(d.preview.GetCount()), func(_ uint64, err error) error { return d.record(round, err) })
+	err := calls.Run(ctx, d.app, ids)
 	return round, cmp.Or(err, searchErr)
 }
 

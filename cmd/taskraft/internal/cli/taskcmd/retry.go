@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -179,7 +177,6 @@ A retry also brings back archived tasks, and their dependents.`,
 // retryEach retries tasks by id, and prints them.
 func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
 	slices.Sort(ids) // parents first, because retrying a parent may also retry its dependents
-	var retried atomic.Bool
 	retry := func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
 		o := o // calls run concurrently
 		if o.Payload, err = buildRetryPayload(ctx, a, c, id, payload); err != nil {
@@ -187,21 +184,25 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 		}
 		ctx, cancel := a.TransferContext(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
 		defer cancel()
-		t, err = c.RetryWith(ctx, id, o)
-		if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.NotTerminal && retried.Load() {
-			if current, e := c.Get(ctx, id); e == nil && current.GetGeneration() > 1 { // the task was retried together with its parent
-				update := o.Changes
-				update.KeepStart = false // an update keeps the start time anyway
-				if update == (client.Changes{}) {
-					return current, nil
-				}
-				return c.Update(ctx, id, update)
-			}
+		return c.RetryWith(ctx, id, o)
+	}
+	// A task that is no longer finished may have been retried together with its parent.
+	reconsider := func(ctx context.Context, c *client.Client, id uint64, rejection error) (*taskraftv1.Task, error) {
+		if !exit.HasReason(rejection, reason.NotTerminal) {
+			return nil, rejection
 		}
-		if err == nil {
-			retried.Store(true)
+		ctx, cancel := a.CallContext(ctx)
+		defer cancel()
+		current, err := c.Get(ctx, id)
+		if err != nil || current.GetGeneration() <= 1 {
+			return nil, rejection
 		}
-		return t, err
+		update := o.Changes
+		update.KeepStart = false // an update keeps the start time anyway
+		if update == (client.Changes{}) {
+			return current, nil
+		}
+		return c.Update(ctx, id, update)
 	}
 	explain := func(id uint64, t *taskraftv1.Task) {
 		if t.GetId() != id {
@@ -211,5 +212,15 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 			a.Info("task %d was cancelled, so it only finishes its compensations: to run it again after those, retry it with --from-start", id)
 		}
 	}
-	return taskChange{call: retry, toQueue: o.Changes.Queue, explain: explain}.run(ctx, a, ids)
+	return taskChange{call: retry, action: retryAction(o), reconsider: reconsider, explain: explain}.run(ctx, a, ids)
+}
+
+// retryAction returns the taskChange.action of a retry. A new payload needs no check, because it is for a
+// single task.
+func retryAction(o client.RetryOptions) client.Action {
+	action := client.Action{Changes: o.Changes, Alone: o.Alone && !o.Dependents}
+	if !o.AtOnce && o.FromStep == "" && !o.FromStart && !o.KeepSteps {
+		action.Kind = taskraftv1.TaskAction_ACTION_RETRY
+	}
+	return action
 }

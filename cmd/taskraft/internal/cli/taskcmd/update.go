@@ -95,7 +95,8 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 		Run: func(ctx context.Context, _ []string) error {
 			requested := changes.toChanges()
 			if len(ids) > 0 {
-				return taskChange{toQueue: requested.Queue, call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+				action := client.Action{Kind: taskraftv1.TaskAction_ACTION_UPDATE, Changes: requested}
+				return taskChange{action: action, call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
 					return c.Update(ctx, id, requested)
