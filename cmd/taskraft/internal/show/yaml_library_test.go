@@ -70,7 +70,7 @@ func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}, nil
 }
 
-var numberLikePattern = regexp.MustCompile(`^[-+]?\.?[0-9][0-9a-fA-FxXoObB_.,:+\-TtZz ]*$|^([-+]\.?|\.)_`)
+var numberLikePattern = regexp.MustCompile(`^([-+]?\.?[0-9]|[-+]\.?_|\._)[0-9a-fA-FxXoObB_.,:+\-TtZz ]*$`)
 
 func referenceStyle(s string) yaml.Style {
 	special := strings.ContainsFunc(s, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
@@ -117,4 +117,24 @@ func TestYAMLEqualsTheLibrarysOutput(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Every short string of YAML's special characters must survive, whatever the seed of the property test.
+func TestShortStringsReadBackFromYAML(t *testing.T) {
+	texts := []string{""}
+	for i := 0; len(texts[i]) < 4; i++ {
+		for _, c := range `+-._0e"'\:# ` {
+			texts = append(texts, texts[i]+string(c))
+		}
+	}
+	for _, text := range texts {
+		data, err := json.Marshal(text)
+		if err == nil {
+			data, err = toYAML(data)
+		}
+		var got any
+		if err = errors.Join(err, yaml.Unmarshal(data, &got)); err != nil || got != text {
+			t.Fatalf("%q becomes %s, which reads as %#v: %v", text, data, got, err)
+		}
+	}
 }

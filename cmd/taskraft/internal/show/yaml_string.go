@@ -88,10 +88,8 @@ func isAmbiguous(s []byte) bool {
 		number = number[1:]
 	}
 	number = bytes.TrimPrefix(number, []byte("."))
-	if len(number) < len(s) && len(number) > 0 && number[0] == '_' { // YAML 1.1 counts an underscore as a digit there
-		return true
-	}
-	if len(number) > 0 && number[0] >= '0' && number[0] <= '9' {
+	// After a sign or a point, YAML 1.1 counts an underscore as a digit.
+	if len(number) > 0 && ((number[0] >= '0' && number[0] <= '9') || (number[0] == '_' && len(number) < len(s))) {
 		return len(bytes.TrimLeft(number, "0123456789abcdefABCDEFxXoO_.,:+-TtZz ")) == 0
 	}
 	return len(s) <= maxWordBytes && slices.Contains(nonStringWords, strings.ToLower(string(s)))
