@@ -103,15 +103,30 @@ func shrink(layouts []ColumnLayout, widths, kept []int, excess int) []int {
 // Width returns the number of terminal cells that s occupies. Most East Asian characters and emoji
 // occupy two.
 func Width(s string) int {
-	// The library splits even plain ASCII into grapheme clusters, which took a third of a table's time.
-	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return len(s)
+	if head := strings.TrimSuffix(s, ellipsis); isPlainASCII(head) {
+		return len(head) + min(len(s)-len(head), 1)
 	}
 	return ansi.StringWidth(s)
 }
 
 // Truncate shortens s to at most width terminal cells, and marks the cut with an ellipsis.
-func Truncate(s string, width int) string { return ansi.Truncate(s, max(width, 0), "…") }
+func Truncate(s string, width int) string {
+	switch {
+	case width < 1 || !isPlainASCII(strings.TrimSuffix(s, ellipsis)):
+		return ansi.Truncate(s, max(width, 0), ellipsis)
+	case Width(s) <= width:
+		return s
+	}
+	return s[:width-1] + ellipsis
+}
+
+const ellipsis = "…"
+
+// isPlainASCII reports whether each byte of s occupies one cell. The library would split even such text
+// into grapheme clusters, which takes half the time of a long table.
+func isPlainASCII(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
+}
 
 // Pad adds spaces to s until it occupies width terminal cells.
 func Pad(s string, width int, alignRight bool) string {
