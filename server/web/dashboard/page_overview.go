@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -124,7 +125,10 @@ func compareByLoad(a, b fsm.QueueLoad) int {
 	tasks := func(q *fsm.QueueLoad) int64 {
 		return q.Counts[fsm.Ready] + q.Counts[fsm.Running] + q.Counts[fsm.Scheduled] + q.Counts[fsm.Dead]
 	}
-	return cmp.Or(cmp.Compare(tasks(&b), tasks(&a)), cmp.Compare(a.Name, b.Name))
+	if order := cmp.Compare(tasks(&b), tasks(&a)); order != 0 {
+		return order
+	}
+	return strings.Compare(a.Name, b.Name)
 }
 
 // toQueueRow returns the fields of a queue that the overview shows.
