@@ -42,9 +42,11 @@ class Items(Shape):
         self.container, self._makes_set = cls, make in _SETS
 
     def write(self, value: Any, how: WriteOptions) -> Any:
+        shape = self._item
+        if how.quick and type(value) is list and shape.unchanged.issuperset(map(type, value)):
+            return value
         if not isinstance(value, _SEQUENCES) and not isinstance(value, _VIEWS):
             raise self.wrong_type(value)
-        shape = self._item
         if shape is ANY:
             data: list[Any] = ANY.write(list(value), how)
         elif how.quick:
@@ -115,11 +117,11 @@ class Entries(Shape):
         self.name = f"dict[{key.name}, {item.name}]"
 
     def write(self, value: Any, how: WriteOptions) -> Any:
-        if not self.holds(value):
-            raise self.wrong_type(value)
         if how.quick and type(value) is dict and str in self._key.unchanged and _STRING.issuperset(map(type, value)):
             shape, unchanged = self._item, self._item.unchanged
             return {key: item if type(item) in unchanged else shape.write(item, how) for key, item in value.items()}
+        if not self.holds(value):
+            raise self.wrong_type(value)
         data = {}
         # The form data of Django, Werkzeug and Starlette shows only one value of each key in items().
         all_of = getattr(type(value), "getlist", None)
