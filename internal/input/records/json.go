@@ -129,8 +129,18 @@ func (j *jsonReader) wrapError(err error) error {
 		case curlyQuotePattern.Match(rest):
 			err = errors.New("JSON: " + syntaxhint.CurlyQuotes)
 		default:
-			err = fmt.Errorf("JSON: %w", err)
+			err = fmt.Errorf("JSON: %w%s", err, j.describeStart(rest))
 		}
 	}
 	return j.text.wrapError(err)
+}
+
+// describeStart names the first line of an unfinished record, unless that is the current line. A missing
+// brace or comma shows only on a later line.
+func (j *jsonReader) describeStart(record []byte) string {
+	record = bytes.TrimSuffix(bytes.TrimLeft(record, ", \t\r\n"), []byte("\n"))
+	if lines := bytes.Count(record, []byte("\n")); lines > 0 {
+		return fmt.Sprintf(", in the record that begins on line %d", j.text.line-lines)
+	}
+	return ""
 }

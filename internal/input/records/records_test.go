@@ -191,6 +191,7 @@ func TestAmbiguousInputIsRejected(t *testing.T) {
 		{"text behind the array", "[]\nx", "", 2, "text after the end"},
 		{"bracket behind the array", "[]]", "", 1, "text after the end"},
 		{"key beside the tasks", `{"tasks":[],"queue":"q"}`, "", 1, "queue: unexpected key next to"},
+		{"JSON without a closing brace", "{}\n{\"kind\":\"b\"\n\n{}\n{}\n", "", 4, "in the record that begins on line 2"},
 		{"words of Python", "{'kind': 'a', 'text': None}", "", 1, "JSON: "},
 		{"flow YAML in a JSON file", "{kind: a}", "x.json", 1, "JSON: "},
 		{"broken YAML", "kind: a\n---\nkind: [a\n", "", 3, "YAML: "},
