@@ -7,15 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
+	"strings"
 
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 var errTruncated = errors.New("the text ends inside a task or a list of tasks")
-
-// curlyQuotePattern matches JSON that has a typographic quote outside its strings.
-var curlyQuotePattern = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„‘’]`)
 
 // jsonReader reads a stream of JSON values, or the elements of one list.
 type jsonReader struct {
@@ -126,7 +123,7 @@ func (j *jsonReader) wrapError(err error) error {
 		switch rest, _ := io.ReadAll(j.dec.Buffered()); {
 		case len(bytes.Trim(rest, ", \t\r\n")) == 0 && j.openingTokens > 0:
 			err = errTruncated
-		case curlyQuotePattern.Match(rest):
+		case strings.ContainsAny(err.Error(), "“”„‘’"): // the error quotes the invalid character
 			err = errors.New("JSON: " + syntaxhint.CurlyQuotes)
 		default:
 			err = fmt.Errorf("JSON: %w%s", err, j.describeStart(rest))
