@@ -8,7 +8,7 @@ import subprocess
 import uuid
 from datetime import date, datetime
 from decimal import Decimal
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Generic, Literal, TypedDict, TypeVar
 
 import pydantic
 import pytest
@@ -185,6 +185,33 @@ class Ledger(BaseModel):
 def test_any_field_converts_what_a_parameter_without_an_annotation_converts():
     ledger = Ledger(entries={7: (Decimal(1), (date(2030, 1, 2), ()))})
     assert as_argument(Ledger, ledger).entries == {7: (Decimal(1), ["2030-01-02", []])}
+
+
+class Open(BaseModel):
+    model_config = ConfigDict(extra="allow")
+
+
+class Entry(TypedDict):
+    value: Any
+
+
+@dataclasses.dataclass
+class Box:
+    value: Any
+
+
+class Parcel(BaseModel):
+    entry: Entry
+    box: Box
+
+
+def test_extra_fields_and_nested_classes_follow_the_rule_for_any():
+    day = date(2030, 1, 2)
+    assert as_argument(Open, Open(day=day)) == Open(day="2030-01-02")
+    assert as_argument(Parcel, Parcel(entry={"value": day}, box=Box((1,)))) == Parcel(entry={"value": "2030-01-02"}, box=Box([1]))
+    for value in Open(sum=Decimal(1)), Parcel(entry={"value": Decimal(1)}, box=Box(1)), Parcel(entry={"value": 1}, box=Box(Decimal(1))):
+        with pytest.raises(EncodeError, match=r"(sum|value): Decimal has no form"):
+            echo_task(type(value)).call(value)
 
 
 def test_any_field_of_a_result_is_converted():

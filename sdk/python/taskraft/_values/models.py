@@ -286,15 +286,16 @@ def _compare(sent: Any, arrived: Any, how: WriteOptions, place: str = "", untype
     if _generic_class(type(sent)) is not _generic_class(type(arrived)):
         raise ValueError(f"{place}{type(sent).__name__} would arrive as {type(arrived).__name__}")
     parts, others = dict(_parts(sent)), dict(_parts(arrived))
-    if not parts or parts.keys() != others.keys():
+    is_model = isinstance(sent, pydantic.BaseModel)
+    if not (parts or is_model) or parts.keys() != others.keys():
         raise ValueError(f"{place}the value would change in pydantic's serialization and validation")
-    fields = type(sent).model_fields if isinstance(sent, pydantic.BaseModel) else {}
+    fields = type(sent).model_fields if is_model else {}
     for key, part in parts.items():
         if _has_default(sent, key, part) and _same_json(part, others[key]):
             continue  # pydantic does not validate a default, so it may have another type than its field
-        loose = _has_any(fields[key].annotation) if fields else untyped
+        loose = _has_any(fields[key].annotation) if is_model else untyped or dataclasses.is_dataclass(sent)
         _compare(part, others[key], how, f"{place}{key}: ", loose)
-    if fields:
+    if is_model:
         _compare(sent.model_extra, arrived.model_extra, how, place, untyped=True)
         if sent.__pydantic_private__ != arrived.__pydantic_private__:
             raise ValueError(f"{place}the private attributes of {type(sent).__name__} would be lost")
@@ -328,6 +329,10 @@ def _holds_secret(value: Any) -> bool:
 
 
 def _has_any(annotation: Any) -> bool:
+    """Reports whether an annotation may leave a part of its value without a type, as a TypedDict or a NamedTuple may."""
+    cls = typing.get_origin(annotation) or annotation
+    if isinstance(cls, type) and issubclass(cls, (dict, tuple)) and hasattr(cls, "__annotations__"):
+        return True
     if annotation in (Any, object, dict, frozendict, list, tuple):
         return True
     return any(_has_any(argument) for argument in typing.get_args(annotation))
