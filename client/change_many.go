@@ -12,9 +12,10 @@ import (
 // changed. A returned task has only its id if it was deleted, or if the records are too large for one
 // response. The call requires feature level 8.
 //
-// ChangeMany skips a task that is archived or that the action does not apply to, and the retry or
-// deletion of a workflow or a child task. For each skipped id, make the action's own call, such as
-// [Client.Retry]: that call changes the task or explains why it cannot.
+// ChangeMany skips the retry or deletion of a workflow or a child task. It also skips a task that is
+// unknown, archived, in the wrong state, or in a queue that the token may not operate. For each skipped
+// id, make the action's own call, such as [Client.Retry]: that call changes the task or explains why it
+// cannot. The action must have no Filter.
 func (c *Client) ChangeMany(ctx context.Context, a Action) ([]*taskraftv1.Task, error) {
 	const op = "change tasks"
 	changes, bad := a.Changes.toProto()

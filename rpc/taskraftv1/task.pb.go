@@ -6535,11 +6535,11 @@ func (x *DeleteTaskResponse) GetPosition() *Position {
 
 type ChangeTasksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Action        TaskAction             `protobuf:"varint,1,opt,name=action,proto3,enum=taskraft.v1.TaskAction" json:"action,omitempty"`
-	Ids           []uint64               `protobuf:"varint,2,rep,packed,name=ids,proto3" json:"ids,omitempty"`              // From 1 to 1,000 tasks, which are changed in this order.
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                // For a cancellation or a kill: at most 256 bytes.
-	Changes       *TaskChanges           `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"`              // For an update or a retry.
-	Dependents    *bool                  `protobuf:"varint,5,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"` // As in RetryTaskRequest.
+	Action        TaskAction             `protobuf:"varint,1,opt,name=action,proto3,enum=taskraft.v1.TaskAction" json:"action,omitempty"` // Required, such as ACTION_CANCEL.
+	Ids           []uint64               `protobuf:"varint,2,rep,packed,name=ids,proto3" json:"ids,omitempty"`                            // From 1 to 1,000 tasks, which are changed in this order.
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                              // For a cancellation or a kill: at most 256 bytes.
+	Changes       *TaskChanges           `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"`                            // For an update or a retry.
+	Dependents    *bool                  `protobuf:"varint,5,opt,name=dependents,proto3,oneof" json:"dependents,omitempty"`               // As in RetryTaskRequest.
 	Call          *Call                  `protobuf:"bytes,6,opt,name=call,proto3" json:"call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6619,7 +6619,7 @@ func (x *ChangeTasksRequest) GetCall() *Call {
 
 type ChangeTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The changed tasks, in the order of the request. A task has only its id if it has been deleted, or if the response
+	// The current records of the changed tasks, in the order of the request. A task has only its id if it has been deleted, or if the response
 	// has no room for its record.
 	Tasks         []*Task   `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	Position      *Position `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`

@@ -98,9 +98,10 @@ type TaskServiceClient interface {
 	// stays until it expires.
 	DeleteTask(ctx context.Context, in *DeleteTaskRequest, opts ...grpc.CallOption) (*DeleteTaskResponse, error)
 	// ChangeTasks cancels, kills, retries, updates or deletes many tasks by id in one log entry, and lists the tasks that
-	// it has changed. It skips a task that is archived or that the action does not apply to, and the retry or deletion of
-	// a workflow or a child task. For each skipped id, make the action's own call, such as RetryTask: that call changes the
-	// task or explains why it cannot. ChangeTasks needs feature level 8.
+	// it has changed. It skips the retry or deletion of a workflow or a child task. It also skips a task that is unknown,
+	// archived, in the wrong state, or in a queue where the caller lacks the role operate. For each skipped id, make the
+	// action's own call, such as RetryTask: that call changes the task or explains why it cannot. A move needs the role
+	// command in the new queue, because any of the tasks may be a command. ChangeTasks needs feature level 8.
 	ChangeTasks(ctx context.Context, in *ChangeTasksRequest, opts ...grpc.CallOption) (*ChangeTasksResponse, error)
 	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,
@@ -467,9 +468,10 @@ type TaskServiceServer interface {
 	// stays until it expires.
 	DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error)
 	// ChangeTasks cancels, kills, retries, updates or deletes many tasks by id in one log entry, and lists the tasks that
-	// it has changed. It skips a task that is archived or that the action does not apply to, and the retry or deletion of
-	// a workflow or a child task. For each skipped id, make the action's own call, such as RetryTask: that call changes the
-	// task or explains why it cannot. ChangeTasks needs feature level 8.
+	// it has changed. It skips the retry or deletion of a workflow or a child task. It also skips a task that is unknown,
+	// archived, in the wrong state, or in a queue where the caller lacks the role operate. For each skipped id, make the
+	// action's own call, such as RetryTask: that call changes the task or explains why it cannot. A move needs the role
+	// command in the new queue, because any of the tasks may be a command. ChangeTasks needs feature level 8.
 	ChangeTasks(context.Context, *ChangeTasksRequest) (*ChangeTasksResponse, error)
 	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,9 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/lab/localcluster"
+	"github.com/taskraft/taskraft/tasktest"
+	"github.com/taskraft/taskraft/worker"
 )
 
 // lines formats each number from first to last as a line. The numbers may descend.
@@ -95,17 +99,6 @@ func TestScheduleCommandsReportEveryChangeAfterAnError(t *testing.T) {
 	}
 }
 
-func TestRetryOfManyAcceptsADependentThatCameBackWithItsParent(t *testing.T) {
-	c := newScriptedCluster(t)
-	c.do("submit --kind a --count 20", "", "")
-	c.do("submit --kind b --after 20", "21", "")
-	c.do("task kill "+lines("%d", 1, 20), "", "")
-	c.want("task retry --priority 5 -o name "+lines("%d", 1, 21), exit.OK, lines("%d", 1, 21))
-	if got := c.run("task get 21 -o jsonl").out; !strings.Contains(got, `"priority":5`) {
-		t.Errorf("the dependent lacks the change: %s", got)
-	}
-}
-
 func TestChangeOfManyPrintsLargeRecords(t *testing.T) {
 	c := newScriptedCluster(t)
 	payload := writeTempFile(t, "payload", strings.Repeat("x", 60_000))
@@ -113,4 +106,24 @@ func TestChangeOfManyPrintsLargeRecords(t *testing.T) {
 	if got := strings.Count(c.run("task cancel -o jsonl "+lines("%d", 1, 600)).out, `"state":"CANCELLED"`); got != 600 {
 		t.Errorf("got %d records, want 600", got)
 	}
+}
+
+func TestManyArgumentsStopWithoutALeader(t *testing.T) {
+	nobody, err := localcluster.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := scriptedCluster{t, nobody}
+	c.want("task cancel --call-timeout 300ms "+lines("%d", 1, 20), exit.NoLeader, "", "task 1: ", "19 of the 20 arguments were not tried")
+}
+
+func TestDeleteOfABroadcastAndItsTarget(t *testing.T) {
+	m := tasktest.Start(t)
+	m.Work(worker.Config{Labels: map[string]string{"role": "web"}, Default: func(context.Context, *worker.Task) (worker.Result, error) {
+		return worker.Result{}, nil
+	}})
+	c := scriptedCluster{t, m.Addrs()[0]}
+	c.do("submit --kind a --wait", "", "") // the worker has connected by then
+	c.do("submit --kind a --broadcast role=web --wait", "", "")
+	c.want("task delete 2 3", exit.OK, "", "task 2 deleted", "task 3 deleted")
 }

@@ -51,7 +51,7 @@ const (
 )
 
 // Worse returns the more severe of two exit codes. From least to most severe, they are OK,
-// Cancelled, Dead and any other error.
+// Cancelled, Dead, any other error, and Deadline, which alone says that a change may have taken effect.
 func Worse(a, b int) int {
 	rank := func(code int) int {
 		switch code {
@@ -61,6 +61,8 @@ func Worse(a, b int) int {
 			return 1
 		case Dead:
 			return 2
+		case Deadline:
+			return 4
 		}
 		return 3
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
@@ -49,49 +48,57 @@ type taskChange struct {
 	// action has the same effect as call, for a group of tasks. Its Kind is unset if no action has that
 	// effect, but its Changes are always those of call.
 	action client.Action
-	// reconsider receives the error of a call after the command has changed another task, which may have
-	// changed this task too. Its results replace those of the call. It can be nil.
-	reconsider func(ctx context.Context, c *client.Client, id uint64, err error) (*taskraftv1.Task, error)
+	// findDone returns a task's record if an earlier call has already made the change to it. It returns
+	// neither a record nor an error if the task still needs the change. It can be nil.
+	findDone taskCall
 	// explain may print a remark about a changed task. It can be nil.
 	explain func(id uint64, t *taskraftv1.Task)
 }
 
-// run changes the tasks, and prints them.
+// run changes the tasks in the order of ids, and prints them.
 func (change taskChange) run(ctx context.Context, a *app.App, ids []uint64) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		warnAboutMove(ctx, a, c, ids, change.action.Changes.Queue)
-		return printTasks(ctx, a, len(ids), func(report taskReport) error {
-			return fanout.Calls[uint64, *taskraftv1.Task]{
-				Conflict: readConflicts(ctx, a, c, ids, taskRelations.mayInteract),
-				Call:     change.newCall(a, c, len(ids)),
-				Report: func(id uint64, t *taskraftv1.Task, err error) error {
-					if err == nil && change.explain != nil {
-						change.explain(id, t)
-					}
-					return report(id, t, err)
-				},
-			}.Run(ctx, a, slices.Values(ids))
-		})
+		var related taskRelations
+		if len(ids) > fanout.SerialCalls {
+			related = readRelations(ctx, a, c, ids)
+		}
+		return change.runWith(ctx, a, c, ids, related)
+	})
+}
+
+// runWith is run for a caller that has read the tasks' relations.
+func (change taskChange) runWith(ctx context.Context, a *app.App, c *client.Client, ids []uint64, related taskRelations) error {
+	warnAboutMove(ctx, a, c, ids, change.action.Changes.Queue)
+	return printTasks(ctx, a, len(ids), func(report taskReport) error {
+		return fanout.Calls[uint64, *taskraftv1.Task]{
+			Conflict: related.conflicts(ids, taskRelations.mayInteract),
+			Call:     change.newCall(a, c, len(ids)),
+			Report: func(id uint64, t *taskraftv1.Task, err error) error {
+				if err == nil && change.explain != nil {
+					change.explain(id, t)
+				}
+				return report(id, t, err)
+			},
+		}.Run(ctx, a, slices.Values(ids))
 	})
 }
 
 // newCall returns the function that changes one of count tasks, in a group or else with its own call.
 func (change taskChange) newCall(a *app.App, c *client.Client, count int) func(context.Context, uint64) (*taskraftv1.Task, error) {
 	groups := newChangeGroups(a, c, change.action, count)
-	var hasChangedAny atomic.Bool
 	return func(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
-		t, err := groups.try(ctx, id)
-		if t != nil {
-			t = withRecord(ctx, a, c, t)
-		} else if err == nil {
-			t, err = change.call(ctx, c, id)
+		if change.findDone != nil {
+			if t, err := change.findDone(ctx, c, id); t != nil || err != nil {
+				return t, err
+			}
 		}
-		if err == nil {
-			hasChangedAny.Store(true)
-		} else if change.reconsider != nil && hasChangedAny.Load() {
-			return change.reconsider(ctx, c, id, err)
+		switch t, err := groups.try(ctx, id); {
+		case err != nil:
+			return nil, err
+		case t != nil:
+			return withRecord(ctx, a, c, t), nil
 		}
-		return t, err
+		return change.call(ctx, c, id)
 	}
 }
 

@@ -189,11 +189,7 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			if len(ids) > 0 {
-				return taskChange{action: retryAction(retry.options()), call: func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-					ctx, cancel := a.CallContext(ctx)
-					defer cancel()
-					return c.RetryWith(ctx, id, retry.options())
-				}}.run(ctx, a, ids)
+				return retryEach(ctx, a, ids, retry.options(), new(payloadFlags))
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				return retryDead(ctx, a, c, f.deadFilter(), retry.options(), confirm)

@@ -8,8 +8,10 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/fanout"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -45,13 +47,17 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 					return deleteMatches(ctx, a, c, f)
 				}
 				failures := fanout.Failures{App: a, ArgCount: len(ids), Noun: "task"}
+				related := readRelations(ctx, a, c, ids)
 				calls := deletionCalls(a, c, len(ids), func(id uint64, err error) error {
+					if related.hasParents(id) && exit.HasReason(err, reason.Forgotten) {
+						err = nil // the command has deleted the task together with its workflow or broadcast
+					}
 					if err == nil {
 						a.Info("task %d deleted", id)
 					}
 					return failures.Add(ctx, id, err)
 				})
-				calls.Conflict = readConflicts(ctx, a, c, ids, taskRelations.mayDescend)
+				calls.Conflict = related.conflicts(ids, taskRelations.mayDescend)
 				return failures.Result(calls.Run(ctx, a, slices.Values(ids)))
 			})
 		},

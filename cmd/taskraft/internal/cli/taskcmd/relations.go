@@ -36,14 +36,21 @@ func groupIDs(ids []uint64) (ranges []idRange) {
 // tasks that it cannot read, because the command's own calls report the cause.
 func visitTasks(ctx context.Context, a *app.App, c *client.Client, ids []uint64, visit func(*taskraftv1.Task)) {
 	sorted := slices.Sorted(slices.Values(ids))
-	_ = fanout.Calls[idRange, *taskraftv1.ListTasksResponse]{
+	_ = fanout.Calls[idRange, []*taskraftv1.Task]{
 		ReadOnly: true,
-		Call: fanout.WithTimeout(a, func(ctx context.Context, r idRange) (*taskraftv1.ListTasksResponse, error) {
-			search := client.Search{Filter: fmt.Sprintf("id>=%d id<=%d", r.first, r.last), Size: int(r.last-r.first) + 1}
-			return c.Search(ctx, search, client.WithLinearizable())
+		Call: fanout.WithTimeout(a, func(ctx context.Context, r idRange) (tasks []*taskraftv1.Task, _ error) {
+			// One more than the range holds, so that only large records need a further page.
+			search := client.Search{Filter: fmt.Sprintf("id>=%d id<=%d", r.first, r.last), Size: int(r.last-r.first) + 2}
+			for {
+				page, err := c.Search(ctx, search, client.WithLinearizable())
+				tasks, search.Token = append(tasks, page.GetTasks()...), page.GetNextPageToken()
+				if search.Token == "" {
+					return tasks, err
+				}
+			}
 		}),
-		Report: func(_ idRange, page *taskraftv1.ListTasksResponse, err error) error {
-			for _, t := range slices.Backward(page.GetTasks()) {
+		Report: func(_ idRange, tasks []*taskraftv1.Task, err error) error {
+			for _, t := range slices.Backward(tasks) {
 				if _, isWanted := slices.BinarySearch(sorted, t.GetId()); isWanted {
 					visit(t)
 				}
@@ -57,27 +64,33 @@ func visitTasks(ctx context.Context, a *app.App, c *client.Client, ids []uint64,
 type taskLinks struct {
 	parents                   []uint64 // its dependencies, workflow and broadcast, in ascending order
 	concurrencyKey, uniqueKey string
+	queue, kind               string
+	generation                uint32
 }
 
-// taskRelations has the links of the tasks that a command names, to decide which of its calls must
-// keep their order. A task that is missing counts as related to every task.
+// taskRelations has the links of the tasks that a command names, from before its first change. They
+// decide which calls must keep their order. A task that is missing counts as related to every task.
 type taskRelations map[uint64]*taskLinks
 
-// readConflicts returns the fanout.Calls.Conflict that applies mayConflict to the links of the tasks.
-// It returns nil if the tasks are too few for their calls to overlap, or if no task has a link.
-func readConflicts(
-	ctx context.Context, a *app.App, c *client.Client, ids []uint64, mayConflict func(r taskRelations, x, y uint64) bool,
-) func(x, y uint64) bool {
-	if len(ids) <= fanout.SerialCalls {
-		return nil
-	}
+// readRelations reads the links of the tasks, unless there is only one task.
+func readRelations(ctx context.Context, a *app.App, c *client.Client, ids []uint64) taskRelations {
 	r := make(taskRelations)
-	visitTasks(ctx, a, c, ids, r.add)
+	if len(ids) > 1 {
+		visitTasks(ctx, a, c, ids, r.add)
+	}
+	return r
+}
+
+// conflicts returns the fanout.Calls.Conflict that applies mayConflict, or nil if no task has a link.
+func (r taskRelations) conflicts(ids []uint64, mayConflict func(r taskRelations, x, y uint64) bool) func(x, y uint64) bool {
 	if !slices.ContainsFunc(ids, r.mayHaveLinks) {
 		return nil
 	}
 	return func(x, y uint64) bool { return mayConflict(r, x, y) }
 }
+
+// hasParents reports whether a change to another task can change this task too.
+func (r taskRelations) hasParents(id uint64) bool { return r[id] != nil && len(r[id].parents) > 0 }
 
 func (r taskRelations) mayHaveLinks(id uint64) bool {
 	links := r[id]
@@ -88,7 +101,8 @@ func (r taskRelations) add(t *taskraftv1.Task) {
 	parents := slices.Concat(t.GetSpec().GetAfter(), []uint64{t.GetCaller(), t.GetTargetOf().GetBroadcast()})
 	parents = slices.DeleteFunc(parents, func(id uint64) bool { return id == 0 })
 	slices.Sort(parents)
-	r[t.GetId()] = &taskLinks{parents, t.GetSpec().GetConcurrencyKey(), t.GetSpec().GetUniqueKey()}
+	spec := t.GetSpec()
+	r[t.GetId()] = &taskLinks{parents, spec.GetConcurrencyKey(), spec.GetUniqueKey(), spec.GetQueue(), spec.GetKind(), t.GetGeneration()}
 }
 
 // mayDescend reports whether one of two tasks may be an ancestor of the other.

@@ -1,7 +1,6 @@
 package taskcmd
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -17,8 +16,6 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskview"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
-	"github.com/taskraft/taskraft/rpc/reason"
-	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // retryFlags are the flags that control what a retry includes.
@@ -172,55 +169,4 @@ A retry also brings back archived tasks, and their dependents.`,
 			})
 		},
 	})
-}
-
-// retryEach retries tasks by id, and prints them.
-func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
-	slices.Sort(ids) // parents first, because retrying a parent may also retry its dependents
-	retry := func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
-		o := o // calls run concurrently
-		if o.Payload, err = buildRetryPayload(ctx, a, c, id, payload); err != nil {
-			return nil, err
-		}
-		ctx, cancel := a.TransferContext(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
-		defer cancel()
-		return c.RetryWith(ctx, id, o)
-	}
-	// A task that is no longer finished may have been retried together with its parent.
-	reconsider := func(ctx context.Context, c *client.Client, id uint64, rejection error) (*taskraftv1.Task, error) {
-		if !exit.HasReason(rejection, reason.NotTerminal) {
-			return nil, rejection
-		}
-		ctx, cancel := a.CallContext(ctx)
-		defer cancel()
-		current, err := c.Get(ctx, id)
-		if err != nil || current.GetGeneration() <= 1 {
-			return nil, rejection
-		}
-		update := o.Changes
-		update.KeepStart = false // an update keeps the start time anyway
-		if update == (client.Changes{}) {
-			return current, nil
-		}
-		return c.Update(ctx, id, update)
-	}
-	explain := func(id uint64, t *taskraftv1.Task) {
-		if t.GetId() != id {
-			a.Info("task %d is archived: task %d is a copy of it", id, t.GetId())
-		}
-		if t.GetCompensating() {
-			a.Info("task %d was cancelled, so it only finishes its compensations: to run it again after those, retry it with --from-start", id)
-		}
-	}
-	return taskChange{call: retry, action: retryAction(o), reconsider: reconsider, explain: explain}.run(ctx, a, ids)
-}
-
-// retryAction returns the taskChange.action of a retry. A new payload needs no check, because it is for a
-// single task.
-func retryAction(o client.RetryOptions) client.Action {
-	action := client.Action{Changes: o.Changes, Alone: o.Alone && !o.Dependents}
-	if !o.AtOnce && o.FromStep == "" && !o.FromStart && !o.KeepSteps {
-		action.Kind = taskraftv1.TaskAction_ACTION_RETRY
-	}
-	return action
 }
