@@ -25,6 +25,9 @@ func ClassifyClientError(err error) *Failure {
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		return responseFailure(e, err)
 	}
+	if errors.Is(err, client.ErrUncertain) { // whatever the call's last try has met
+		return &Failure{Deadline, err, "taskraft task list\ncheck whether the call took effect; --request-id makes a submit safe to retry"}
+	}
 	if known, ok := ReasonExits[leaderconn.Reason(err)]; ok { // a worker returns plain gRPC errors
 		return &Failure{known.Code, stripGRPCPrefix(err), known.Try}
 	}
@@ -37,8 +40,6 @@ func ClassifyClientError(err error) *Failure {
 		return unreachableFailure(err, "set --masters to the masters' --grpc-addr or --advertise-grpc addresses, or to the https:// URL of a proxy that passes WebSockets")
 	case errors.Is(err, client.ErrNoLeader):
 		return unreachableFailure(err, "taskraft cluster status")
-	case errors.Is(err, client.ErrUncertain):
-		return &Failure{Deadline, err, "taskraft task list\ncheck whether the call took effect; --request-id makes a submit safe to retry"}
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (change taskChange) run(ctx context.Context, a *app.App, ids []uint64) erro
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		var related taskRelations
 		if len(ids) > fanout.SerialCalls {
-			related = readRelations(ctx, a, c, ids)
+			related, _ = readRelations(ctx, a, c, ids) // the calls report the cause
 		}
 		return change.runWith(ctx, a, c, ids, related)
 	})

@@ -47,7 +47,7 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 					return deleteMatches(ctx, a, c, f)
 				}
 				failures := fanout.Failures{App: a, ArgCount: len(ids), Noun: "task"}
-				related := readRelations(ctx, a, c, ids)
+				related, _ := readRelations(ctx, a, c, ids) // the calls report the cause
 				calls := deletionCalls(a, c, len(ids), func(id uint64, err error) error {
 					if related.hasParents(id) && exit.HasReason(err, reason.Forgotten) {
 						err = nil // the command has deleted the task together with its workflow or broadcast

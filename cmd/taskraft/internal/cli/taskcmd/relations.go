@@ -33,10 +33,10 @@ func groupIDs(ids []uint64) (ranges []idRange) {
 }
 
 // visitTasks calls visit with the record of each of the tasks, without its payload. It omits the
-// tasks that it cannot read, because the command's own calls report the cause.
-func visitTasks(ctx context.Context, a *app.App, c *client.Client, ids []uint64, visit func(*taskraftv1.Task)) {
+// tasks that the caller may not see, and stops at the first error.
+func visitTasks(ctx context.Context, a *app.App, c *client.Client, ids []uint64, visit func(*taskraftv1.Task)) error {
 	sorted := slices.Sorted(slices.Values(ids))
-	_ = fanout.Calls[idRange, []*taskraftv1.Task]{
+	return fanout.Calls[idRange, []*taskraftv1.Task]{
 		ReadOnly: true,
 		Call: fanout.WithTimeout(a, func(ctx context.Context, r idRange) (tasks []*taskraftv1.Task, _ error) {
 			// One more than the range holds, so that only large records need a further page.
@@ -72,13 +72,14 @@ type taskLinks struct {
 // decide which calls must keep their order. A task that is missing counts as related to every task.
 type taskRelations map[uint64]*taskLinks
 
-// readRelations reads the links of the tasks, unless there is only one task.
-func readRelations(ctx context.Context, a *app.App, c *client.Client, ids []uint64) taskRelations {
+// readRelations reads the links of the tasks, unless there is only one task. After an error, it also
+// returns the links that it has read.
+func readRelations(ctx context.Context, a *app.App, c *client.Client, ids []uint64) (taskRelations, error) {
 	r := make(taskRelations)
-	if len(ids) > 1 {
-		visitTasks(ctx, a, c, ids, r.add)
+	if len(ids) == 1 {
+		return r, nil
 	}
-	return r
+	return r, visitTasks(ctx, a, c, ids, r.add)
 }
 
 // conflicts returns the fanout.Calls.Conflict that applies mayConflict, or nil if no task has a link.

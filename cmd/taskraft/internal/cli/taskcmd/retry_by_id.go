@@ -27,7 +27,11 @@ type retryByID struct {
 // retryEach retries tasks by id, and prints them.
 func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		r := &retryByID{app: a, options: o, payload: payload, related: readRelations(ctx, a, c, ids)}
+		related, err := readRelations(ctx, a, c, ids)
+		if err != nil { // without their generations, tasks could be retried twice
+			return err
+		}
+		r := &retryByID{app: a, options: o, payload: payload, related: related}
 		r.sort(ids)
 		return taskChange{call: r.retry, action: r.action(), findDone: r.findRetried, explain: r.explain}.runWith(ctx, a, c, ids, r.related)
 	})

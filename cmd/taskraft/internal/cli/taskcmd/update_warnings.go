@@ -22,13 +22,14 @@ func warnIfLeavingOrderedQueue(ctx context.Context, a *app.App, c *client.Client
 	}
 }
 
-// warnAboutMove reads tasks by id, and calls warnIfLeavingOrderedQueue for each.
+// warnAboutMove reads tasks by id, and calls warnIfLeavingOrderedQueue for each. It ignores errors,
+// because the change itself reports them.
 func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, ids []uint64, to string) {
 	if to == "" {
 		return
 	}
 	checked := make(map[string]bool)
-	visitTasks(ctx, a, c, ids, func(t *taskraftv1.Task) {
+	_ = visitTasks(ctx, a, c, ids, func(t *taskraftv1.Task) {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		warnIfLeavingOrderedQueue(ctx, a, c, t, to, checked)
