@@ -19,6 +19,8 @@ for package in ${listed//"$(go list -m)"/.}; do
 		continue
 	elif [[ ${RACE:-} == no || " ${alone[*]} " == *" $package "* ]]; then
 		plain+=("$package")
+	elif [[ $package == ./worker ]]; then # its tests wait for minutes, so it must not start last
+		racing=("$package" "${racing[@]}")
 	else
 		racing+=("$package")
 	fi
