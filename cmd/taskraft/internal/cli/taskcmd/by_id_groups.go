@@ -73,15 +73,14 @@ func (g *changeGroups) join(id uint64) (_ *changeGroup, isFirst bool) {
 
 func (g *changeGroups) send(ctx context.Context, group *changeGroup) {
 	defer close(group.done)
-	// The timeout includes the wait for the previous group, as if each task had its own call.
-	ctx, cancel := g.app.CallContext(ctx)
-	defer cancel()
 	g.sending.Lock()
 	defer g.sending.Unlock()
 	g.mu.Lock()
 	g.open = nil
 	g.mu.Unlock()
 
+	ctx, cancel := g.app.CallContext(ctx)
+	defer cancel()
 	action := g.action
 	action.IDs = group.ids
 	tasks, err := g.client.ChangeMany(ctx, action)
