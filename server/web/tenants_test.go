@@ -58,6 +58,7 @@ var routeVariants = map[string][]string{
 	"POST /v1/tasks:retry":               {` {"filter": "queue={queue}"}`},
 	"POST /v1/tasks:update":              {` {"filter": "queue={queue}", "changes": {"priority": 2}}`},
 	"POST /v1/tasks:preview":             {` {"action": "ACTION_CANCEL", "filter": "id>=1"}`, ` {"action": "ACTION_RETRY", "ids": [{task}]}`},
+	"POST /v1/tasks:change":              {` {"action": "ACTION_UPDATE", "ids": [{task}], "changes": {"priority": 2}}`},
 	"POST /v1/tasks:signal":              {` {"unique_key": "{key}", "name": "go"}`},
 	"POST /v1/tasks/{id}:signal":         {` {"name": "go"}`},
 	"POST /v1/tasks:ask":                 {` {"unique_key": "{key}", "name": "go", "timeout": "0.001s"}`},
