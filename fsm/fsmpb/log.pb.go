@@ -1277,7 +1277,9 @@ type TaskSpec struct {
 	UniqueUntilResolved bool `protobuf:"varint,68,opt,name=unique_until_resolved,json=uniqueUntilResolved,proto3" json:"unique_until_resolved,omitempty"` // feature.ResolvedKeys
 	// The task whose handler submits this spec. If that task has started and holds unique_key, the
 	// new task takes the key and waits for it. Only a Submit without a batch uses it.
-	SubmittedBy   uint64 `protobuf:"varint,69,opt,name=submitted_by,json=submittedBy,proto3" json:"submitted_by,omitempty"` // feature.Successors
+	SubmittedBy uint64 `protobuf:"varint,69,opt,name=submitted_by,json=submittedBy,proto3" json:"submitted_by,omitempty"` // feature.Successors
+	// Submitted when the task has finished in any state, as soon as their queues and kinds have room.
+	FollowUp      []*TaskSpec `protobuf:"bytes,70,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"` // feature.EndCallbacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1576,6 +1578,13 @@ func (x *TaskSpec) GetSubmittedBy() uint64 {
 		return x.SubmittedBy
 	}
 	return 0
+}
+
+func (x *TaskSpec) GetFollowUp() []*TaskSpec {
+	if x != nil {
+		return x.FollowUp
+	}
+	return nil
 }
 
 // BatchSpec holds the settings that apply to a batch as a whole.
@@ -4470,9 +4479,11 @@ func (x *TaskFilter) GetScheduledFor() uint32 {
 }
 
 type QueueWeight struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Weight        uint32                 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Queue  string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Weight uint32                 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
+	// The most attempts that the session may hold of this queue. 0 means no limit.
+	Slots         uint32 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"` // feature.KindLimits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4521,6 +4532,74 @@ func (x *QueueWeight) GetWeight() uint32 {
 	return 0
 }
 
+func (x *QueueWeight) GetSlots() uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+// KindLimit limits the tasks of one kind in all queues of a session together, across all sessions.
+type KindLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	MaxRunning    uint32                 `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // 0 means no limit
+	Rate          *RateLimit             `protobuf:"bytes,3,opt,name=rate,proto3" json:"rate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindLimit) Reset() {
+	*x = KindLimit{}
+	mi := &file_log_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindLimit) ProtoMessage() {}
+
+func (x *KindLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindLimit.ProtoReflect.Descriptor instead.
+func (*KindLimit) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *KindLimit) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindLimit) GetMaxRunning() uint32 {
+	if x != nil {
+		return x.MaxRunning
+	}
+	return 0
+}
+
+func (x *KindLimit) GetRate() *RateLimit {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
 // OpenSession registers a worker process. If the same worker and boot id already have an open
 // session, it attaches the process to that session again. The leader sets takeover only if the
 // worker's previous process has no live stream.
@@ -4559,15 +4638,16 @@ type OpenSession struct {
 	Schedules map[string]string `protobuf:"bytes,67,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // feature.AppSchedules
 	// The worker fails the attempts of handlers that hang after a stop, and completes only those
 	// whose handlers have not noticed one.
-	Supervises    bool `protobuf:"varint,68,opt,name=supervises,proto3" json:"supervises,omitempty"`   // feature.Supervision
-	Compensates   bool `protobuf:"varint,69,opt,name=compensates,proto3" json:"compensates,omitempty"` // feature.Compensations
+	Supervises    bool         `protobuf:"varint,68,opt,name=supervises,proto3" json:"supervises,omitempty"`   // feature.Supervision
+	Compensates   bool         `protobuf:"varint,69,opt,name=compensates,proto3" json:"compensates,omitempty"` // feature.Compensations
+	Limits        []*KindLimit `protobuf:"bytes,70,rep,name=limits,proto3" json:"limits,omitempty"`            // feature.KindLimits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4659,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4672,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OpenSession) GetWorker() string {
@@ -4756,6 +4836,13 @@ func (x *OpenSession) GetCompensates() bool {
 	return false
 }
 
+func (x *OpenSession) GetLimits() []*KindLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // UpdateSession changes the fields that it sets. queues, labels and slots change unless they are
 // empty or 0. draining and beats can only be turned on. The process's next OpenSession turns
 // draining off.
@@ -4786,7 +4873,7 @@ type UpdateSession struct {
 
 func (x *UpdateSession) Reset() {
 	*x = UpdateSession{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4798,7 +4885,7 @@ func (x *UpdateSession) String() string {
 func (*UpdateSession) ProtoMessage() {}
 
 func (x *UpdateSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4811,7 +4898,7 @@ func (x *UpdateSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSession.ProtoReflect.Descriptor instead.
 func (*UpdateSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UpdateSession) GetSession() uint64 {
@@ -4909,7 +4996,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +5008,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +5021,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -4953,7 +5040,7 @@ type PollHeld struct {
 
 func (x *PollHeld) Reset() {
 	*x = PollHeld{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4965,7 +5052,7 @@ func (x *PollHeld) String() string {
 func (*PollHeld) ProtoMessage() {}
 
 func (x *PollHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4978,7 +5065,7 @@ func (x *PollHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollHeld.ProtoReflect.Descriptor instead.
 func (*PollHeld) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PollHeld) GetFences() []uint64 {
@@ -4999,7 +5086,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5011,7 +5098,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5024,7 +5111,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -5045,7 +5132,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5057,7 +5144,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5070,7 +5157,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -5105,7 +5192,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5117,7 +5204,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5130,7 +5217,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Tick) GetSpareBefore() int64 {
@@ -5183,7 +5270,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5282,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5295,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetQueue) GetQueue() string {
@@ -5259,7 +5346,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5358,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5371,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteQueue) GetQueue() string {
@@ -5360,7 +5447,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5372,7 +5459,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5385,7 +5472,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *QueueSettings) GetPriority() int32 {
@@ -5611,7 +5698,7 @@ type RateLimit struct {
 
 func (x *RateLimit) Reset() {
 	*x = RateLimit{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5623,7 +5710,7 @@ func (x *RateLimit) String() string {
 func (*RateLimit) ProtoMessage() {}
 
 func (x *RateLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5636,7 +5723,7 @@ func (x *RateLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateLimit.ProtoReflect.Descriptor instead.
 func (*RateLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RateLimit) GetTokens() uint32 {
@@ -5672,7 +5759,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5684,7 +5771,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5697,7 +5784,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DrainWorker) GetWorker() string {
@@ -5727,7 +5814,7 @@ type RemoveWorker struct {
 
 func (x *RemoveWorker) Reset() {
 	*x = RemoveWorker{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5739,7 +5826,7 @@ func (x *RemoveWorker) String() string {
 func (*RemoveWorker) ProtoMessage() {}
 
 func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5752,7 +5839,7 @@ func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorker.ProtoReflect.Descriptor instead.
 func (*RemoveWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveWorker) GetWorker() string {
@@ -5782,7 +5869,7 @@ type SetPush struct {
 
 func (x *SetPush) Reset() {
 	*x = SetPush{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +5881,7 @@ func (x *SetPush) String() string {
 func (*SetPush) ProtoMessage() {}
 
 func (x *SetPush) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +5894,7 @@ func (x *SetPush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPush.ProtoReflect.Descriptor instead.
 func (*SetPush) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetPush) GetAddr() string {
@@ -5846,7 +5933,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5858,7 +5945,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,7 +5958,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetMember) GetName() string {
@@ -5927,7 +6014,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5939,7 +6026,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5952,7 +6039,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveMember) GetName() string {
@@ -5979,7 +6066,7 @@ type Finalize struct {
 
 func (x *Finalize) Reset() {
 	*x = Finalize{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5991,7 +6078,7 @@ func (x *Finalize) String() string {
 func (*Finalize) ProtoMessage() {}
 
 func (x *Finalize) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6004,7 +6091,7 @@ func (x *Finalize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finalize.ProtoReflect.Descriptor instead.
 func (*Finalize) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Finalize) GetLevel() uint32 {
@@ -6027,7 +6114,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6039,7 +6126,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6052,7 +6139,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetRetention) GetCount() uint64 {
@@ -6079,7 +6166,7 @@ type ResumeRestored struct {
 
 func (x *ResumeRestored) Reset() {
 	*x = ResumeRestored{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6178,7 @@ func (x *ResumeRestored) String() string {
 func (*ResumeRestored) ProtoMessage() {}
 
 func (x *ResumeRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6191,7 @@ func (x *ResumeRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRestored.ProtoReflect.Descriptor instead.
 func (*ResumeRestored) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 // SetArchive sets how long the masters archive the records that retention removes.
@@ -6117,7 +6204,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6216,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6229,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetArchive) GetRetain() int64 {
@@ -6162,7 +6249,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6174,7 +6261,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6187,7 +6274,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetLock) GetLocked() bool {
@@ -6222,7 +6309,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6234,7 +6321,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6247,7 +6334,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetToken) GetName() string {
@@ -6334,7 +6421,7 @@ type TokenSecret struct {
 
 func (x *TokenSecret) Reset() {
 	*x = TokenSecret{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6346,7 +6433,7 @@ func (x *TokenSecret) String() string {
 func (*TokenSecret) ProtoMessage() {}
 
 func (x *TokenSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6359,7 +6446,7 @@ func (x *TokenSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSecret.ProtoReflect.Descriptor instead.
 func (*TokenSecret) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TokenSecret) GetId() []byte {
@@ -6401,7 +6488,7 @@ type RemoveToken struct {
 
 func (x *RemoveToken) Reset() {
 	*x = RemoveToken{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6413,7 +6500,7 @@ func (x *RemoveToken) String() string {
 func (*RemoveToken) ProtoMessage() {}
 
 func (x *RemoveToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6426,7 +6513,7 @@ func (x *RemoveToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveToken.ProtoReflect.Descriptor instead.
 func (*RemoveToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RemoveToken) GetName() string {
@@ -6483,7 +6570,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6495,7 +6582,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6508,7 +6595,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Issuer) GetName() string {
@@ -6636,7 +6723,7 @@ type IssuerRule struct {
 
 func (x *IssuerRule) Reset() {
 	*x = IssuerRule{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6648,7 +6735,7 @@ func (x *IssuerRule) String() string {
 func (*IssuerRule) ProtoMessage() {}
 
 func (x *IssuerRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6661,7 +6748,7 @@ func (x *IssuerRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerRule.ProtoReflect.Descriptor instead.
 func (*IssuerRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *IssuerRule) GetClaim() string {
@@ -6698,7 +6785,7 @@ type RemoveIssuer struct {
 
 func (x *RemoveIssuer) Reset() {
 	*x = RemoveIssuer{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6710,7 +6797,7 @@ func (x *RemoveIssuer) String() string {
 func (*RemoveIssuer) ProtoMessage() {}
 
 func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6723,7 +6810,7 @@ func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveIssuer.ProtoReflect.Descriptor instead.
 func (*RemoveIssuer) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RemoveIssuer) GetName() string {
@@ -6774,7 +6861,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6786,7 +6873,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6799,7 +6886,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Login) GetIssuer() string {
@@ -6869,7 +6956,7 @@ type Logout struct {
 
 func (x *Logout) Reset() {
 	*x = Logout{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +6968,7 @@ func (x *Logout) String() string {
 func (*Logout) ProtoMessage() {}
 
 func (x *Logout) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +6981,7 @@ func (x *Logout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Logout.ProtoReflect.Descriptor instead.
 func (*Logout) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{70}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Logout) GetSecretId() []byte {
@@ -6937,7 +7024,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6949,7 +7036,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6962,7 +7049,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{71}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetSchedule) GetSchedule() string {
@@ -7095,7 +7182,7 @@ type PauseSchedule struct {
 
 func (x *PauseSchedule) Reset() {
 	*x = PauseSchedule{}
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +7194,7 @@ func (x *PauseSchedule) String() string {
 func (*PauseSchedule) ProtoMessage() {}
 
 func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +7207,7 @@ func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseSchedule.ProtoReflect.Descriptor instead.
 func (*PauseSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{72}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PauseSchedule) GetSchedule() string {
@@ -7146,7 +7233,7 @@ type DeleteSchedule struct {
 
 func (x *DeleteSchedule) Reset() {
 	*x = DeleteSchedule{}
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7158,7 +7245,7 @@ func (x *DeleteSchedule) String() string {
 func (*DeleteSchedule) ProtoMessage() {}
 
 func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7171,7 +7258,7 @@ func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{73}
+	return file_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DeleteSchedule) GetSchedule() string {
@@ -7196,7 +7283,7 @@ type TriggerSchedule struct {
 
 func (x *TriggerSchedule) Reset() {
 	*x = TriggerSchedule{}
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7208,7 +7295,7 @@ func (x *TriggerSchedule) String() string {
 func (*TriggerSchedule) ProtoMessage() {}
 
 func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7221,7 +7308,7 @@ func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSchedule.ProtoReflect.Descriptor instead.
 func (*TriggerSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{74}
+	return file_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TriggerSchedule) GetSchedule() string {
@@ -7256,7 +7343,7 @@ type Fire struct {
 
 func (x *Fire) Reset() {
 	*x = Fire{}
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7268,7 +7355,7 @@ func (x *Fire) String() string {
 func (*Fire) ProtoMessage() {}
 
 func (x *Fire) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7281,7 +7368,7 @@ func (x *Fire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fire.ProtoReflect.Descriptor instead.
 func (*Fire) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{75}
+	return file_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Fire) GetItems() []*FireItem {
@@ -7311,7 +7398,7 @@ type FireItem struct {
 
 func (x *FireItem) Reset() {
 	*x = FireItem{}
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7410,7 @@ func (x *FireItem) String() string {
 func (*FireItem) ProtoMessage() {}
 
 func (x *FireItem) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7423,7 @@ func (x *FireItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireItem.ProtoReflect.Descriptor instead.
 func (*FireItem) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76}
+	return file_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FireItem) GetSchedule() string {
@@ -7484,7 +7571,7 @@ type OpenBlob struct {
 
 func (x *OpenBlob) Reset() {
 	*x = OpenBlob{}
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7496,7 +7583,7 @@ func (x *OpenBlob) String() string {
 func (*OpenBlob) ProtoMessage() {}
 
 func (x *OpenBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7509,7 +7596,7 @@ func (x *OpenBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenBlob.ProtoReflect.Descriptor instead.
 func (*OpenBlob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77}
+	return file_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *OpenBlob) GetSize() uint32 {
@@ -7589,7 +7676,7 @@ type WriteBlob struct {
 
 func (x *WriteBlob) Reset() {
 	*x = WriteBlob{}
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7688,7 @@ func (x *WriteBlob) String() string {
 func (*WriteBlob) ProtoMessage() {}
 
 func (x *WriteBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7701,7 @@ func (x *WriteBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteBlob.ProtoReflect.Descriptor instead.
 func (*WriteBlob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78}
+	return file_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WriteBlob) GetUpload() uint64 {
@@ -7656,7 +7743,7 @@ type ReleaseAttachments struct {
 
 func (x *ReleaseAttachments) Reset() {
 	*x = ReleaseAttachments{}
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7668,7 +7755,7 @@ func (x *ReleaseAttachments) String() string {
 func (*ReleaseAttachments) ProtoMessage() {}
 
 func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7681,7 +7768,7 @@ func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseAttachments.ProtoReflect.Descriptor instead.
 func (*ReleaseAttachments) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{79}
+	return file_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReleaseAttachments) GetTasks() []uint64 {
@@ -7705,7 +7792,7 @@ type SaveProgress struct {
 
 func (x *SaveProgress) Reset() {
 	*x = SaveProgress{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7717,7 +7804,7 @@ func (x *SaveProgress) String() string {
 func (*SaveProgress) ProtoMessage() {}
 
 func (x *SaveProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7730,7 +7817,7 @@ func (x *SaveProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveProgress.ProtoReflect.Descriptor instead.
 func (*SaveProgress) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{80}
+	return file_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SaveProgress) GetItems() []*AttemptProgress {
@@ -7756,7 +7843,7 @@ type AttemptProgress struct {
 
 func (x *AttemptProgress) Reset() {
 	*x = AttemptProgress{}
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7768,7 +7855,7 @@ func (x *AttemptProgress) String() string {
 func (*AttemptProgress) ProtoMessage() {}
 
 func (x *AttemptProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7781,7 +7868,7 @@ func (x *AttemptProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptProgress.ProtoReflect.Descriptor instead.
 func (*AttemptProgress) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{81}
+	return file_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AttemptProgress) GetTask() uint64 {
@@ -7924,7 +8011,7 @@ const file_log_proto_rawDesc = "" +
 	"\vFanOutPlace\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x04R\x06caller\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x95\v\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xca\v\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -7972,7 +8059,8 @@ const file_log_proto_rawDesc = "" +
 	"\fpayload_blob\x18B \x01(\tR\vpayloadBlob\x12 \n" +
 	"\vattachments\x18C \x03(\tR\vattachments\x122\n" +
 	"\x15unique_until_resolved\x18D \x01(\bR\x13uniqueUntilResolved\x12!\n" +
-	"\fsubmitted_by\x18E \x01(\x04R\vsubmittedByB\v\n" +
+	"\fsubmitted_by\x18E \x01(\x04R\vsubmittedBy\x123\n" +
+	"\tfollow_up\x18F \x03(\v2\x16.taskraft.fsm.TaskSpecR\bfollowUpB\v\n" +
 	"\t_priorityB\n" +
 	"\n" +
 	"\b_timeoutB\x0f\n" +
@@ -8246,10 +8334,16 @@ const file_log_proto_rawDesc = "" +
 	"\x04last\x18\v \x01(\x04R\x04last\x12\x1b\n" +
 	"\twaits_for\x18\f \x01(\tR\bwaitsFor\x12\x12\n" +
 	"\x04runs\x18\r \x03(\x04R\x04runs\x12#\n" +
-	"\rscheduled_for\x18\x0e \x01(\rR\fscheduledFor\";\n" +
+	"\rscheduled_for\x18\x0e \x01(\rR\fscheduledFor\"Q\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x9c\x06\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x14\n" +
+	"\x05slots\x18\x03 \x01(\rR\x05slots\"m\n" +
+	"\tKindLimit\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1f\n" +
+	"\vmax_running\x18\x02 \x01(\rR\n" +
+	"maxRunning\x12+\n" +
+	"\x04rate\x18\x03 \x01(\v2\x17.taskraft.fsm.RateLimitR\x04rate\"\xcd\x06\n" +
 	"\vOpenSession\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x121\n" +
@@ -8276,7 +8370,8 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"supervises\x18D \x01(\bR\n" +
 	"supervises\x12 \n" +
-	"\vcompensates\x18E \x01(\bR\vcompensates\x1a9\n" +
+	"\vcompensates\x18E \x01(\bR\vcompensates\x12/\n" +
+	"\x06limits\x18F \x03(\v2\x17.taskraft.fsm.KindLimitR\x06limits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -8580,7 +8675,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),           // 0: taskraft.fsm.Commands
 	(*Command)(nil),            // 1: taskraft.fsm.Command
@@ -8624,51 +8719,52 @@ var file_log_proto_goTypes = []any{
 	(*Sweep)(nil),              // 39: taskraft.fsm.Sweep
 	(*TaskFilter)(nil),         // 40: taskraft.fsm.TaskFilter
 	(*QueueWeight)(nil),        // 41: taskraft.fsm.QueueWeight
-	(*OpenSession)(nil),        // 42: taskraft.fsm.OpenSession
-	(*UpdateSession)(nil),      // 43: taskraft.fsm.UpdateSession
-	(*StuckSlots)(nil),         // 44: taskraft.fsm.StuckSlots
-	(*PollHeld)(nil),           // 45: taskraft.fsm.PollHeld
-	(*CloseSession)(nil),       // 46: taskraft.fsm.CloseSession
-	(*ExpireSession)(nil),      // 47: taskraft.fsm.ExpireSession
-	(*Tick)(nil),               // 48: taskraft.fsm.Tick
-	(*SetQueue)(nil),           // 49: taskraft.fsm.SetQueue
-	(*DeleteQueue)(nil),        // 50: taskraft.fsm.DeleteQueue
-	(*QueueSettings)(nil),      // 51: taskraft.fsm.QueueSettings
-	(*RateLimit)(nil),          // 52: taskraft.fsm.RateLimit
-	(*DrainWorker)(nil),        // 53: taskraft.fsm.DrainWorker
-	(*RemoveWorker)(nil),       // 54: taskraft.fsm.RemoveWorker
-	(*SetPush)(nil),            // 55: taskraft.fsm.SetPush
-	(*SetMember)(nil),          // 56: taskraft.fsm.SetMember
-	(*RemoveMember)(nil),       // 57: taskraft.fsm.RemoveMember
-	(*Finalize)(nil),           // 58: taskraft.fsm.Finalize
-	(*SetRetention)(nil),       // 59: taskraft.fsm.SetRetention
-	(*ResumeRestored)(nil),     // 60: taskraft.fsm.ResumeRestored
-	(*SetArchive)(nil),         // 61: taskraft.fsm.SetArchive
-	(*SetLock)(nil),            // 62: taskraft.fsm.SetLock
-	(*SetToken)(nil),           // 63: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),        // 64: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),        // 65: taskraft.fsm.RemoveToken
-	(*Issuer)(nil),             // 66: taskraft.fsm.Issuer
-	(*IssuerRule)(nil),         // 67: taskraft.fsm.IssuerRule
-	(*RemoveIssuer)(nil),       // 68: taskraft.fsm.RemoveIssuer
-	(*Login)(nil),              // 69: taskraft.fsm.Login
-	(*Logout)(nil),             // 70: taskraft.fsm.Logout
-	(*SetSchedule)(nil),        // 71: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),      // 72: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),     // 73: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil),    // 74: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),               // 75: taskraft.fsm.Fire
-	(*FireItem)(nil),           // 76: taskraft.fsm.FireItem
-	(*OpenBlob)(nil),           // 77: taskraft.fsm.OpenBlob
-	(*WriteBlob)(nil),          // 78: taskraft.fsm.WriteBlob
-	(*ReleaseAttachments)(nil), // 79: taskraft.fsm.ReleaseAttachments
-	(*SaveProgress)(nil),       // 80: taskraft.fsm.SaveProgress
-	(*AttemptProgress)(nil),    // 81: taskraft.fsm.AttemptProgress
-	nil,                        // 82: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                        // 83: taskraft.fsm.OpenSession.SchedulesEntry
-	nil,                        // 84: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                        // 85: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                        // 86: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	(*KindLimit)(nil),          // 42: taskraft.fsm.KindLimit
+	(*OpenSession)(nil),        // 43: taskraft.fsm.OpenSession
+	(*UpdateSession)(nil),      // 44: taskraft.fsm.UpdateSession
+	(*StuckSlots)(nil),         // 45: taskraft.fsm.StuckSlots
+	(*PollHeld)(nil),           // 46: taskraft.fsm.PollHeld
+	(*CloseSession)(nil),       // 47: taskraft.fsm.CloseSession
+	(*ExpireSession)(nil),      // 48: taskraft.fsm.ExpireSession
+	(*Tick)(nil),               // 49: taskraft.fsm.Tick
+	(*SetQueue)(nil),           // 50: taskraft.fsm.SetQueue
+	(*DeleteQueue)(nil),        // 51: taskraft.fsm.DeleteQueue
+	(*QueueSettings)(nil),      // 52: taskraft.fsm.QueueSettings
+	(*RateLimit)(nil),          // 53: taskraft.fsm.RateLimit
+	(*DrainWorker)(nil),        // 54: taskraft.fsm.DrainWorker
+	(*RemoveWorker)(nil),       // 55: taskraft.fsm.RemoveWorker
+	(*SetPush)(nil),            // 56: taskraft.fsm.SetPush
+	(*SetMember)(nil),          // 57: taskraft.fsm.SetMember
+	(*RemoveMember)(nil),       // 58: taskraft.fsm.RemoveMember
+	(*Finalize)(nil),           // 59: taskraft.fsm.Finalize
+	(*SetRetention)(nil),       // 60: taskraft.fsm.SetRetention
+	(*ResumeRestored)(nil),     // 61: taskraft.fsm.ResumeRestored
+	(*SetArchive)(nil),         // 62: taskraft.fsm.SetArchive
+	(*SetLock)(nil),            // 63: taskraft.fsm.SetLock
+	(*SetToken)(nil),           // 64: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),        // 65: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),        // 66: taskraft.fsm.RemoveToken
+	(*Issuer)(nil),             // 67: taskraft.fsm.Issuer
+	(*IssuerRule)(nil),         // 68: taskraft.fsm.IssuerRule
+	(*RemoveIssuer)(nil),       // 69: taskraft.fsm.RemoveIssuer
+	(*Login)(nil),              // 70: taskraft.fsm.Login
+	(*Logout)(nil),             // 71: taskraft.fsm.Logout
+	(*SetSchedule)(nil),        // 72: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),      // 73: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),     // 74: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil),    // 75: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),               // 76: taskraft.fsm.Fire
+	(*FireItem)(nil),           // 77: taskraft.fsm.FireItem
+	(*OpenBlob)(nil),           // 78: taskraft.fsm.OpenBlob
+	(*WriteBlob)(nil),          // 79: taskraft.fsm.WriteBlob
+	(*ReleaseAttachments)(nil), // 80: taskraft.fsm.ReleaseAttachments
+	(*SaveProgress)(nil),       // 81: taskraft.fsm.SaveProgress
+	(*AttemptProgress)(nil),    // 82: taskraft.fsm.AttemptProgress
+	nil,                        // 83: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                        // 84: taskraft.fsm.OpenSession.SchedulesEntry
+	nil,                        // 85: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                        // 86: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                        // 87: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -8680,14 +8776,14 @@ var file_log_proto_depIdxs = []int32{
 	30,  // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
 	32,  // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
 	34,  // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
-	42,  // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
-	43,  // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
-	46,  // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
-	47,  // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
-	48,  // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
-	49,  // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
-	56,  // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
-	58,  // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
+	43,  // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
+	44,  // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
+	47,  // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
+	48,  // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
+	49,  // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
+	50,  // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
+	57,  // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
+	59,  // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
 	37,  // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
 	39,  // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
 	7,   // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
@@ -8695,35 +8791,35 @@ var file_log_proto_depIdxs = []int32{
 	9,   // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
 	10,  // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
 	11,  // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
-	71,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
-	72,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
-	73,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
-	74,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
-	75,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
-	53,  // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
-	54,  // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
-	55,  // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
-	57,  // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
-	50,  // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
-	62,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
-	63,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
-	65,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
+	72,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
+	73,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
+	74,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
+	75,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
+	76,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
+	54,  // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
+	55,  // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
+	56,  // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
+	58,  // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
+	51,  // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
+	63,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
+	64,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
+	66,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
 	27,  // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
 	29,  // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
 	33,  // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
-	59,  // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
+	60,  // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
 	38,  // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
 	35,  // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
-	61,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
-	66,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
-	68,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
-	69,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
-	70,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
-	77,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
-	78,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
-	79,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
-	80,  // 51: taskraft.fsm.Command.save_progress:type_name -> taskraft.fsm.SaveProgress
-	60,  // 52: taskraft.fsm.Command.resume_restored:type_name -> taskraft.fsm.ResumeRestored
+	62,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
+	67,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
+	69,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
+	70,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
+	71,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
+	78,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
+	79,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
+	80,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
+	81,  // 51: taskraft.fsm.Command.save_progress:type_name -> taskraft.fsm.SaveProgress
+	61,  // 52: taskraft.fsm.Command.resume_restored:type_name -> taskraft.fsm.ResumeRestored
 	5,   // 53: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
 	6,   // 54: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
 	4,   // 55: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
@@ -8734,59 +8830,62 @@ var file_log_proto_depIdxs = []int32{
 	5,   // 60: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
 	5,   // 61: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
 	13,  // 62: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
-	5,   // 63: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
-	5,   // 64: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	6,   // 65: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
-	5,   // 66: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
-	12,  // 67: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
-	17,  // 68: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
-	5,   // 69: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
-	18,  // 70: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
-	20,  // 71: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	26,  // 72: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
-	21,  // 73: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	25,  // 74: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	26,  // 75: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	26,  // 76: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	24,  // 77: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	22,  // 78: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
-	13,  // 79: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	5,   // 80: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	28,  // 81: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	26,  // 82: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	24,  // 83: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	23,  // 84: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
-	31,  // 85: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	36,  // 86: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	36,  // 87: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	40,  // 88: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	36,  // 89: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	12,  // 90: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	41,  // 91: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	82,  // 92: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	13,  // 93: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	83,  // 94: taskraft.fsm.OpenSession.schedules:type_name -> taskraft.fsm.OpenSession.SchedulesEntry
-	41,  // 95: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	84,  // 96: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	45,  // 97: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	44,  // 98: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	51,  // 99: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	52,  // 100: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	85,  // 101: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	52,  // 102: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	86,  // 103: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	64,  // 104: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	67,  // 105: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
-	64,  // 106: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
-	5,   // 107: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	76,  // 108: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	78,  // 109: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
-	81,  // 110: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
-	111, // [111:111] is the sub-list for method output_type
-	111, // [111:111] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	5,   // 63: taskraft.fsm.TaskSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,   // 64: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,   // 65: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	6,   // 66: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
+	5,   // 67: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
+	12,  // 68: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
+	17,  // 69: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
+	5,   // 70: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
+	18,  // 71: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
+	20,  // 72: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
+	26,  // 73: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	21,  // 74: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
+	25,  // 75: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	26,  // 76: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	26,  // 77: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	24,  // 78: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	22,  // 79: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
+	13,  // 80: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,   // 81: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	28,  // 82: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	26,  // 83: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	24,  // 84: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	23,  // 85: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
+	31,  // 86: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	36,  // 87: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	36,  // 88: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	40,  // 89: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	36,  // 90: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12,  // 91: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	53,  // 92: taskraft.fsm.KindLimit.rate:type_name -> taskraft.fsm.RateLimit
+	41,  // 93: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	83,  // 94: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13,  // 95: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	84,  // 96: taskraft.fsm.OpenSession.schedules:type_name -> taskraft.fsm.OpenSession.SchedulesEntry
+	42,  // 97: taskraft.fsm.OpenSession.limits:type_name -> taskraft.fsm.KindLimit
+	41,  // 98: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	85,  // 99: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	46,  // 100: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	45,  // 101: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	52,  // 102: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	53,  // 103: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	86,  // 104: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	53,  // 105: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	87,  // 106: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	65,  // 107: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	68,  // 108: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	65,  // 109: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 110: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	77,  // 111: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	79,  // 112: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
+	82,  // 113: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
+	114, // [114:114] is the sub-list for method output_type
+	114, // [114:114] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -8853,16 +8952,16 @@ func file_log_proto_init() {
 	file_log_proto_msgTypes[29].OneofWrappers = []any{}
 	file_log_proto_msgTypes[34].OneofWrappers = []any{}
 	file_log_proto_msgTypes[36].OneofWrappers = []any{}
-	file_log_proto_msgTypes[49].OneofWrappers = []any{}
-	file_log_proto_msgTypes[51].OneofWrappers = []any{}
-	file_log_proto_msgTypes[59].OneofWrappers = []any{}
+	file_log_proto_msgTypes[50].OneofWrappers = []any{}
+	file_log_proto_msgTypes[52].OneofWrappers = []any{}
+	file_log_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   87,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -94,7 +94,8 @@ type Meta struct {
 	StartCeilings []*QueueCeiling `protobuf:"bytes,182,rep,name=start_ceilings,json=startCeilings,proto3" json:"start_ceilings,omitempty"` // sorted by queue
 	StartHolds    []*StartHold    `protobuf:"bytes,183,rep,name=start_holds,json=startHolds,proto3" json:"start_holds,omitempty"`          // sorted by queue
 	// Level 8: ticks have skipped the timers before this position, because a restore has paused their queues.
-	SkippedTimers *TimerPosition `protobuf:"bytes,190,opt,name=skipped_timers,json=skippedTimers,proto3" json:"skipped_timers,omitempty"`
+	SkippedTimers *TimerPosition      `protobuf:"bytes,190,opt,name=skipped_timers,json=skippedTimers,proto3" json:"skipped_timers,omitempty"`
+	KindBuckets   []*KindBucketRecord `protobuf:"bytes,191,rep,name=kind_buckets,json=kindBuckets,proto3" json:"kind_buckets,omitempty"` // level 8: sorted by queue and kind
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,6 +459,74 @@ func (x *Meta) GetSkippedTimers() *TimerPosition {
 	return nil
 }
 
+func (x *Meta) GetKindBuckets() []*KindBucketRecord {
+	if x != nil {
+		return x.KindBuckets
+	}
+	return nil
+}
+
+// KindBucketRecord is a token bucket of a kind's rate limit that is not full.
+type KindBucketRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	FullAt        int64                  `protobuf:"varint,3,opt,name=full_at,json=fullAt,proto3" json:"full_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindBucketRecord) Reset() {
+	*x = KindBucketRecord{}
+	mi := &file_snapshot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindBucketRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindBucketRecord) ProtoMessage() {}
+
+func (x *KindBucketRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindBucketRecord.ProtoReflect.Descriptor instead.
+func (*KindBucketRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KindBucketRecord) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *KindBucketRecord) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindBucketRecord) GetFullAt() int64 {
+	if x != nil {
+		return x.FullAt
+	}
+	return 0
+}
+
 // TimerPosition is a position in a list of tasks that is sorted by due time and id.
 type TimerPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -469,7 +538,7 @@ type TimerPosition struct {
 
 func (x *TimerPosition) Reset() {
 	*x = TimerPosition{}
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +550,7 @@ func (x *TimerPosition) String() string {
 func (*TimerPosition) ProtoMessage() {}
 
 func (x *TimerPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +563,7 @@ func (x *TimerPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerPosition.ProtoReflect.Descriptor instead.
 func (*TimerPosition) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{1}
+	return file_snapshot_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TimerPosition) GetAt() int64 {
@@ -524,7 +593,7 @@ type QueueCeiling struct {
 
 func (x *QueueCeiling) Reset() {
 	*x = QueueCeiling{}
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +605,7 @@ func (x *QueueCeiling) String() string {
 func (*QueueCeiling) ProtoMessage() {}
 
 func (x *QueueCeiling) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +618,7 @@ func (x *QueueCeiling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCeiling.ProtoReflect.Descriptor instead.
 func (*QueueCeiling) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *QueueCeiling) GetQueue() string {
@@ -578,7 +647,7 @@ type QueueHold struct {
 
 func (x *QueueHold) Reset() {
 	*x = QueueHold{}
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +659,7 @@ func (x *QueueHold) String() string {
 func (*QueueHold) ProtoMessage() {}
 
 func (x *QueueHold) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +672,7 @@ func (x *QueueHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHold.ProtoReflect.Descriptor instead.
 func (*QueueHold) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *QueueHold) GetQueue() string {
@@ -634,7 +703,7 @@ type StartHold struct {
 
 func (x *StartHold) Reset() {
 	*x = StartHold{}
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +715,7 @@ func (x *StartHold) String() string {
 func (*StartHold) ProtoMessage() {}
 
 func (x *StartHold) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +728,7 @@ func (x *StartHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartHold.ProtoReflect.Descriptor instead.
 func (*StartHold) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StartHold) GetQueue() string {
@@ -709,7 +778,7 @@ type RoomPlace struct {
 
 func (x *RoomPlace) Reset() {
 	*x = RoomPlace{}
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +790,7 @@ func (x *RoomPlace) String() string {
 func (*RoomPlace) ProtoMessage() {}
 
 func (x *RoomPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +803,7 @@ func (x *RoomPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomPlace.ProtoReflect.Descriptor instead.
 func (*RoomPlace) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RoomPlace) GetQueue() string {
@@ -777,7 +846,7 @@ type Relisting struct {
 
 func (x *Relisting) Reset() {
 	*x = Relisting{}
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +858,7 @@ func (x *Relisting) String() string {
 func (*Relisting) ProtoMessage() {}
 
 func (x *Relisting) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +871,7 @@ func (x *Relisting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relisting.ProtoReflect.Descriptor instead.
 func (*Relisting) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Relisting) GetBatch() uint64 {
@@ -876,7 +945,7 @@ type DeferralRecord struct {
 
 func (x *DeferralRecord) Reset() {
 	*x = DeferralRecord{}
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +957,7 @@ func (x *DeferralRecord) String() string {
 func (*DeferralRecord) ProtoMessage() {}
 
 func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +970,7 @@ func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeferralRecord.ProtoReflect.Descriptor instead.
 func (*DeferralRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeferralRecord) GetWhat() *Deferral {
@@ -960,7 +1029,7 @@ type RestoreRecord struct {
 
 func (x *RestoreRecord) Reset() {
 	*x = RestoreRecord{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1041,7 @@ func (x *RestoreRecord) String() string {
 func (*RestoreRecord) ProtoMessage() {}
 
 func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1054,7 @@ func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecord.ProtoReflect.Descriptor instead.
 func (*RestoreRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RestoreRecord) GetAt() int64 {
@@ -1037,7 +1106,7 @@ type ArchiveRecord struct {
 
 func (x *ArchiveRecord) Reset() {
 	*x = ArchiveRecord{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1118,7 @@ func (x *ArchiveRecord) String() string {
 func (*ArchiveRecord) ProtoMessage() {}
 
 func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1131,7 @@ func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecord.ProtoReflect.Descriptor instead.
 func (*ArchiveRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ArchiveRecord) GetRetain() int64 {
@@ -1151,7 +1220,7 @@ type ValueOwner struct {
 
 func (x *ValueOwner) Reset() {
 	*x = ValueOwner{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1232,7 @@ func (x *ValueOwner) String() string {
 func (*ValueOwner) ProtoMessage() {}
 
 func (x *ValueOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1245,7 @@ func (x *ValueOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValueOwner.ProtoReflect.Descriptor instead.
 func (*ValueOwner) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ValueOwner) GetBlob() string {
@@ -1233,7 +1302,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1314,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1327,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Erasure) GetTask() uint64 {
@@ -1325,7 +1394,7 @@ type ArchivedTasks struct {
 
 func (x *ArchivedTasks) Reset() {
 	*x = ArchivedTasks{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1406,7 @@ func (x *ArchivedTasks) String() string {
 func (*ArchivedTasks) ProtoMessage() {}
 
 func (x *ArchivedTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1419,7 @@ func (x *ArchivedTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedTasks.ProtoReflect.Descriptor instead.
 func (*ArchivedTasks) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ArchivedTasks) GetTasks() []*ArchivedTask {
@@ -1384,7 +1453,7 @@ type ArchivedTask struct {
 
 func (x *ArchivedTask) Reset() {
 	*x = ArchivedTask{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1465,7 @@ func (x *ArchivedTask) String() string {
 func (*ArchivedTask) ProtoMessage() {}
 
 func (x *ArchivedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1478,7 @@ func (x *ArchivedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedTask.ProtoReflect.Descriptor instead.
 func (*ArchivedTask) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ArchivedTask) GetNumber() uint64 {
@@ -1444,7 +1513,7 @@ type TokenRecord struct {
 
 func (x *TokenRecord) Reset() {
 	*x = TokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1525,7 @@ func (x *TokenRecord) String() string {
 func (*TokenRecord) ProtoMessage() {}
 
 func (x *TokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1538,7 @@ func (x *TokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRecord.ProtoReflect.Descriptor instead.
 func (*TokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TokenRecord) GetNumber() uint64 {
@@ -1543,7 +1612,7 @@ type RemovedTokenRecord struct {
 
 func (x *RemovedTokenRecord) Reset() {
 	*x = RemovedTokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1624,7 @@ func (x *RemovedTokenRecord) String() string {
 func (*RemovedTokenRecord) ProtoMessage() {}
 
 func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1637,7 @@ func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedTokenRecord.ProtoReflect.Descriptor instead.
 func (*RemovedTokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemovedTokenRecord) GetName() string {
@@ -1639,7 +1708,7 @@ type DeadRetry struct {
 
 func (x *DeadRetry) Reset() {
 	*x = DeadRetry{}
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1720,7 @@ func (x *DeadRetry) String() string {
 func (*DeadRetry) ProtoMessage() {}
 
 func (x *DeadRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1733,7 @@ func (x *DeadRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRetry.ProtoReflect.Descriptor instead.
 func (*DeadRetry) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeadRetry) GetWhat() *RetryDead {
@@ -1733,7 +1802,7 @@ type EndedFence struct {
 
 func (x *EndedFence) Reset() {
 	*x = EndedFence{}
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1814,7 @@ func (x *EndedFence) String() string {
 func (*EndedFence) ProtoMessage() {}
 
 func (x *EndedFence) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1827,7 @@ func (x *EndedFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedFence.ProtoReflect.Descriptor instead.
 func (*EndedFence) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EndedFence) GetFence() uint64 {
@@ -1838,7 +1907,7 @@ type SupersededResult struct {
 
 func (x *SupersededResult) Reset() {
 	*x = SupersededResult{}
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +1919,7 @@ func (x *SupersededResult) String() string {
 func (*SupersededResult) ProtoMessage() {}
 
 func (x *SupersededResult) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +1932,7 @@ func (x *SupersededResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededResult.ProtoReflect.Descriptor instead.
 func (*SupersededResult) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SupersededResult) GetFence() uint64 {
@@ -2010,6 +2079,7 @@ type TaskRecord struct {
 	Unconfirmed         bool             `protobuf:"varint,127,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                                             // level 7: the worker may never have received the attempt that has timed out
 	KeyQueue            string           `protobuf:"bytes,65,opt,name=key_queue,json=keyQueue,proto3" json:"key_queue,omitempty"`                                     // level 8: the queue of unique_key, if the task has left that queue
 	HasSuccessor        bool             `protobuf:"varint,66,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`                        // level 8: a later task has taken unique_key
+	FollowUp            []*TaskSpec      `protobuf:"bytes,67,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`                                     // level 8: the callbacks for every ending that have yet to be submitted
 	Defaults            uint32           `protobuf:"varint,117,opt,name=defaults,proto3" json:"defaults,omitempty"`                                                   // level 8: the fsm.Defaults bits of the options that the submit left unset
 	Saga                uint32           `protobuf:"varint,118,opt,name=saga,proto3" json:"saga,omitempty"`                                                           // level 8: fsm.SagaState
 	AfterKill           uint32           `protobuf:"varint,119,opt,name=after_kill,json=afterKill,proto3" json:"after_kill,omitempty"`                                // level 8: the fsm.State in which a killed task finishes
@@ -2025,7 +2095,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2107,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2120,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TaskRecord) GetId() uint64 {
@@ -2704,6 +2774,13 @@ func (x *TaskRecord) GetHasSuccessor() bool {
 	return false
 }
 
+func (x *TaskRecord) GetFollowUp() []*TaskSpec {
+	if x != nil {
+		return x.FollowUp
+	}
+	return nil
+}
+
 func (x *TaskRecord) GetDefaults() uint32 {
 	if x != nil {
 		return x.Defaults
@@ -2786,7 +2863,7 @@ type StepRecord struct {
 
 func (x *StepRecord) Reset() {
 	*x = StepRecord{}
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2875,7 @@ func (x *StepRecord) String() string {
 func (*StepRecord) ProtoMessage() {}
 
 func (x *StepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2888,7 @@ func (x *StepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRecord.ProtoReflect.Descriptor instead.
 func (*StepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StepRecord) GetKind() uint32 {
@@ -2992,7 +3069,7 @@ type KeptRecord struct {
 
 func (x *KeptRecord) Reset() {
 	*x = KeptRecord{}
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3081,7 @@ func (x *KeptRecord) String() string {
 func (*KeptRecord) ProtoMessage() {}
 
 func (x *KeptRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3094,7 @@ func (x *KeptRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptRecord.ProtoReflect.Descriptor instead.
 func (*KeptRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KeptRecord) GetFence() uint64 {
@@ -3131,7 +3208,7 @@ type WaitRecord struct {
 
 func (x *WaitRecord) Reset() {
 	*x = WaitRecord{}
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3220,7 @@ func (x *WaitRecord) String() string {
 func (*WaitRecord) ProtoMessage() {}
 
 func (x *WaitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3233,7 @@ func (x *WaitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRecord.ProtoReflect.Descriptor instead.
 func (*WaitRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WaitRecord) GetKind() uint32 {
@@ -3270,7 +3347,7 @@ type BatchRecord struct {
 
 func (x *BatchRecord) Reset() {
 	*x = BatchRecord{}
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3359,7 @@ func (x *BatchRecord) String() string {
 func (*BatchRecord) ProtoMessage() {}
 
 func (x *BatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3372,7 @@ func (x *BatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRecord.ProtoReflect.Descriptor instead.
 func (*BatchRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BatchRecord) GetId() uint64 {
@@ -3479,7 +3556,7 @@ type ChunkRecord struct {
 
 func (x *ChunkRecord) Reset() {
 	*x = ChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +3568,7 @@ func (x *ChunkRecord) String() string {
 func (*ChunkRecord) ProtoMessage() {}
 
 func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +3581,7 @@ func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkRecord.ProtoReflect.Descriptor instead.
 func (*ChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChunkRecord) GetBatch() uint64 {
@@ -3552,7 +3629,7 @@ type ReleaseRecord struct {
 
 func (x *ReleaseRecord) Reset() {
 	*x = ReleaseRecord{}
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3641,7 @@ func (x *ReleaseRecord) String() string {
 func (*ReleaseRecord) ProtoMessage() {}
 
 func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3654,7 @@ func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRecord.ProtoReflect.Descriptor instead.
 func (*ReleaseRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReleaseRecord) GetParent() uint64 {
@@ -3638,7 +3715,7 @@ type BroadcastRecord struct {
 
 func (x *BroadcastRecord) Reset() {
 	*x = BroadcastRecord{}
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3727,7 @@ func (x *BroadcastRecord) String() string {
 func (*BroadcastRecord) ProtoMessage() {}
 
 func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3740,7 @@ func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRecord.ProtoReflect.Descriptor instead.
 func (*BroadcastRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BroadcastRecord) GetSpec() *BroadcastSpec {
@@ -3733,7 +3810,7 @@ type TargetRecord struct {
 
 func (x *TargetRecord) Reset() {
 	*x = TargetRecord{}
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3745,7 +3822,7 @@ func (x *TargetRecord) String() string {
 func (*TargetRecord) ProtoMessage() {}
 
 func (x *TargetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +3835,7 @@ func (x *TargetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetRecord.ProtoReflect.Descriptor instead.
 func (*TargetRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TargetRecord) GetBroadcast() uint64 {
@@ -3821,7 +3898,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +3910,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3923,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *QueueRecord) GetName() string {
@@ -4030,7 +4107,7 @@ type HandlerHoldRecord struct {
 
 func (x *HandlerHoldRecord) Reset() {
 	*x = HandlerHoldRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4119,7 @@ func (x *HandlerHoldRecord) String() string {
 func (*HandlerHoldRecord) ProtoMessage() {}
 
 func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4132,7 @@ func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandlerHoldRecord.ProtoReflect.Descriptor instead.
 func (*HandlerHoldRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HandlerHoldRecord) GetKey() string {
@@ -4098,7 +4175,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4110,7 +4187,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4123,7 +4200,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -4151,13 +4228,14 @@ type KeyTimeRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	At            int64                  `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
+	HeldUntil     int64                  `protobuf:"varint,3,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"` // level 8: for a token bucket, the end of the last hold of its key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4169,7 +4247,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4182,7 +4260,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -4195,6 +4273,13 @@ func (x *KeyTimeRecord) GetKey() string {
 func (x *KeyTimeRecord) GetAt() int64 {
 	if x != nil {
 		return x.At
+	}
+	return 0
+}
+
+func (x *KeyTimeRecord) GetHeldUntil() int64 {
+	if x != nil {
+		return x.HeldUntil
 	}
 	return 0
 }
@@ -4243,13 +4328,14 @@ type SessionRecord struct {
 	Schedules      map[string]string     `protobuf:"bytes,93,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // level 7
 	Supervises     bool                  `protobuf:"varint,94,opt,name=supervises,proto3" json:"supervises,omitempty"`                                                                        // level 8
 	Compensates    bool                  `protobuf:"varint,95,opt,name=compensates,proto3" json:"compensates,omitempty"`                                                                      // level 8
+	Limits         []*KindLimit          `protobuf:"bytes,96,rep,name=limits,proto3" json:"limits,omitempty"`                                                                                 // level 8: sorted by kind
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4347,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4360,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -4557,6 +4643,13 @@ func (x *SessionRecord) GetCompensates() bool {
 	return false
 }
 
+func (x *SessionRecord) GetLimits() []*KindLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // StuckHandlerRecord names the task of a handler that has not returned.
 type StuckHandlerRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4570,7 +4663,7 @@ type StuckHandlerRecord struct {
 
 func (x *StuckHandlerRecord) Reset() {
 	*x = StuckHandlerRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4675,7 @@ func (x *StuckHandlerRecord) String() string {
 func (*StuckHandlerRecord) ProtoMessage() {}
 
 func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4688,7 @@ func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckHandlerRecord.ProtoReflect.Descriptor instead.
 func (*StuckHandlerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StuckHandlerRecord) GetFence() uint64 {
@@ -4638,7 +4731,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4743,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4756,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -4701,7 +4794,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4713,7 +4806,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4726,7 +4819,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -4788,7 +4881,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +4893,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +4906,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4876,7 +4969,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +4981,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +4994,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -4937,7 +5030,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4949,7 +5042,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4962,7 +5055,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{38}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -5006,7 +5099,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5111,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5124,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{39}
+	return file_snapshot_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -5078,7 +5171,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5183,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5196,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{40}
+	return file_snapshot_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -5162,7 +5255,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +5267,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +5280,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{41}
+	return file_snapshot_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -5473,7 +5566,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +5578,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +5591,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{42}
+	return file_snapshot_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -5577,7 +5670,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +5682,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +5695,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{43}
+	return file_snapshot_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -5743,7 +5836,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5755,7 +5848,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5768,7 +5861,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{44}
+	return file_snapshot_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -6117,7 +6210,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6222,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6235,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{45}
+	return file_snapshot_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -6215,7 +6308,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +6320,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +6333,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{46}
+	return file_snapshot_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -6280,7 +6373,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6292,7 +6385,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6305,7 +6398,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{47}
+	return file_snapshot_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -6357,7 +6450,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6369,7 +6462,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6382,7 +6475,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{48}
+	return file_snapshot_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -6429,7 +6522,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6534,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6547,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{49}
+	return file_snapshot_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -6520,7 +6613,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +6625,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +6638,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{50}
+	return file_snapshot_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -6581,7 +6674,7 @@ type BlobsRecord struct {
 
 func (x *BlobsRecord) Reset() {
 	*x = BlobsRecord{}
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6593,7 +6686,7 @@ func (x *BlobsRecord) String() string {
 func (*BlobsRecord) ProtoMessage() {}
 
 func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6606,7 +6699,7 @@ func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRecord.ProtoReflect.Descriptor instead.
 func (*BlobsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{51}
+	return file_snapshot_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BlobsRecord) GetPayload() string {
@@ -6650,7 +6743,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_snapshot_proto_msgTypes[52]
+	mi := &file_snapshot_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6662,7 +6755,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[52]
+	mi := &file_snapshot_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6675,7 +6768,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{52}
+	return file_snapshot_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BlobRecord) GetUpload() uint64 {
@@ -6759,7 +6852,7 @@ type BlobChunkRecord struct {
 
 func (x *BlobChunkRecord) Reset() {
 	*x = BlobChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[53]
+	mi := &file_snapshot_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6771,7 +6864,7 @@ func (x *BlobChunkRecord) String() string {
 func (*BlobChunkRecord) ProtoMessage() {}
 
 func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[53]
+	mi := &file_snapshot_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6784,7 +6877,7 @@ func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobChunkRecord.ProtoReflect.Descriptor instead.
 func (*BlobChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{53}
+	return file_snapshot_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BlobChunkRecord) GetId() uint64 {
@@ -6805,7 +6898,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xc1\x0e\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\x85\x0f\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -6867,7 +6960,12 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x0estart_ceilings\x18\xb6\x01 \x03(\v2\x1a.taskraft.fsm.QueueCeilingR\rstartCeilings\x129\n" +
 	"\vstart_holds\x18\xb7\x01 \x03(\v2\x17.taskraft.fsm.StartHoldR\n" +
 	"startHolds\x12C\n" +
-	"\x0eskipped_timers\x18\xbe\x01 \x01(\v2\x1b.taskraft.fsm.TimerPositionR\rskippedTimers\"3\n" +
+	"\x0eskipped_timers\x18\xbe\x01 \x01(\v2\x1b.taskraft.fsm.TimerPositionR\rskippedTimers\x12B\n" +
+	"\fkind_buckets\x18\xbf\x01 \x03(\v2\x1e.taskraft.fsm.KindBucketRecordR\vkindBuckets\"U\n" +
+	"\x10KindBucketRecord\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x17\n" +
+	"\afull_at\x18\x03 \x01(\x03R\x06fullAt\"3\n" +
 	"\rTimerPosition\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\"8\n" +
@@ -6986,7 +7084,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xfb\x19\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xb0\x1a\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -7105,7 +7203,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x15unique_until_resolved\x18@ \x01(\bR\x13uniqueUntilResolved\x12 \n" +
 	"\vunconfirmed\x18\x7f \x01(\bR\vunconfirmed\x12\x1b\n" +
 	"\tkey_queue\x18A \x01(\tR\bkeyQueue\x12#\n" +
-	"\rhas_successor\x18B \x01(\bR\fhasSuccessor\x12\x1a\n" +
+	"\rhas_successor\x18B \x01(\bR\fhasSuccessor\x123\n" +
+	"\tfollow_up\x18C \x03(\v2\x16.taskraft.fsm.TaskSpecR\bfollowUp\x12\x1a\n" +
 	"\bdefaults\x18u \x01(\rR\bdefaults\x12\x12\n" +
 	"\x04saga\x18v \x01(\rR\x04saga\x12\x1d\n" +
 	"\n" +
@@ -7268,11 +7367,12 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fRoundsRecord\x12\x1a\n" +
 	"\bpriority\x18\x01 \x01(\x11R\bpriority\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x03R\x02at\x121\n" +
-	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"1\n" +
+	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"P\n" +
 	"\rKeyTimeRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x03R\x02at\"\xea\n" +
+	"\x02at\x18\x02 \x01(\x03R\x02at\x12\x1d\n" +
 	"\n" +
+	"held_until\x18\x03 \x01(\x03R\theldUntil\"\x9b\v\n" +
 	"\rSessionRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -7320,7 +7420,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"supervises\x18^ \x01(\bR\n" +
 	"supervises\x12 \n" +
-	"\vcompensates\x18_ \x01(\bR\vcompensates\x1a9\n" +
+	"\vcompensates\x18_ \x01(\bR\vcompensates\x12/\n" +
+	"\x06limits\x18` \x03(\v2\x17.taskraft.fsm.KindLimitR\x06limits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7539,171 +7640,176 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
-	(*TimerPosition)(nil),      // 1: taskraft.fsm.TimerPosition
-	(*QueueCeiling)(nil),       // 2: taskraft.fsm.QueueCeiling
-	(*QueueHold)(nil),          // 3: taskraft.fsm.QueueHold
-	(*StartHold)(nil),          // 4: taskraft.fsm.StartHold
-	(*RoomPlace)(nil),          // 5: taskraft.fsm.RoomPlace
-	(*Relisting)(nil),          // 6: taskraft.fsm.Relisting
-	(*DeferralRecord)(nil),     // 7: taskraft.fsm.DeferralRecord
-	(*RestoreRecord)(nil),      // 8: taskraft.fsm.RestoreRecord
-	(*ArchiveRecord)(nil),      // 9: taskraft.fsm.ArchiveRecord
-	(*ValueOwner)(nil),         // 10: taskraft.fsm.ValueOwner
-	(*Erasure)(nil),            // 11: taskraft.fsm.Erasure
-	(*ArchivedTasks)(nil),      // 12: taskraft.fsm.ArchivedTasks
-	(*ArchivedTask)(nil),       // 13: taskraft.fsm.ArchivedTask
-	(*TokenRecord)(nil),        // 14: taskraft.fsm.TokenRecord
-	(*RemovedTokenRecord)(nil), // 15: taskraft.fsm.RemovedTokenRecord
-	(*DeadRetry)(nil),          // 16: taskraft.fsm.DeadRetry
-	(*EndedFence)(nil),         // 17: taskraft.fsm.EndedFence
-	(*SupersededResult)(nil),   // 18: taskraft.fsm.SupersededResult
-	(*TaskRecord)(nil),         // 19: taskraft.fsm.TaskRecord
-	(*StepRecord)(nil),         // 20: taskraft.fsm.StepRecord
-	(*KeptRecord)(nil),         // 21: taskraft.fsm.KeptRecord
-	(*WaitRecord)(nil),         // 22: taskraft.fsm.WaitRecord
-	(*BatchRecord)(nil),        // 23: taskraft.fsm.BatchRecord
-	(*ChunkRecord)(nil),        // 24: taskraft.fsm.ChunkRecord
-	(*ReleaseRecord)(nil),      // 25: taskraft.fsm.ReleaseRecord
-	(*BroadcastRecord)(nil),    // 26: taskraft.fsm.BroadcastRecord
-	(*TargetRecord)(nil),       // 27: taskraft.fsm.TargetRecord
-	(*QueueRecord)(nil),        // 28: taskraft.fsm.QueueRecord
-	(*HandlerHoldRecord)(nil),  // 29: taskraft.fsm.HandlerHoldRecord
-	(*RoundsRecord)(nil),       // 30: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 31: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 32: taskraft.fsm.SessionRecord
-	(*StuckHandlerRecord)(nil), // 33: taskraft.fsm.StuckHandlerRecord
-	(*StuckNeedsRecord)(nil),   // 34: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 35: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 36: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 37: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 38: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 39: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 40: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 41: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 42: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 43: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 44: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 45: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 46: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 47: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 48: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 49: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 50: taskraft.fsm.GroupedRecord
-	(*BlobsRecord)(nil),        // 51: taskraft.fsm.BlobsRecord
-	(*BlobRecord)(nil),         // 52: taskraft.fsm.BlobRecord
-	(*BlobChunkRecord)(nil),    // 53: taskraft.fsm.BlobChunkRecord
-	nil,                        // 54: taskraft.fsm.SessionRecord.LabelsEntry
-	nil,                        // 55: taskraft.fsm.SessionRecord.SchedulesEntry
-	(*Issuer)(nil),             // 56: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 57: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 58: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 59: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 60: taskraft.fsm.Label
-	(*Amount)(nil),             // 61: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 62: taskraft.fsm.TaskSpec
-	(*AttemptProgress)(nil),    // 63: taskraft.fsm.AttemptProgress
-	(*BroadcastSpec)(nil),      // 64: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 65: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 66: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 67: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 68: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 69: taskraft.fsm.Change
+	(*KindBucketRecord)(nil),   // 1: taskraft.fsm.KindBucketRecord
+	(*TimerPosition)(nil),      // 2: taskraft.fsm.TimerPosition
+	(*QueueCeiling)(nil),       // 3: taskraft.fsm.QueueCeiling
+	(*QueueHold)(nil),          // 4: taskraft.fsm.QueueHold
+	(*StartHold)(nil),          // 5: taskraft.fsm.StartHold
+	(*RoomPlace)(nil),          // 6: taskraft.fsm.RoomPlace
+	(*Relisting)(nil),          // 7: taskraft.fsm.Relisting
+	(*DeferralRecord)(nil),     // 8: taskraft.fsm.DeferralRecord
+	(*RestoreRecord)(nil),      // 9: taskraft.fsm.RestoreRecord
+	(*ArchiveRecord)(nil),      // 10: taskraft.fsm.ArchiveRecord
+	(*ValueOwner)(nil),         // 11: taskraft.fsm.ValueOwner
+	(*Erasure)(nil),            // 12: taskraft.fsm.Erasure
+	(*ArchivedTasks)(nil),      // 13: taskraft.fsm.ArchivedTasks
+	(*ArchivedTask)(nil),       // 14: taskraft.fsm.ArchivedTask
+	(*TokenRecord)(nil),        // 15: taskraft.fsm.TokenRecord
+	(*RemovedTokenRecord)(nil), // 16: taskraft.fsm.RemovedTokenRecord
+	(*DeadRetry)(nil),          // 17: taskraft.fsm.DeadRetry
+	(*EndedFence)(nil),         // 18: taskraft.fsm.EndedFence
+	(*SupersededResult)(nil),   // 19: taskraft.fsm.SupersededResult
+	(*TaskRecord)(nil),         // 20: taskraft.fsm.TaskRecord
+	(*StepRecord)(nil),         // 21: taskraft.fsm.StepRecord
+	(*KeptRecord)(nil),         // 22: taskraft.fsm.KeptRecord
+	(*WaitRecord)(nil),         // 23: taskraft.fsm.WaitRecord
+	(*BatchRecord)(nil),        // 24: taskraft.fsm.BatchRecord
+	(*ChunkRecord)(nil),        // 25: taskraft.fsm.ChunkRecord
+	(*ReleaseRecord)(nil),      // 26: taskraft.fsm.ReleaseRecord
+	(*BroadcastRecord)(nil),    // 27: taskraft.fsm.BroadcastRecord
+	(*TargetRecord)(nil),       // 28: taskraft.fsm.TargetRecord
+	(*QueueRecord)(nil),        // 29: taskraft.fsm.QueueRecord
+	(*HandlerHoldRecord)(nil),  // 30: taskraft.fsm.HandlerHoldRecord
+	(*RoundsRecord)(nil),       // 31: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 32: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 33: taskraft.fsm.SessionRecord
+	(*StuckHandlerRecord)(nil), // 34: taskraft.fsm.StuckHandlerRecord
+	(*StuckNeedsRecord)(nil),   // 35: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 36: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 37: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 38: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 39: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 40: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 41: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 42: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 43: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 44: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 45: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 46: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 47: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 48: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 49: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 50: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 51: taskraft.fsm.GroupedRecord
+	(*BlobsRecord)(nil),        // 52: taskraft.fsm.BlobsRecord
+	(*BlobRecord)(nil),         // 53: taskraft.fsm.BlobRecord
+	(*BlobChunkRecord)(nil),    // 54: taskraft.fsm.BlobChunkRecord
+	nil,                        // 55: taskraft.fsm.SessionRecord.LabelsEntry
+	nil,                        // 56: taskraft.fsm.SessionRecord.SchedulesEntry
+	(*Issuer)(nil),             // 57: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 58: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 59: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 60: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 61: taskraft.fsm.Label
+	(*Amount)(nil),             // 62: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 63: taskraft.fsm.TaskSpec
+	(*AttemptProgress)(nil),    // 64: taskraft.fsm.AttemptProgress
+	(*BroadcastSpec)(nil),      // 65: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 66: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 67: taskraft.fsm.QueueWeight
+	(*KindLimit)(nil),          // 68: taskraft.fsm.KindLimit
+	(*SetMember)(nil),          // 69: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 70: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 71: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
-	16, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
-	14, // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
-	15, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	8,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
-	9,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
-	6,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
-	2,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
-	3,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
-	5,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	56, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
-	2,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
-	4,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
-	1,  // 12: taskraft.fsm.Meta.skipped_timers:type_name -> taskraft.fsm.TimerPosition
-	57, // 13: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
-	11, // 14: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	10, // 15: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
-	13, // 16: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
-	13, // 17: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
-	19, // 18: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
-	58, // 19: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	59, // 20: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	17, // 21: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	18, // 22: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	60, // 23: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	60, // 24: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	61, // 25: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	26, // 26: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	27, // 27: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	62, // 28: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	62, // 29: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	20, // 30: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	22, // 31: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	22, // 32: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	21, // 33: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
-	7,  // 34: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	51, // 35: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
-	63, // 36: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
-	22, // 37: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	62, // 38: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	62, // 39: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	62, // 40: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	64, // 41: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	65, // 42: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	30, // 43: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	31, // 44: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	29, // 45: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
-	29, // 46: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
-	31, // 47: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	66, // 48: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	54, // 49: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	61, // 50: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	34, // 51: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	33, // 52: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
-	55, // 53: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
-	61, // 54: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	37, // 55: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	67, // 56: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	62, // 57: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	42, // 58: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	42, // 59: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	68, // 60: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	69, // 61: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 62: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	19, // 63: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	28, // 64: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	32, // 65: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	35, // 66: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	36, // 67: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	38, // 68: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	40, // 69: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	43, // 70: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	23, // 71: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	24, // 72: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	25, // 73: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	41, // 74: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	39, // 75: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	52, // 76: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
-	53, // 77: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
-	45, // 78: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	46, // 79: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	47, // 80: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	48, // 81: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	50, // 82: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	19, // 83: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	19, // 84: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	19, // 85: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	17, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
+	15, // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
+	16, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
+	9,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
+	10, // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
+	7,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
+	3,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
+	4,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
+	6,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
+	57, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	3,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
+	5,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
+	2,  // 12: taskraft.fsm.Meta.skipped_timers:type_name -> taskraft.fsm.TimerPosition
+	1,  // 13: taskraft.fsm.Meta.kind_buckets:type_name -> taskraft.fsm.KindBucketRecord
+	58, // 14: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	12, // 15: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	11, // 16: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
+	14, // 17: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
+	14, // 18: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
+	20, // 19: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
+	59, // 20: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	60, // 21: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	18, // 22: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	19, // 23: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	61, // 24: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	61, // 25: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	62, // 26: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	27, // 27: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	28, // 28: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	63, // 29: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	63, // 30: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	21, // 31: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	23, // 32: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	23, // 33: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	22, // 34: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
+	8,  // 35: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
+	52, // 36: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
+	64, // 37: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
+	63, // 38: taskraft.fsm.TaskRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	23, // 39: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	63, // 40: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	63, // 41: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	63, // 42: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	65, // 43: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	66, // 44: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	31, // 45: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	32, // 46: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	30, // 47: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	30, // 48: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	32, // 49: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	67, // 50: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	55, // 51: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	62, // 52: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	35, // 53: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	34, // 54: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
+	56, // 55: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
+	68, // 56: taskraft.fsm.SessionRecord.limits:type_name -> taskraft.fsm.KindLimit
+	62, // 57: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	38, // 58: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	69, // 59: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	63, // 60: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	43, // 61: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	43, // 62: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	70, // 63: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	71, // 64: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 65: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	20, // 66: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	29, // 67: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	33, // 68: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	36, // 69: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	37, // 70: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	39, // 71: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	41, // 72: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	44, // 73: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	24, // 74: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	25, // 75: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	26, // 76: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	42, // 77: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	40, // 78: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	53, // 79: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	54, // 80: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	46, // 81: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	47, // 82: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	48, // 83: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	49, // 84: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	51, // 85: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	20, // 86: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	20, // 87: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	20, // 88: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	89, // [89:89] is the sub-list for method output_type
+	89, // [89:89] is the sub-list for method input_type
+	89, // [89:89] is the sub-list for extension type_name
+	89, // [89:89] is the sub-list for extension extendee
+	0,  // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -7712,7 +7818,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[44].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[45].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -7741,7 +7847,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -525,8 +525,10 @@ type Queue struct {
 	// number or size, and when the last one was.
 	DeadEvictedTotal uint64                 `protobuf:"varint,110,opt,name=dead_evicted_total,json=deadEvictedTotal,proto3" json:"dead_evicted_total,omitempty"`
 	DeadEvictedTime  *timestamppb.Timestamp `protobuf:"bytes,111,opt,name=dead_evicted_time,json=deadEvictedTime,proto3" json:"dead_evicted_time,omitempty"`
-	HeldBy           string                 `protobuf:"bytes,20,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"` // Why no task can start: paused, handler, concurrency, rate, blobs_full, disk_low or memory_low. Empty if tasks can start.
-	Unserved         []*Unserved            `protobuf:"bytes,64,rep,name=unserved,proto3" json:"unserved,omitempty"`           // Groups of tasks that no worker can run, largest first; at most 20.
+	// Why no task can start: paused, handler, concurrency, rate, kind_concurrency, kind_rate, blobs_full, disk_low or memory_low.
+	// Empty if tasks can start.
+	HeldBy   string      `protobuf:"bytes,20,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	Unserved []*Unserved `protobuf:"bytes,64,rep,name=unserved,proto3" json:"unserved,omitempty"` // Groups of tasks that no worker can run, largest first; at most 20.
 	// Worker slots that the queue could use now: its running and stopping tasks, plus the ready
 	// tasks that its limits allow to start. In JSON it is always present as a number, for
 	// autoscalers.
@@ -1497,7 +1499,7 @@ func (x *ListKindsRequest) GetMinIndex() uint64 {
 	return 0
 }
 
-// ListKindsResponse has the statistics of the kinds that were active in a window.
+// ListKindsResponse has the statistics of the kinds that were active in a window, or have READY tasks now.
 type ListKindsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Kinds  []*KindStats           `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`   // Sorted by run_time, the largest first.
@@ -1603,6 +1605,10 @@ type KindStats struct {
 	// How long the attempts that started had waited for a worker, apart from those that resumed a
 	// workflow. Unset if there are none.
 	Wait          *Percentiles `protobuf:"bytes,14,opt,name=wait,proto3" json:"wait,omitempty"`
+	Ready         uint64       `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"`                             // The backlog: tasks that are READY now.
+	MaxRunning    uint32       `protobuf:"varint,17,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // The concurrency limit that workers announce for the kind; 0 if there is none.
+	RateLimit     *RateLimit   `protobuf:"bytes,18,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`     // The rate limit that workers announce for the kind.
+	HeldBy        string       `protobuf:"bytes,19,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`              // kind_concurrency or kind_rate, while that limit keeps READY tasks from starting.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1740,6 +1746,34 @@ func (x *KindStats) GetWait() *Percentiles {
 		return x.Wait
 	}
 	return nil
+}
+
+func (x *KindStats) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *KindStats) GetMaxRunning() uint32 {
+	if x != nil {
+		return x.MaxRunning
+	}
+	return 0
+}
+
+func (x *KindStats) GetRateLimit() *RateLimit {
+	if x != nil {
+		return x.RateLimit
+	}
+	return nil
+}
+
+func (x *KindStats) GetHeldBy() string {
+	if x != nil {
+		return x.HeldBy
+	}
+	return ""
 }
 
 // Percentiles summarizes durations. The percentiles are approximate: they can be off by up to a
@@ -2489,7 +2523,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
 	"incomplete\x121\n" +
-	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xe3\x03\n" +
+	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xea\x04\n" +
 	"\tKindStats\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -2506,7 +2540,13 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\bfailures\x18\v \x01(\x04R\bfailures\x12\x12\n" +
 	"\x04lost\x18\f \x01(\x04R\x04lost\x12*\n" +
 	"\x03run\x18\r \x01(\v2\x18.taskraft.v1.PercentilesR\x03run\x12,\n" +
-	"\x04wait\x18\x0e \x01(\v2\x18.taskraft.v1.PercentilesR\x04wait\"\xc1\x01\n" +
+	"\x04wait\x18\x0e \x01(\v2\x18.taskraft.v1.PercentilesR\x04wait\x12\x14\n" +
+	"\x05ready\x18\x10 \x01(\x04R\x05ready\x12\x1f\n" +
+	"\vmax_running\x18\x11 \x01(\rR\n" +
+	"maxRunning\x125\n" +
+	"\n" +
+	"rate_limit\x18\x12 \x01(\v2\x16.taskraft.v1.RateLimitR\trateLimit\x12\x17\n" +
+	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\"\xc1\x01\n" +
 	"\vPercentiles\x12+\n" +
 	"\x03p50\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03p50\x12+\n" +
 	"\x03p95\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03p95\x12+\n" +
@@ -2675,46 +2715,47 @@ var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	30, // 45: taskraft.v1.KindStats.longest_running:type_name -> google.protobuf.Duration
 	17, // 46: taskraft.v1.KindStats.run:type_name -> taskraft.v1.Percentiles
 	17, // 47: taskraft.v1.KindStats.wait:type_name -> taskraft.v1.Percentiles
-	30, // 48: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
-	30, // 49: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
-	30, // 50: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
-	30, // 51: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
-	35, // 52: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	32, // 53: taskraft.v1.PauseQueueRequest.until:type_name -> google.protobuf.Timestamp
-	4,  // 54: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 55: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	35, // 56: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 57: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 58: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 59: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	38, // 60: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	35, // 61: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 62: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 63: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	35, // 64: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	36, // 65: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	33, // 66: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	10, // 67: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	12, // 68: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	14, // 69: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
-	18, // 70: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	20, // 71: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	22, // 72: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	24, // 73: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	8,  // 74: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	11, // 75: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	13, // 76: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	15, // 77: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
-	19, // 78: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	21, // 79: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	23, // 80: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	25, // 81: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	9,  // 82: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	75, // [75:83] is the sub-list for method output_type
-	67, // [67:75] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	3,  // 48: taskraft.v1.KindStats.rate_limit:type_name -> taskraft.v1.RateLimit
+	30, // 49: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
+	30, // 50: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
+	30, // 51: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
+	30, // 52: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
+	35, // 53: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	32, // 54: taskraft.v1.PauseQueueRequest.until:type_name -> google.protobuf.Timestamp
+	4,  // 55: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 56: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 57: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 58: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 59: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 60: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	38, // 61: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	35, // 62: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 63: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 64: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 65: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 66: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	33, // 67: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	10, // 68: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 69: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 70: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
+	18, // 71: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	20, // 72: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	22, // 73: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	24, // 74: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 75: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 76: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 77: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 78: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
+	19, // 79: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	21, // 80: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	23, // 81: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	25, // 82: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 83: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	76, // [76:84] is the sub-list for method output_type
+	68, // [68:76] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }

@@ -600,7 +600,7 @@ const (
 	TaskRelation_RELATION_CHILD            TaskRelation = 3 // The task is stopped or retried with its workflow or broadcast.
 	TaskRelation_RELATION_CALLER           TaskRelation = 4 // The task is a workflow that sees its child task fail.
 	TaskRelation_RELATION_RELEASED         TaskRelation = 5 // The task stops waiting for a parent, because its after_policy is AFTER_RUN.
-	TaskRelation_RELATION_CALLBACK         TaskRelation = 6 // The task is submitted, because a task dies or a batch finishes.
+	TaskRelation_RELATION_CALLBACK         TaskRelation = 6 // The task is submitted, because a task or a batch finishes.
 	TaskRelation_RELATION_AWAITED          TaskRelation = 7 // The task is a saga's child that finishes its attempt before the saga compensates.
 )
 
@@ -979,7 +979,7 @@ type TaskSpec struct {
 	// Default: never.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,11,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	// An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id with the
-	// same content returns the existing task. At most 128 bytes.
+	// same content returns the existing task. It also names the task, for as long as its record exists. At most 128 bytes.
 	// Default: none.
 	// See docs/guides/idempotency.md.
 	RequestId string `protobuf:"bytes,12,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1036,6 +1036,11 @@ type TaskSpec struct {
 	// Default: none.
 	// See docs/guides/batches.md.
 	OnDead []*TaskSpec `protobuf:"bytes,34,rep,name=on_dead,json=onDead,proto3" json:"on_dead,omitempty"`
+	// Callbacks that are submitted once when this task finishes in any state, with the limits of `on_success`. Their
+	// input tells how the task has ended. Needs feature level 8.
+	// Default: none.
+	// See docs/guides/batches.md.
+	FollowUp []*TaskSpec `protobuf:"bytes,35,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
 	// Runs the task once on every worker that matches a selector, instead of on one worker.
 	// Default: none.
 	// See docs/guides/broadcast.md.
@@ -1297,6 +1302,13 @@ func (x *TaskSpec) GetOnSuccess() []*TaskSpec {
 func (x *TaskSpec) GetOnDead() []*TaskSpec {
 	if x != nil {
 		return x.OnDead
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetFollowUp() []*TaskSpec {
+	if x != nil {
+		return x.FollowUp
 	}
 	return nil
 }
@@ -1816,9 +1828,9 @@ type Task struct {
 	WaitsBehind uint64 `protobuf:"varint,120,opt,name=waits_behind,json=waitsBehind,proto3" json:"waits_behind,omitempty"`
 	ReplacedBy  uint64 `protobuf:"varint,121,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // Debounce: the newer task that has taken this task's place.
 	// Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused, handler,
-	// concurrency, rate, key_handler, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended workflow whose child tasks wait for
-	// room, and for a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or
-	// token_rate.
+	// concurrency, rate, kind_concurrency, kind_rate, key_handler, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a
+	// suspended workflow whose child tasks wait for room, and for a finished child that waits to be resumed, one of queue_full,
+	// disk_low, memory_low or token_rate.
 	HeldBy    string `protobuf:"bytes,150,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
 	FullQueue string `protobuf:"bytes,152,opt,name=full_queue,json=fullQueue,proto3" json:"full_queue,omitempty"` // With the held_by queue_full: the queue that has no room.
 	// Set only by ListTasks, for display: the task's command line, or its payload if that is text. It is
@@ -3486,9 +3498,10 @@ type GetTaskRequest struct {
 	MinIndex    uint64                 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`   // Respond from at least this log index, to read your own writes on any master.
 	UniqueKey   string                 `protobuf:"bytes,4,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
 	// With unique_key: only a task that was submitted to this queue, or with this kind. Without them, a key that
-	// several queues or kinds use is rejected with KEY_AMBIGUOUS.
+	// several queues or kinds use is rejected with KEY_AMBIGUOUS. With request_id, the queue is the task's current one.
 	Queue         string  `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
 	Kind          *string `protobuf:"bytes,6,opt,name=kind,proto3,oneof" json:"kind,omitempty"`
+	RequestId     string  `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // Instead of id: the newest task that was submitted with this request id, in any state.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3561,6 +3574,13 @@ func (x *GetTaskRequest) GetQueue() string {
 func (x *GetTaskRequest) GetKind() string {
 	if x != nil && x.Kind != nil {
 		return *x.Kind
+	}
+	return ""
+}
+
+func (x *GetTaskRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
 	}
 	return ""
 }
@@ -4532,6 +4552,7 @@ type Input struct {
 	Reason            string    `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`                              // Why the task is DEAD or CANCELLED.
 	PayloadBlob       string    `protobuf:"bytes,12,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
 	ResultBlob        string    `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`    // Instead of result: the reference of a blob.
+	RequestId         string    `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`       // The request id that the task was submitted with.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -4653,6 +4674,13 @@ func (x *Input) GetPayloadBlob() string {
 func (x *Input) GetResultBlob() string {
 	if x != nil {
 		return x.ResultBlob
+	}
+	return ""
+}
+
+func (x *Input) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
 	}
 	return ""
 }
@@ -7724,7 +7752,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x06R\x05nonce\"e\n" +
 	"\aBackoff\x12-\n" +
 	"\x04base\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04base\x12+\n" +
-	"\x03max\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\xc3\r\n" +
+	"\x03max\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\xf7\r\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -7754,7 +7782,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\fafter_policy\x18  \x01(\x0e2\x18.taskraft.v1.AfterPolicyR\vafterPolicy\x124\n" +
 	"\n" +
 	"on_success\x18! \x03(\v2\x15.taskraft.v1.TaskSpecR\tonSuccess\x12.\n" +
-	"\aon_dead\x18\" \x03(\v2\x15.taskraft.v1.TaskSpecR\x06onDead\x128\n" +
+	"\aon_dead\x18\" \x03(\v2\x15.taskraft.v1.TaskSpecR\x06onDead\x122\n" +
+	"\tfollow_up\x18# \x03(\v2\x15.taskraft.v1.TaskSpecR\bfollowUp\x128\n" +
 	"\tbroadcast\x182 \x01(\v2\x1a.taskraft.v1.BroadcastSpecR\tbroadcast\x12\x10\n" +
 	"\x03cmd\x18A \x01(\tR\x03cmd\x12 \n" +
 	"\vtraceparent\x18B \x01(\tR\vtraceparent\x12\x1e\n" +
@@ -7999,7 +8028,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bexisting\x18\x02 \x03(\bR\bexisting\x121\n" +
 	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
 	"\breplaced\x18F \x03(\bR\breplaced\x12\x1a\n" +
-	"\bwarnings\x18G \x03(\tR\bwarnings\"\xd0\x01\n" +
+	"\bwarnings\x18G \x03(\tR\bwarnings\"\xef\x01\n" +
 	"\x0eGetTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12:\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
@@ -8007,7 +8036,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"unique_key\x18\x04 \x01(\tR\tuniqueKey\x12\x14\n" +
 	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x17\n" +
-	"\x04kind\x18\x06 \x01(\tH\x00R\x04kind\x88\x01\x01B\a\n" +
+	"\x04kind\x18\x06 \x01(\tH\x00R\x04kind\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\a \x01(\tR\trequestIdB\a\n" +
 	"\x05_kind\"k\n" +
 	"\x0fGetTaskResponse\x12%\n" +
 	"\x04task\x18\x01 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
@@ -8101,7 +8132,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x12ListInputsResponse\x12*\n" +
 	"\x06inputs\x18\x01 \x03(\v2\x12.taskraft.v1.InputR\x06inputs\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x88\x03\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xa7\x03\n" +
 	"\x05Input\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12 \n" +
 	"\vunavailable\x18\x02 \x01(\tR\vunavailable\x12,\n" +
@@ -8117,7 +8148,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x12!\n" +
 	"\fpayload_blob\x18\f \x01(\tR\vpayloadBlob\x12\x1f\n" +
 	"\vresult_blob\x18\r \x01(\tR\n" +
-	"resultBlob\"b\n" +
+	"resultBlob\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0e \x01(\tR\trequestId\"b\n" +
 	"\x11CancelTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12%\n" +
@@ -8634,216 +8667,217 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	1,   // 12: taskraft.v1.TaskSpec.after_policy:type_name -> taskraft.v1.AfterPolicy
 	15,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
 	15,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
-	16,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
-	2,   // 16: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
-	93,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
-	91,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
-	93,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
-	92,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
-	93,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
-	94,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	94,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
-	94,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
-	94,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
-	24,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
-	94,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
-	0,   // 28: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
-	15,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	94,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	94,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	94,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	94,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
-	17,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
-	18,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
-	19,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	94,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
-	26,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
-	27,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
-	24,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
-	21,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
-	23,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
-	23,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	94,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	94,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
-	22,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
-	4,   // 47: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	94,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	94,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
-	5,   // 50: taskraft.v1.Step.outcome:type_name -> taskraft.v1.RequestOutcome
-	94,  // 51: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
-	4,   // 52: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	94,  // 53: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	94,  // 54: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	94,  // 55: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
-	6,   // 56: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	94,  // 57: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	94,  // 58: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
-	7,   // 59: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	94,  // 60: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	94,  // 61: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
-	8,   // 62: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
-	20,  // 63: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
-	28,  // 64: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
-	12,  // 65: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
-	15,  // 66: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
-	13,  // 67: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 68: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
-	15,  // 69: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
-	13,  // 70: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	94,  // 71: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
-	12,  // 72: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
-	8,   // 73: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
-	20,  // 74: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 75: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 76: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
-	20,  // 77: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
-	12,  // 78: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
-	13,  // 79: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
-	15,  // 80: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	11,  // 81: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	12,  // 82: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
-	13,  // 83: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
-	15,  // 84: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	93,  // 85: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
-	21,  // 86: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
-	12,  // 87: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
-	0,   // 88: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
-	93,  // 89: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
-	21,  // 90: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
-	0,   // 91: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
-	12,  // 92: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
-	47,  // 93: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
-	12,  // 94: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
-	0,   // 95: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
-	13,  // 96: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
-	11,  // 97: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	20,  // 98: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 99: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
-	13,  // 100: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
-	12,  // 101: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	52,  // 102: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	94,  // 103: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	94,  // 104: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
-	8,   // 105: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	53,  // 106: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	12,  // 107: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	13,  // 108: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	11,  // 109: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	20,  // 110: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 111: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	13,  // 112: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	62,  // 113: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	20,  // 114: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 115: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	62,  // 116: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	13,  // 117: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	12,  // 118: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	93,  // 119: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	94,  // 120: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	93,  // 121: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	62,  // 122: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	13,  // 123: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	20,  // 124: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 125: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	62,  // 126: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	13,  // 127: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	12,  // 128: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	52,  // 129: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	9,   // 130: taskraft.v1.PreviewTasksRequest.action:type_name -> taskraft.v1.TaskAction
-	62,  // 131: taskraft.v1.PreviewTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	8,   // 132: taskraft.v1.PreviewTasksRequest.consistency:type_name -> taskraft.v1.Consistency
-	69,  // 133: taskraft.v1.PreviewTasksResponse.affected:type_name -> taskraft.v1.AffectedTasks
-	70,  // 134: taskraft.v1.PreviewTasksResponse.skipped:type_name -> taskraft.v1.SkippedTasks
-	20,  // 135: taskraft.v1.PreviewTasksResponse.tasks:type_name -> taskraft.v1.Task
-	52,  // 136: taskraft.v1.PreviewTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	94,  // 137: taskraft.v1.PreviewTasksResponse.last_finish_time:type_name -> google.protobuf.Timestamp
-	12,  // 138: taskraft.v1.PreviewTasksResponse.position:type_name -> taskraft.v1.Position
-	0,   // 139: taskraft.v1.AffectedTasks.state:type_name -> taskraft.v1.TaskState
-	10,  // 140: taskraft.v1.AffectedTasks.relation:type_name -> taskraft.v1.TaskRelation
-	13,  // 141: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 142: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	9,   // 143: taskraft.v1.ChangeTasksRequest.action:type_name -> taskraft.v1.TaskAction
-	62,  // 144: taskraft.v1.ChangeTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	13,  // 145: taskraft.v1.ChangeTasksRequest.call:type_name -> taskraft.v1.Call
-	20,  // 146: taskraft.v1.ChangeTasksResponse.tasks:type_name -> taskraft.v1.Task
-	12,  // 147: taskraft.v1.ChangeTasksResponse.position:type_name -> taskraft.v1.Position
-	13,  // 148: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	12,  // 149: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	94,  // 150: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	93,  // 151: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	20,  // 152: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	12,  // 153: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	20,  // 154: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	12,  // 155: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	20,  // 156: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	25,  // 157: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	24,  // 158: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	12,  // 159: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 160: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	25,  // 161: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	85,  // 162: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	12,  // 163: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	8,   // 164: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	88,  // 165: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	12,  // 166: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	6,   // 167: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	31,  // 168: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	33,  // 169: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	35,  // 170: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	37,  // 171: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	48,  // 172: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	50,  // 173: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	54,  // 174: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	56,  // 175: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	58,  // 176: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	60,  // 177: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	63,  // 178: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	65,  // 179: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	67,  // 180: taskraft.v1.TaskService.PreviewTasks:input_type -> taskraft.v1.PreviewTasksRequest
-	71,  // 181: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	73,  // 182: taskraft.v1.TaskService.ChangeTasks:input_type -> taskraft.v1.ChangeTasksRequest
-	75,  // 183: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	77,  // 184: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	79,  // 185: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	81,  // 186: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	83,  // 187: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	86,  // 188: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	39,  // 189: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	41,  // 190: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	43,  // 191: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	45,  // 192: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	29,  // 193: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	32,  // 194: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	34,  // 195: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	36,  // 196: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	38,  // 197: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	49,  // 198: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	51,  // 199: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	55,  // 200: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	57,  // 201: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	59,  // 202: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	61,  // 203: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	64,  // 204: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	66,  // 205: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	68,  // 206: taskraft.v1.TaskService.PreviewTasks:output_type -> taskraft.v1.PreviewTasksResponse
-	72,  // 207: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	74,  // 208: taskraft.v1.TaskService.ChangeTasks:output_type -> taskraft.v1.ChangeTasksResponse
-	76,  // 209: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	78,  // 210: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	80,  // 211: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	82,  // 212: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	84,  // 213: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	87,  // 214: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	40,  // 215: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	42,  // 216: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	44,  // 217: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	46,  // 218: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	30,  // 219: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	194, // [194:220] is the sub-list for method output_type
-	168, // [168:194] is the sub-list for method input_type
-	168, // [168:168] is the sub-list for extension type_name
-	168, // [168:168] is the sub-list for extension extendee
-	0,   // [0:168] is the sub-list for field type_name
+	15,  // 15: taskraft.v1.TaskSpec.follow_up:type_name -> taskraft.v1.TaskSpec
+	16,  // 16: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
+	2,   // 17: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
+	93,  // 18: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
+	91,  // 19: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
+	93,  // 20: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
+	92,  // 21: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
+	93,  // 22: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
+	94,  // 23: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 24: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
+	94,  // 25: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
+	94,  // 26: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
+	24,  // 27: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
+	94,  // 28: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	0,   // 29: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
+	15,  // 30: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
+	94,  // 31: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	94,  // 32: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	94,  // 33: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	94,  // 34: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	17,  // 35: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
+	18,  // 36: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
+	19,  // 37: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
+	94,  // 38: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	26,  // 39: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
+	27,  // 40: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
+	24,  // 41: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
+	21,  // 42: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
+	23,  // 43: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
+	23,  // 44: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
+	94,  // 45: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	94,  // 46: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	22,  // 47: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
+	4,   // 48: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
+	94,  // 49: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	94,  // 50: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	5,   // 51: taskraft.v1.Step.outcome:type_name -> taskraft.v1.RequestOutcome
+	94,  // 52: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	4,   // 53: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
+	94,  // 54: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	94,  // 55: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	94,  // 56: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	6,   // 57: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
+	94,  // 58: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	94,  // 59: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	7,   // 60: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
+	94,  // 61: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 62: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	8,   // 63: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
+	20,  // 64: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
+	28,  // 65: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
+	12,  // 66: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
+	15,  // 67: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
+	13,  // 68: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 69: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
+	15,  // 70: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
+	13,  // 71: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
+	94,  // 72: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	12,  // 73: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
+	8,   // 74: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
+	20,  // 75: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 76: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 77: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
+	20,  // 78: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
+	12,  // 79: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
+	13,  // 80: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
+	15,  // 81: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	11,  // 82: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	12,  // 83: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 84: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
+	15,  // 85: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	93,  // 86: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	21,  // 87: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
+	12,  // 88: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
+	0,   // 89: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
+	93,  // 90: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	21,  // 91: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
+	0,   // 92: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
+	12,  // 93: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
+	47,  // 94: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
+	12,  // 95: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
+	0,   // 96: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
+	13,  // 97: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
+	11,  // 98: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	20,  // 99: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 100: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 101: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
+	12,  // 102: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
+	52,  // 103: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	94,  // 104: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	94,  // 105: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	8,   // 106: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
+	53,  // 107: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	12,  // 108: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	13,  // 109: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	11,  // 110: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	20,  // 111: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 112: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 113: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	62,  // 114: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	20,  // 115: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 116: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	62,  // 117: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 118: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	12,  // 119: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	93,  // 120: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	94,  // 121: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	93,  // 122: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	62,  // 123: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 124: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	20,  // 125: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 126: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	62,  // 127: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 128: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	12,  // 129: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	52,  // 130: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	9,   // 131: taskraft.v1.PreviewTasksRequest.action:type_name -> taskraft.v1.TaskAction
+	62,  // 132: taskraft.v1.PreviewTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	8,   // 133: taskraft.v1.PreviewTasksRequest.consistency:type_name -> taskraft.v1.Consistency
+	69,  // 134: taskraft.v1.PreviewTasksResponse.affected:type_name -> taskraft.v1.AffectedTasks
+	70,  // 135: taskraft.v1.PreviewTasksResponse.skipped:type_name -> taskraft.v1.SkippedTasks
+	20,  // 136: taskraft.v1.PreviewTasksResponse.tasks:type_name -> taskraft.v1.Task
+	52,  // 137: taskraft.v1.PreviewTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	94,  // 138: taskraft.v1.PreviewTasksResponse.last_finish_time:type_name -> google.protobuf.Timestamp
+	12,  // 139: taskraft.v1.PreviewTasksResponse.position:type_name -> taskraft.v1.Position
+	0,   // 140: taskraft.v1.AffectedTasks.state:type_name -> taskraft.v1.TaskState
+	10,  // 141: taskraft.v1.AffectedTasks.relation:type_name -> taskraft.v1.TaskRelation
+	13,  // 142: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 143: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	9,   // 144: taskraft.v1.ChangeTasksRequest.action:type_name -> taskraft.v1.TaskAction
+	62,  // 145: taskraft.v1.ChangeTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	13,  // 146: taskraft.v1.ChangeTasksRequest.call:type_name -> taskraft.v1.Call
+	20,  // 147: taskraft.v1.ChangeTasksResponse.tasks:type_name -> taskraft.v1.Task
+	12,  // 148: taskraft.v1.ChangeTasksResponse.position:type_name -> taskraft.v1.Position
+	13,  // 149: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	12,  // 150: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	94,  // 151: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	93,  // 152: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	20,  // 153: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	12,  // 154: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	20,  // 155: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	12,  // 156: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	20,  // 157: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	25,  // 158: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	24,  // 159: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	12,  // 160: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 161: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	25,  // 162: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	85,  // 163: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	12,  // 164: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	8,   // 165: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	88,  // 166: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	12,  // 167: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	6,   // 168: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	31,  // 169: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	33,  // 170: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	35,  // 171: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	37,  // 172: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	48,  // 173: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	50,  // 174: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	54,  // 175: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	56,  // 176: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	58,  // 177: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	60,  // 178: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	63,  // 179: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	65,  // 180: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	67,  // 181: taskraft.v1.TaskService.PreviewTasks:input_type -> taskraft.v1.PreviewTasksRequest
+	71,  // 182: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	73,  // 183: taskraft.v1.TaskService.ChangeTasks:input_type -> taskraft.v1.ChangeTasksRequest
+	75,  // 184: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	77,  // 185: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	79,  // 186: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	81,  // 187: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	83,  // 188: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	86,  // 189: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	39,  // 190: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	41,  // 191: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	43,  // 192: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	45,  // 193: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	29,  // 194: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	32,  // 195: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	34,  // 196: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	36,  // 197: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	38,  // 198: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	49,  // 199: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	51,  // 200: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	55,  // 201: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	57,  // 202: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	59,  // 203: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	61,  // 204: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	64,  // 205: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	66,  // 206: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	68,  // 207: taskraft.v1.TaskService.PreviewTasks:output_type -> taskraft.v1.PreviewTasksResponse
+	72,  // 208: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	74,  // 209: taskraft.v1.TaskService.ChangeTasks:output_type -> taskraft.v1.ChangeTasksResponse
+	76,  // 210: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	78,  // 211: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	80,  // 212: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	82,  // 213: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	84,  // 214: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	87,  // 215: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	40,  // 216: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	42,  // 217: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	44,  // 218: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	46,  // 219: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	30,  // 220: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	195, // [195:221] is the sub-list for method output_type
+	169, // [169:195] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }

@@ -250,6 +250,7 @@ type QueueWeight struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Weight        uint32                 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"` // 0 means 1.
+	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"`   // The most slots of this worker that the queue's tasks may occupy; 0 means all. Needs feature level 8.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +299,75 @@ func (x *QueueWeight) GetWeight() uint32 {
 	return 0
 }
 
+func (x *QueueWeight) GetSlots() uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+// KindLimit limits one kind of task across all workers, while a worker that announces it has a session. It counts the
+// kind's tasks in all queues of that worker together. If several workers announce limits, the strictest of each field holds.
+type KindLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                // Required.
+	MaxRunning    uint32                 `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // The maximum number of RUNNING or STOPPING tasks, up to 1,000,000; 0 means no limit.
+	Rate          *RateLimit             `protobuf:"bytes,3,opt,name=rate,proto3" json:"rate,omitempty"`                                // The rate limit for starting attempts.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindLimit) Reset() {
+	*x = KindLimit{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindLimit) ProtoMessage() {}
+
+func (x *KindLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindLimit.ProtoReflect.Descriptor instead.
+func (*KindLimit) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KindLimit) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindLimit) GetMaxRunning() uint32 {
+	if x != nil {
+		return x.MaxRunning
+	}
+	return 0
+}
+
+func (x *KindLimit) GetRate() *RateLimit {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
 // Attach opens or resumes a worker's session.
 type Attach struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -337,14 +407,16 @@ type Attach struct {
 	Supervises bool `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`
 	// The worker runs the compensations of a saga whose task was cancelled. Other workers never get such a task. See
 	// docs/sdks/http-workflows.md. Ignored below feature level 8.
-	Compensates   bool `protobuf:"varint,84,opt,name=compensates,proto3" json:"compensates,omitempty"`
+	Compensates bool `protobuf:"varint,84,opt,name=compensates,proto3" json:"compensates,omitempty"`
+	// At most 1,000, and one for each kind. Needs feature level 8. See docs/guides/rate-limits.md.
+	Limits        []*KindLimit `protobuf:"bytes,85,rep,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[1]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -356,7 +428,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[1]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -369,7 +441,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{1}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Attach) GetWorkerId() string {
@@ -533,6 +605,13 @@ func (x *Attach) GetCompensates() bool {
 	return false
 }
 
+func (x *Attach) GetLimits() []*KindLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // Declarations lists the schedules that a worker's code declares.
 type Declarations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -543,7 +622,7 @@ type Declarations struct {
 
 func (x *Declarations) Reset() {
 	*x = Declarations{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +634,7 @@ func (x *Declarations) String() string {
 func (*Declarations) ProtoMessage() {}
 
 func (x *Declarations) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[2]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +647,7 @@ func (x *Declarations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Declarations.ProtoReflect.Descriptor instead.
 func (*Declarations) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{2}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Declarations) GetSchedules() []*Declaration {
@@ -591,7 +670,7 @@ type Declaration struct {
 
 func (x *Declaration) Reset() {
 	*x = Declaration{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -603,7 +682,7 @@ func (x *Declaration) String() string {
 func (*Declaration) ProtoMessage() {}
 
 func (x *Declaration) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[3]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -616,7 +695,7 @@ func (x *Declaration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Declaration.ProtoReflect.Descriptor instead.
 func (*Declaration) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{3}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Declaration) GetName() string {
@@ -667,7 +746,7 @@ type Completion struct {
 
 func (x *Completion) Reset() {
 	*x = Completion{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +758,7 @@ func (x *Completion) String() string {
 func (*Completion) ProtoMessage() {}
 
 func (x *Completion) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[4]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +771,7 @@ func (x *Completion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Completion.ProtoReflect.Descriptor instead.
 func (*Completion) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{4}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Completion) GetTask() uint64 {
@@ -764,7 +843,7 @@ type ReceivedSignals struct {
 
 func (x *ReceivedSignals) Reset() {
 	*x = ReceivedSignals{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +855,7 @@ func (x *ReceivedSignals) String() string {
 func (*ReceivedSignals) ProtoMessage() {}
 
 func (x *ReceivedSignals) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[5]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +868,7 @@ func (x *ReceivedSignals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedSignals.ProtoReflect.Descriptor instead.
 func (*ReceivedSignals) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReceivedSignals) GetName() string {
@@ -844,7 +923,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +935,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +948,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Failure) GetTask() uint64 {
@@ -1001,7 +1080,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1092,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1105,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Suspend) GetStart() []*Park {
@@ -1071,7 +1150,7 @@ type SuspendedHandler struct {
 
 func (x *SuspendedHandler) Reset() {
 	*x = SuspendedHandler{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1162,7 @@ func (x *SuspendedHandler) String() string {
 func (*SuspendedHandler) ProtoMessage() {}
 
 func (x *SuspendedHandler) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1175,7 @@ func (x *SuspendedHandler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspendedHandler.ProtoReflect.Descriptor instead.
 func (*SuspendedHandler) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SuspendedHandler) GetKept() bool {
@@ -1135,7 +1214,7 @@ type HandlerReport struct {
 
 func (x *HandlerReport) Reset() {
 	*x = HandlerReport{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1226,7 @@ func (x *HandlerReport) String() string {
 func (*HandlerReport) ProtoMessage() {}
 
 func (x *HandlerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1239,7 @@ func (x *HandlerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandlerReport.ProtoReflect.Descriptor instead.
 func (*HandlerReport) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HandlerReport) GetTask() uint64 {
@@ -1217,7 +1296,7 @@ type ReportHandlersRequest struct {
 
 func (x *ReportHandlersRequest) Reset() {
 	*x = ReportHandlersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1308,7 @@ func (x *ReportHandlersRequest) String() string {
 func (*ReportHandlersRequest) ProtoMessage() {}
 
 func (x *ReportHandlersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1321,7 @@ func (x *ReportHandlersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHandlersRequest.ProtoReflect.Descriptor instead.
 func (*ReportHandlersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportHandlersRequest) GetWorkerId() string {
@@ -1283,7 +1362,7 @@ type ReportHandlersResponse struct {
 
 func (x *ReportHandlersResponse) Reset() {
 	*x = ReportHandlersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1374,7 @@ func (x *ReportHandlersResponse) String() string {
 func (*ReportHandlersResponse) ProtoMessage() {}
 
 func (x *ReportHandlersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1387,7 @@ func (x *ReportHandlersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHandlersResponse.ProtoReflect.Descriptor instead.
 func (*ReportHandlersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportHandlersResponse) GetGone() []uint64 {
@@ -1339,7 +1418,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1430,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1443,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Restart) GetPayload() []byte {
@@ -1428,7 +1507,7 @@ type Park struct {
 
 func (x *Park) Reset() {
 	*x = Park{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1519,7 @@ func (x *Park) String() string {
 func (*Park) ProtoMessage() {}
 
 func (x *Park) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1532,7 @@ func (x *Park) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Park.ProtoReflect.Descriptor instead.
 func (*Park) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Park) GetKind() StepKind {
@@ -1549,7 +1628,7 @@ type StartWaitsRequest struct {
 
 func (x *StartWaitsRequest) Reset() {
 	*x = StartWaitsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1640,7 @@ func (x *StartWaitsRequest) String() string {
 func (*StartWaitsRequest) ProtoMessage() {}
 
 func (x *StartWaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1653,7 @@ func (x *StartWaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWaitsRequest.ProtoReflect.Descriptor instead.
 func (*StartWaitsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StartWaitsRequest) GetWorkerId() string {
@@ -1633,7 +1712,7 @@ type StartWaitsResponse struct {
 
 func (x *StartWaitsResponse) Reset() {
 	*x = StartWaitsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1724,7 @@ func (x *StartWaitsResponse) String() string {
 func (*StartWaitsResponse) ProtoMessage() {}
 
 func (x *StartWaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1737,7 @@ func (x *StartWaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWaitsResponse.ProtoReflect.Descriptor instead.
 func (*StartWaitsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StartWaitsResponse) GetOutcome() StepOutcome {
@@ -1716,7 +1795,7 @@ type StepDone struct {
 
 func (x *StepDone) Reset() {
 	*x = StepDone{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1807,7 @@ func (x *StepDone) String() string {
 func (*StepDone) ProtoMessage() {}
 
 func (x *StepDone) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1820,7 @@ func (x *StepDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDone.ProtoReflect.Descriptor instead.
 func (*StepDone) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StepDone) GetTask() uint64 {
@@ -1855,7 +1934,7 @@ type Published struct {
 
 func (x *Published) Reset() {
 	*x = Published{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1946,7 @@ func (x *Published) String() string {
 func (*Published) ProtoMessage() {}
 
 func (x *Published) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +1959,7 @@ func (x *Published) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Published.ProtoReflect.Descriptor instead.
 func (*Published) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Published) GetName() string {
@@ -1914,7 +1993,7 @@ type RunningSteps struct {
 
 func (x *RunningSteps) Reset() {
 	*x = RunningSteps{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +2005,7 @@ func (x *RunningSteps) String() string {
 func (*RunningSteps) ProtoMessage() {}
 
 func (x *RunningSteps) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +2018,7 @@ func (x *RunningSteps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningSteps.ProtoReflect.Descriptor instead.
 func (*RunningSteps) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RunningSteps) GetSteps() []*StepInProgress {
@@ -1962,7 +2041,7 @@ type StepInProgress struct {
 
 func (x *StepInProgress) Reset() {
 	*x = StepInProgress{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2053,7 @@ func (x *StepInProgress) String() string {
 func (*StepInProgress) ProtoMessage() {}
 
 func (x *StepInProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2066,7 @@ func (x *StepInProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepInProgress.ProtoReflect.Descriptor instead.
 func (*StepInProgress) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StepInProgress) GetTask() uint64 {
@@ -2029,7 +2108,7 @@ type RecordStepsRequest struct {
 
 func (x *RecordStepsRequest) Reset() {
 	*x = RecordStepsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2120,7 @@ func (x *RecordStepsRequest) String() string {
 func (*RecordStepsRequest) ProtoMessage() {}
 
 func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2133,7 @@ func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsRequest.ProtoReflect.Descriptor instead.
 func (*RecordStepsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordStepsRequest) GetWorkerId() string {
@@ -2088,7 +2167,7 @@ type RecordStepsResponse struct {
 
 func (x *RecordStepsResponse) Reset() {
 	*x = RecordStepsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2179,7 @@ func (x *RecordStepsResponse) String() string {
 func (*RecordStepsResponse) ProtoMessage() {}
 
 func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2192,7 @@ func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsResponse.ProtoReflect.Descriptor instead.
 func (*RecordStepsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecordStepsResponse) GetOutcomes() []StepOutcome {
@@ -2141,7 +2220,7 @@ type WriteOutputRequest struct {
 
 func (x *WriteOutputRequest) Reset() {
 	*x = WriteOutputRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2232,7 @@ func (x *WriteOutputRequest) String() string {
 func (*WriteOutputRequest) ProtoMessage() {}
 
 func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2245,7 @@ func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputRequest.ProtoReflect.Descriptor instead.
 func (*WriteOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WriteOutputRequest) GetWorkerId() string {
@@ -2201,7 +2280,7 @@ type WriteOutputResponse struct {
 
 func (x *WriteOutputResponse) Reset() {
 	*x = WriteOutputResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2292,7 @@ func (x *WriteOutputResponse) String() string {
 func (*WriteOutputResponse) ProtoMessage() {}
 
 func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2305,7 @@ func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputResponse.ProtoReflect.Descriptor instead.
 func (*WriteOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WriteOutputResponse) GetLimits() []*OutputLimit {
@@ -2256,7 +2335,7 @@ type OutputLimit struct {
 
 func (x *OutputLimit) Reset() {
 	*x = OutputLimit{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2347,7 @@ func (x *OutputLimit) String() string {
 func (*OutputLimit) ProtoMessage() {}
 
 func (x *OutputLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2360,7 @@ func (x *OutputLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLimit.ProtoReflect.Descriptor instead.
 func (*OutputLimit) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OutputLimit) GetFence() uint64 {
@@ -2311,7 +2390,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2323,7 +2402,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2336,7 +2415,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -2378,7 +2457,7 @@ type StreamHeartbeat struct {
 
 func (x *StreamHeartbeat) Reset() {
 	*x = StreamHeartbeat{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2469,7 @@ func (x *StreamHeartbeat) String() string {
 func (*StreamHeartbeat) ProtoMessage() {}
 
 func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2482,7 @@ func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHeartbeat.ProtoReflect.Descriptor instead.
 func (*StreamHeartbeat) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StreamHeartbeat) GetSeq() uint64 {
@@ -2456,7 +2535,7 @@ type WorkerMessage struct {
 
 func (x *WorkerMessage) Reset() {
 	*x = WorkerMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2547,7 @@ func (x *WorkerMessage) String() string {
 func (*WorkerMessage) ProtoMessage() {}
 
 func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2560,7 @@ func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMessage.ProtoReflect.Descriptor instead.
 func (*WorkerMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WorkerMessage) GetAttach() *Attach {
@@ -2577,7 +2656,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2668,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2681,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -2676,14 +2755,15 @@ type Assignment struct {
 	CutOff bool `protobuf:"varint,81,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	// A workflow has started the task. If that workflow's saga cancels the task, it has to learn of finished work. So complete
 	// the task after a cancellation too, unless its handler has noticed the stop.
-	IsChild       bool `protobuf:"varint,82,opt,name=is_child,json=isChild,proto3" json:"is_child,omitempty"`
+	IsChild       bool   `protobuf:"varint,82,opt,name=is_child,json=isChild,proto3" json:"is_child,omitempty"`
+	RequestId     string `protobuf:"bytes,83,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // The request id that the task was submitted with.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2775,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2788,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Assignment) GetTask() uint64 {
@@ -2970,6 +3050,13 @@ func (x *Assignment) GetIsChild() bool {
 	return false
 }
 
+func (x *Assignment) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 type OutcomeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -2981,7 +3068,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3080,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3093,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OutcomeReply) GetTask() uint64 {
@@ -3042,7 +3129,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3141,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3154,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Abort) GetTask() uint64 {
@@ -3103,7 +3190,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3202,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3215,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Attached) GetSession() uint64 {
@@ -3170,7 +3257,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3269,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3282,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -3234,7 +3321,7 @@ type LeaderInfo struct {
 
 func (x *LeaderInfo) Reset() {
 	*x = LeaderInfo{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3246,7 +3333,7 @@ func (x *LeaderInfo) String() string {
 func (*LeaderInfo) ProtoMessage() {}
 
 func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3259,7 +3346,7 @@ func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderInfo.ProtoReflect.Descriptor instead.
 func (*LeaderInfo) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LeaderInfo) GetName() string {
@@ -3319,7 +3406,7 @@ type MasterMessage struct {
 
 func (x *MasterMessage) Reset() {
 	*x = MasterMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3418,7 @@ func (x *MasterMessage) String() string {
 func (*MasterMessage) ProtoMessage() {}
 
 func (x *MasterMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3431,7 @@ func (x *MasterMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MasterMessage.ProtoReflect.Descriptor instead.
 func (*MasterMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MasterMessage) GetAttached() *Attached {
@@ -3427,13 +3514,14 @@ type RequestTaskRequest struct {
 	Declarations  *Declarations     `protobuf:"bytes,82,opt,name=declarations,proto3" json:"declarations,omitempty"`                                                                     // As in Attach.
 	Supervises    bool              `protobuf:"varint,83,opt,name=supervises,proto3" json:"supervises,omitempty"`                                                                        // As in Attach.
 	Compensates   bool              `protobuf:"varint,84,opt,name=compensates,proto3" json:"compensates,omitempty"`                                                                      // As in Attach.
+	Limits        []*KindLimit      `protobuf:"bytes,85,rep,name=limits,proto3" json:"limits,omitempty"`                                                                                 // As in Attach.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestTaskRequest) Reset() {
 	*x = RequestTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3533,7 @@ func (x *RequestTaskRequest) String() string {
 func (*RequestTaskRequest) ProtoMessage() {}
 
 func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3546,7 @@ func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskRequest.ProtoReflect.Descriptor instead.
 func (*RequestTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RequestTaskRequest) GetWorkerId() string {
@@ -3608,6 +3696,13 @@ func (x *RequestTaskRequest) GetCompensates() bool {
 	return false
 }
 
+func (x *RequestTaskRequest) GetLimits() []*KindLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 type RequestTaskResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Assignments []*Assignment          `protobuf:"bytes,1,rep,name=assignments,proto3" json:"assignments,omitempty"`
@@ -3623,7 +3718,7 @@ type RequestTaskResponse struct {
 
 func (x *RequestTaskResponse) Reset() {
 	*x = RequestTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3635,7 +3730,7 @@ func (x *RequestTaskResponse) String() string {
 func (*RequestTaskResponse) ProtoMessage() {}
 
 func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3648,7 +3743,7 @@ func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskResponse.ProtoReflect.Descriptor instead.
 func (*RequestTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RequestTaskResponse) GetAssignments() []*Assignment {
@@ -3697,7 +3792,7 @@ type CompleteTaskRequest struct {
 
 func (x *CompleteTaskRequest) Reset() {
 	*x = CompleteTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3804,7 @@ func (x *CompleteTaskRequest) String() string {
 func (*CompleteTaskRequest) ProtoMessage() {}
 
 func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3817,7 @@ func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*CompleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CompleteTaskRequest) GetWorkerId() string {
@@ -3756,7 +3851,7 @@ type CompleteTaskResponse struct {
 
 func (x *CompleteTaskResponse) Reset() {
 	*x = CompleteTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +3863,7 @@ func (x *CompleteTaskResponse) String() string {
 func (*CompleteTaskResponse) ProtoMessage() {}
 
 func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +3876,7 @@ func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*CompleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CompleteTaskResponse) GetOutcome() Outcome {
@@ -3809,7 +3904,7 @@ type FailTaskRequest struct {
 
 func (x *FailTaskRequest) Reset() {
 	*x = FailTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +3916,7 @@ func (x *FailTaskRequest) String() string {
 func (*FailTaskRequest) ProtoMessage() {}
 
 func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +3929,7 @@ func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskRequest.ProtoReflect.Descriptor instead.
 func (*FailTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FailTaskRequest) GetWorkerId() string {
@@ -3868,7 +3963,7 @@ type FailTaskResponse struct {
 
 func (x *FailTaskResponse) Reset() {
 	*x = FailTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +3975,7 @@ func (x *FailTaskResponse) String() string {
 func (*FailTaskResponse) ProtoMessage() {}
 
 func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +3988,7 @@ func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskResponse.ProtoReflect.Descriptor instead.
 func (*FailTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FailTaskResponse) GetOutcome() Outcome {
@@ -3924,7 +4019,7 @@ type ReportTasksRequest struct {
 
 func (x *ReportTasksRequest) Reset() {
 	*x = ReportTasksRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4031,7 @@ func (x *ReportTasksRequest) String() string {
 func (*ReportTasksRequest) ProtoMessage() {}
 
 func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4044,7 @@ func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ReportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportTasksRequest) GetWorkerId() string {
@@ -4004,7 +4099,7 @@ type ReportTasksResponse struct {
 
 func (x *ReportTasksResponse) Reset() {
 	*x = ReportTasksResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4111,7 @@ func (x *ReportTasksResponse) String() string {
 func (*ReportTasksResponse) ProtoMessage() {}
 
 func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4124,7 @@ func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ReportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportTasksResponse) GetOutcomes() []*OutcomeReply {
@@ -4063,7 +4158,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4075,7 +4170,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4088,7 +4183,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeartbeatRequest) GetWorkerId() string {
@@ -4151,7 +4246,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4258,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4271,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HeartbeatResponse) GetAborts() []*Abort {
@@ -4239,13 +4334,14 @@ type Worker struct {
 	Taken         map[string]uint64 `protobuf:"bytes,72,rep,name=taken,proto3" json:"taken,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`        // The resources currently in use.
 	App           string            `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // The application that it belongs to.
 	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // The revision of each schedule that its code declares, by name.
+	Limits        []*KindLimit      `protobuf:"bytes,82,rep,name=limits,proto3" json:"limits,omitempty"`                                                                                 // The limits that it announces, sorted by kind.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +4353,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +4366,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Worker) GetWorkerId() string {
@@ -4511,6 +4607,13 @@ func (x *Worker) GetSchedules() map[string]string {
 	return nil
 }
 
+func (x *Worker) GetLimits() []*KindLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // StuckHandler is a handler that keeps running, and occupying its slot, after a timeout or a cancellation.
 type StuckHandler struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4525,7 +4628,7 @@ type StuckHandler struct {
 
 func (x *StuckHandler) Reset() {
 	*x = StuckHandler{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4537,7 +4640,7 @@ func (x *StuckHandler) String() string {
 func (*StuckHandler) ProtoMessage() {}
 
 func (x *StuckHandler) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4550,7 +4653,7 @@ func (x *StuckHandler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckHandler.ProtoReflect.Descriptor instead.
 func (*StuckHandler) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StuckHandler) GetFence() uint64 {
@@ -4604,7 +4707,7 @@ type HeldTask struct {
 
 func (x *HeldTask) Reset() {
 	*x = HeldTask{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4719,7 @@ func (x *HeldTask) String() string {
 func (*HeldTask) ProtoMessage() {}
 
 func (x *HeldTask) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4732,7 @@ func (x *HeldTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTask.ProtoReflect.Descriptor instead.
 func (*HeldTask) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *HeldTask) GetTask() uint64 {
@@ -4694,7 +4797,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4706,7 +4809,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4719,7 +4822,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListWorkersRequest) GetPageSize() int32 {
@@ -4768,7 +4871,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4780,7 +4883,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4793,7 +4896,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -4828,7 +4931,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4840,7 +4943,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4853,7 +4956,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetWorkerRequest) GetWorkerId() string {
@@ -4887,7 +4990,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +5002,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +5015,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -4940,7 +5043,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5055,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5068,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DrainWorkerRequest) GetWorkerId() string {
@@ -5000,7 +5103,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5115,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5128,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DrainWorkerResponse) GetOutcome() Outcome {
@@ -5060,7 +5163,7 @@ type AddWorkerRequest struct {
 
 func (x *AddWorkerRequest) Reset() {
 	*x = AddWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5175,7 @@ func (x *AddWorkerRequest) String() string {
 func (*AddWorkerRequest) ProtoMessage() {}
 
 func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5188,7 @@ func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerRequest.ProtoReflect.Descriptor instead.
 func (*AddWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddWorkerRequest) GetPush() string {
@@ -5119,7 +5222,7 @@ type AddWorkerResponse struct {
 
 func (x *AddWorkerResponse) Reset() {
 	*x = AddWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5234,7 @@ func (x *AddWorkerResponse) String() string {
 func (*AddWorkerResponse) ProtoMessage() {}
 
 func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5247,7 @@ func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerResponse.ProtoReflect.Descriptor instead.
 func (*AddWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{56}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AddWorkerResponse) GetOutcome() Outcome {
@@ -5172,7 +5275,7 @@ type RemoveWorkerRequest struct {
 
 func (x *RemoveWorkerRequest) Reset() {
 	*x = RemoveWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[57]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +5287,7 @@ func (x *RemoveWorkerRequest) String() string {
 func (*RemoveWorkerRequest) ProtoMessage() {}
 
 func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[57]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +5300,7 @@ func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{57}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveWorkerRequest) GetWorkerId() string {
@@ -5230,7 +5333,7 @@ type RemoveWorkerResponse struct {
 
 func (x *RemoveWorkerResponse) Reset() {
 	*x = RemoveWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[58]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5345,7 @@ func (x *RemoveWorkerResponse) String() string {
 func (*RemoveWorkerResponse) ProtoMessage() {}
 
 func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[58]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5358,7 @@ func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{58}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveWorkerResponse) GetPosition() *Position {
@@ -5269,10 +5372,16 @@ var File_taskraft_v1_worker_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x18taskraft/v1/worker.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\";\n" +
+	"\x18taskraft/v1/worker.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17taskraft/v1/queue.proto\x1a\x16taskraft/v1/task.proto\"Q\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xac\a\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x14\n" +
+	"\x05slots\x18\x03 \x01(\rR\x05slots\"l\n" +
+	"\tKindLimit\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1f\n" +
+	"\vmax_running\x18\x02 \x01(\rR\n" +
+	"maxRunning\x12*\n" +
+	"\x04rate\x18\x03 \x01(\v2\x16.taskraft.v1.RateLimitR\x04rate\"\xdc\a\n" +
 	"\x06Attach\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5299,7 +5408,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"supervises\x18S \x01(\bR\n" +
 	"supervises\x12 \n" +
-	"\vcompensates\x18T \x01(\bR\vcompensates\x1a9\n" +
+	"\vcompensates\x18T \x01(\bR\vcompensates\x12.\n" +
+	"\x06limits\x18U \x03(\v2\x16.taskraft.v1.KindLimitR\x06limits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5480,7 +5590,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xd2\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xf1\n" +
 	"\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
@@ -5528,7 +5638,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"runs_alone\x18P \x01(\bR\trunsAlone\x12\x17\n" +
 	"\acut_off\x18Q \x01(\bR\x06cutOff\x12\x19\n" +
-	"\bis_child\x18R \x01(\bR\aisChild\x1a9\n" +
+	"\bis_child\x18R \x01(\bR\aisChild\x12\x1d\n" +
+	"\n" +
+	"request_id\x18S \x01(\tR\trequestId\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -5565,7 +5677,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x06aborts\x18\x04 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x127\n" +
 	"\theartbeat\x18\x05 \x01(\v2\x19.taskraft.v1.HeartbeatAckR\theartbeat\x12-\n" +
 	"\x05moved\x18\x06 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x05moved\x12\"\n" +
-	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xc4\a\n" +
+	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xf4\a\n" +
 	"\x12RequestTaskRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5589,7 +5701,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"supervises\x18S \x01(\bR\n" +
 	"supervises\x12 \n" +
-	"\vcompensates\x18T \x01(\bR\vcompensates\x1a9\n" +
+	"\vcompensates\x18T \x01(\bR\vcompensates\x12.\n" +
+	"\x06limits\x18U \x03(\v2\x16.taskraft.v1.KindLimitR\x06limits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5642,7 +5755,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x11HeartbeatResponse\x12*\n" +
 	"\x06aborts\x18\x01 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xb0\v\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xe0\v\n" +
 	"\x06Worker\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12.\n" +
@@ -5680,7 +5793,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Worker.HasEntryR\x03has\x124\n" +
 	"\x05taken\x18H \x03(\v2\x1e.taskraft.v1.Worker.TakenEntryR\x05taken\x12\x10\n" +
 	"\x03app\x18P \x01(\tR\x03app\x12@\n" +
-	"\tschedules\x18Q \x03(\v2\".taskraft.v1.Worker.SchedulesEntryR\tschedules\x1a9\n" +
+	"\tschedules\x18Q \x03(\v2\".taskraft.v1.Worker.SchedulesEntryR\tschedules\x12.\n" +
+	"\x06limits\x18R \x03(\v2\x16.taskraft.v1.KindLimitR\x06limits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5806,258 +5920,264 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_taskraft_v1_worker_proto_goTypes = []any{
 	(HoldScope)(0),                 // 0: taskraft.v1.HoldScope
 	(StepOutcome)(0),               // 1: taskraft.v1.StepOutcome
 	(HandbackReason)(0),            // 2: taskraft.v1.HandbackReason
 	(WorkerState)(0),               // 3: taskraft.v1.WorkerState
 	(*QueueWeight)(nil),            // 4: taskraft.v1.QueueWeight
-	(*Attach)(nil),                 // 5: taskraft.v1.Attach
-	(*Declarations)(nil),           // 6: taskraft.v1.Declarations
-	(*Declaration)(nil),            // 7: taskraft.v1.Declaration
-	(*Completion)(nil),             // 8: taskraft.v1.Completion
-	(*ReceivedSignals)(nil),        // 9: taskraft.v1.ReceivedSignals
-	(*Failure)(nil),                // 10: taskraft.v1.Failure
-	(*Suspend)(nil),                // 11: taskraft.v1.Suspend
-	(*SuspendedHandler)(nil),       // 12: taskraft.v1.SuspendedHandler
-	(*HandlerReport)(nil),          // 13: taskraft.v1.HandlerReport
-	(*ReportHandlersRequest)(nil),  // 14: taskraft.v1.ReportHandlersRequest
-	(*ReportHandlersResponse)(nil), // 15: taskraft.v1.ReportHandlersResponse
-	(*Restart)(nil),                // 16: taskraft.v1.Restart
-	(*Park)(nil),                   // 17: taskraft.v1.Park
-	(*StartWaitsRequest)(nil),      // 18: taskraft.v1.StartWaitsRequest
-	(*StartWaitsResponse)(nil),     // 19: taskraft.v1.StartWaitsResponse
-	(*StepDone)(nil),               // 20: taskraft.v1.StepDone
-	(*Published)(nil),              // 21: taskraft.v1.Published
-	(*RunningSteps)(nil),           // 22: taskraft.v1.RunningSteps
-	(*StepInProgress)(nil),         // 23: taskraft.v1.StepInProgress
-	(*RecordStepsRequest)(nil),     // 24: taskraft.v1.RecordStepsRequest
-	(*RecordStepsResponse)(nil),    // 25: taskraft.v1.RecordStepsResponse
-	(*WriteOutputRequest)(nil),     // 26: taskraft.v1.WriteOutputRequest
-	(*WriteOutputResponse)(nil),    // 27: taskraft.v1.WriteOutputResponse
-	(*OutputLimit)(nil),            // 28: taskraft.v1.OutputLimit
-	(*Handback)(nil),               // 29: taskraft.v1.Handback
-	(*StreamHeartbeat)(nil),        // 30: taskraft.v1.StreamHeartbeat
-	(*WorkerMessage)(nil),          // 31: taskraft.v1.WorkerMessage
-	(*StuckSlots)(nil),             // 32: taskraft.v1.StuckSlots
-	(*Assignment)(nil),             // 33: taskraft.v1.Assignment
-	(*OutcomeReply)(nil),           // 34: taskraft.v1.OutcomeReply
-	(*Abort)(nil),                  // 35: taskraft.v1.Abort
-	(*Attached)(nil),               // 36: taskraft.v1.Attached
-	(*HeartbeatAck)(nil),           // 37: taskraft.v1.HeartbeatAck
-	(*LeaderInfo)(nil),             // 38: taskraft.v1.LeaderInfo
-	(*MasterMessage)(nil),          // 39: taskraft.v1.MasterMessage
-	(*RequestTaskRequest)(nil),     // 40: taskraft.v1.RequestTaskRequest
-	(*RequestTaskResponse)(nil),    // 41: taskraft.v1.RequestTaskResponse
-	(*CompleteTaskRequest)(nil),    // 42: taskraft.v1.CompleteTaskRequest
-	(*CompleteTaskResponse)(nil),   // 43: taskraft.v1.CompleteTaskResponse
-	(*FailTaskRequest)(nil),        // 44: taskraft.v1.FailTaskRequest
-	(*FailTaskResponse)(nil),       // 45: taskraft.v1.FailTaskResponse
-	(*ReportTasksRequest)(nil),     // 46: taskraft.v1.ReportTasksRequest
-	(*ReportTasksResponse)(nil),    // 47: taskraft.v1.ReportTasksResponse
-	(*HeartbeatRequest)(nil),       // 48: taskraft.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 49: taskraft.v1.HeartbeatResponse
-	(*Worker)(nil),                 // 50: taskraft.v1.Worker
-	(*StuckHandler)(nil),           // 51: taskraft.v1.StuckHandler
-	(*HeldTask)(nil),               // 52: taskraft.v1.HeldTask
-	(*ListWorkersRequest)(nil),     // 53: taskraft.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),    // 54: taskraft.v1.ListWorkersResponse
-	(*GetWorkerRequest)(nil),       // 55: taskraft.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),      // 56: taskraft.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),     // 57: taskraft.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),    // 58: taskraft.v1.DrainWorkerResponse
-	(*AddWorkerRequest)(nil),       // 59: taskraft.v1.AddWorkerRequest
-	(*AddWorkerResponse)(nil),      // 60: taskraft.v1.AddWorkerResponse
-	(*RemoveWorkerRequest)(nil),    // 61: taskraft.v1.RemoveWorkerRequest
-	(*RemoveWorkerResponse)(nil),   // 62: taskraft.v1.RemoveWorkerResponse
-	nil,                            // 63: taskraft.v1.Attach.LabelsEntry
-	nil,                            // 64: taskraft.v1.Attach.HasEntry
-	nil,                            // 65: taskraft.v1.Attach.SchedulesEntry
-	nil,                            // 66: taskraft.v1.Restart.ReceivedEntry
-	nil,                            // 67: taskraft.v1.Assignment.LabelsEntry
-	nil,                            // 68: taskraft.v1.RequestTaskRequest.LabelsEntry
-	nil,                            // 69: taskraft.v1.RequestTaskRequest.HasEntry
-	nil,                            // 70: taskraft.v1.RequestTaskRequest.SchedulesEntry
-	nil,                            // 71: taskraft.v1.Worker.LabelsEntry
-	nil,                            // 72: taskraft.v1.Worker.HasEntry
-	nil,                            // 73: taskraft.v1.Worker.TakenEntry
-	nil,                            // 74: taskraft.v1.Worker.SchedulesEntry
-	(*durationpb.Duration)(nil),    // 75: google.protobuf.Duration
-	(*TaskSpec)(nil),               // 76: taskraft.v1.TaskSpec
-	(*Position)(nil),               // 77: taskraft.v1.Position
-	(StepKind)(0),                  // 78: taskraft.v1.StepKind
-	(*OutputChunk)(nil),            // 79: taskraft.v1.OutputChunk
-	(*Progress)(nil),               // 80: taskraft.v1.Progress
-	(*timestamppb.Timestamp)(nil),  // 81: google.protobuf.Timestamp
-	(*Step)(nil),                   // 82: taskraft.v1.Step
-	(*StepWait)(nil),               // 83: taskraft.v1.StepWait
-	(Outcome)(0),                   // 84: taskraft.v1.Outcome
-	(TaskState)(0),                 // 85: taskraft.v1.TaskState
-	(Consistency)(0),               // 86: taskraft.v1.Consistency
-	(*Call)(nil),                   // 87: taskraft.v1.Call
+	(*KindLimit)(nil),              // 5: taskraft.v1.KindLimit
+	(*Attach)(nil),                 // 6: taskraft.v1.Attach
+	(*Declarations)(nil),           // 7: taskraft.v1.Declarations
+	(*Declaration)(nil),            // 8: taskraft.v1.Declaration
+	(*Completion)(nil),             // 9: taskraft.v1.Completion
+	(*ReceivedSignals)(nil),        // 10: taskraft.v1.ReceivedSignals
+	(*Failure)(nil),                // 11: taskraft.v1.Failure
+	(*Suspend)(nil),                // 12: taskraft.v1.Suspend
+	(*SuspendedHandler)(nil),       // 13: taskraft.v1.SuspendedHandler
+	(*HandlerReport)(nil),          // 14: taskraft.v1.HandlerReport
+	(*ReportHandlersRequest)(nil),  // 15: taskraft.v1.ReportHandlersRequest
+	(*ReportHandlersResponse)(nil), // 16: taskraft.v1.ReportHandlersResponse
+	(*Restart)(nil),                // 17: taskraft.v1.Restart
+	(*Park)(nil),                   // 18: taskraft.v1.Park
+	(*StartWaitsRequest)(nil),      // 19: taskraft.v1.StartWaitsRequest
+	(*StartWaitsResponse)(nil),     // 20: taskraft.v1.StartWaitsResponse
+	(*StepDone)(nil),               // 21: taskraft.v1.StepDone
+	(*Published)(nil),              // 22: taskraft.v1.Published
+	(*RunningSteps)(nil),           // 23: taskraft.v1.RunningSteps
+	(*StepInProgress)(nil),         // 24: taskraft.v1.StepInProgress
+	(*RecordStepsRequest)(nil),     // 25: taskraft.v1.RecordStepsRequest
+	(*RecordStepsResponse)(nil),    // 26: taskraft.v1.RecordStepsResponse
+	(*WriteOutputRequest)(nil),     // 27: taskraft.v1.WriteOutputRequest
+	(*WriteOutputResponse)(nil),    // 28: taskraft.v1.WriteOutputResponse
+	(*OutputLimit)(nil),            // 29: taskraft.v1.OutputLimit
+	(*Handback)(nil),               // 30: taskraft.v1.Handback
+	(*StreamHeartbeat)(nil),        // 31: taskraft.v1.StreamHeartbeat
+	(*WorkerMessage)(nil),          // 32: taskraft.v1.WorkerMessage
+	(*StuckSlots)(nil),             // 33: taskraft.v1.StuckSlots
+	(*Assignment)(nil),             // 34: taskraft.v1.Assignment
+	(*OutcomeReply)(nil),           // 35: taskraft.v1.OutcomeReply
+	(*Abort)(nil),                  // 36: taskraft.v1.Abort
+	(*Attached)(nil),               // 37: taskraft.v1.Attached
+	(*HeartbeatAck)(nil),           // 38: taskraft.v1.HeartbeatAck
+	(*LeaderInfo)(nil),             // 39: taskraft.v1.LeaderInfo
+	(*MasterMessage)(nil),          // 40: taskraft.v1.MasterMessage
+	(*RequestTaskRequest)(nil),     // 41: taskraft.v1.RequestTaskRequest
+	(*RequestTaskResponse)(nil),    // 42: taskraft.v1.RequestTaskResponse
+	(*CompleteTaskRequest)(nil),    // 43: taskraft.v1.CompleteTaskRequest
+	(*CompleteTaskResponse)(nil),   // 44: taskraft.v1.CompleteTaskResponse
+	(*FailTaskRequest)(nil),        // 45: taskraft.v1.FailTaskRequest
+	(*FailTaskResponse)(nil),       // 46: taskraft.v1.FailTaskResponse
+	(*ReportTasksRequest)(nil),     // 47: taskraft.v1.ReportTasksRequest
+	(*ReportTasksResponse)(nil),    // 48: taskraft.v1.ReportTasksResponse
+	(*HeartbeatRequest)(nil),       // 49: taskraft.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 50: taskraft.v1.HeartbeatResponse
+	(*Worker)(nil),                 // 51: taskraft.v1.Worker
+	(*StuckHandler)(nil),           // 52: taskraft.v1.StuckHandler
+	(*HeldTask)(nil),               // 53: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),     // 54: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),    // 55: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),       // 56: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),      // 57: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),     // 58: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),    // 59: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),       // 60: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),      // 61: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),    // 62: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),   // 63: taskraft.v1.RemoveWorkerResponse
+	nil,                            // 64: taskraft.v1.Attach.LabelsEntry
+	nil,                            // 65: taskraft.v1.Attach.HasEntry
+	nil,                            // 66: taskraft.v1.Attach.SchedulesEntry
+	nil,                            // 67: taskraft.v1.Restart.ReceivedEntry
+	nil,                            // 68: taskraft.v1.Assignment.LabelsEntry
+	nil,                            // 69: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                            // 70: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                            // 71: taskraft.v1.RequestTaskRequest.SchedulesEntry
+	nil,                            // 72: taskraft.v1.Worker.LabelsEntry
+	nil,                            // 73: taskraft.v1.Worker.HasEntry
+	nil,                            // 74: taskraft.v1.Worker.TakenEntry
+	nil,                            // 75: taskraft.v1.Worker.SchedulesEntry
+	(*RateLimit)(nil),              // 76: taskraft.v1.RateLimit
+	(*durationpb.Duration)(nil),    // 77: google.protobuf.Duration
+	(*TaskSpec)(nil),               // 78: taskraft.v1.TaskSpec
+	(*Position)(nil),               // 79: taskraft.v1.Position
+	(StepKind)(0),                  // 80: taskraft.v1.StepKind
+	(*OutputChunk)(nil),            // 81: taskraft.v1.OutputChunk
+	(*Progress)(nil),               // 82: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil),  // 83: google.protobuf.Timestamp
+	(*Step)(nil),                   // 84: taskraft.v1.Step
+	(*StepWait)(nil),               // 85: taskraft.v1.StepWait
+	(Outcome)(0),                   // 86: taskraft.v1.Outcome
+	(TaskState)(0),                 // 87: taskraft.v1.TaskState
+	(Consistency)(0),               // 88: taskraft.v1.Consistency
+	(*Call)(nil),                   // 89: taskraft.v1.Call
 }
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
-	4,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
-	63,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
-	75,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	64,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
-	65,  // 4: taskraft.v1.Attach.schedules:type_name -> taskraft.v1.Attach.SchedulesEntry
-	6,   // 5: taskraft.v1.Attach.declarations:type_name -> taskraft.v1.Declarations
-	7,   // 6: taskraft.v1.Declarations.schedules:type_name -> taskraft.v1.Declaration
-	76,  // 7: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
-	9,   // 8: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
-	75,  // 9: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
-	17,  // 10: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
-	11,  // 11: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
-	16,  // 12: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
-	75,  // 13: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
-	0,   // 14: taskraft.v1.Failure.hold:type_name -> taskraft.v1.HoldScope
-	17,  // 15: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
-	17,  // 16: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	75,  // 17: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
-	12,  // 18: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
-	75,  // 19: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
-	13,  // 20: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
-	77,  // 21: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
-	66,  // 22: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	78,  // 23: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	75,  // 24: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	76,  // 25: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
-	17,  // 26: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
-	1,   // 27: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	77,  // 28: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	75,  // 29: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
-	23,  // 30: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
-	75,  // 31: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
-	20,  // 32: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
-	1,   // 33: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	77,  // 34: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	79,  // 35: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
-	28,  // 36: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	77,  // 37: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
-	2,   // 38: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
-	5,   // 39: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
-	8,   // 40: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
-	10,  // 41: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
-	29,  // 42: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
-	30,  // 43: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	80,  // 44: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	79,  // 45: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
-	32,  // 46: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
-	22,  // 47: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
-	75,  // 48: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	81,  // 49: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	81,  // 50: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	82,  // 51: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	83,  // 52: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	67,  // 53: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	75,  // 54: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
-	21,  // 55: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
-	75,  // 56: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
-	84,  // 57: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	75,  // 58: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	75,  // 59: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	77,  // 60: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	77,  // 61: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	36,  // 62: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	33,  // 63: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	34,  // 64: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	35,  // 65: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	37,  // 66: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	38,  // 67: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	4,   // 68: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	68,  // 69: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	75,  // 70: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	75,  // 71: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	69,  // 72: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	70,  // 73: taskraft.v1.RequestTaskRequest.schedules:type_name -> taskraft.v1.RequestTaskRequest.SchedulesEntry
-	6,   // 74: taskraft.v1.RequestTaskRequest.declarations:type_name -> taskraft.v1.Declarations
-	33,  // 75: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	75,  // 76: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	77,  // 77: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 78: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	84,  // 79: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	77,  // 80: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 81: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	84,  // 82: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	77,  // 83: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	8,   // 84: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	10,  // 85: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	29,  // 86: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	34,  // 87: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	77,  // 88: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	80,  // 89: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	79,  // 90: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	22,  // 91: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
-	35,  // 92: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	75,  // 93: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	77,  // 94: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	3,   // 95: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	81,  // 96: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	4,   // 97: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	71,  // 98: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	75,  // 99: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	75,  // 100: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	81,  // 101: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	52,  // 102: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	51,  // 103: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
-	72,  // 104: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	73,  // 105: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	74,  // 106: taskraft.v1.Worker.schedules:type_name -> taskraft.v1.Worker.SchedulesEntry
-	85,  // 107: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	81,  // 108: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	81,  // 109: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	86,  // 110: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	50,  // 111: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	77,  // 112: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	86,  // 113: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	50,  // 114: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	77,  // 115: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	87,  // 116: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	84,  // 117: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	50,  // 118: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	77,  // 119: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	87,  // 120: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	84,  // 121: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	77,  // 122: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	87,  // 123: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	77,  // 124: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	31,  // 125: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	40,  // 126: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	42,  // 127: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	44,  // 128: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	48,  // 129: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	24,  // 130: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	26,  // 131: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	18,  // 132: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	14,  // 133: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
-	46,  // 134: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	53,  // 135: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	55,  // 136: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	57,  // 137: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	59,  // 138: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	61,  // 139: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	39,  // 140: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	41,  // 141: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	43,  // 142: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	45,  // 143: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	49,  // 144: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	25,  // 145: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	27,  // 146: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	19,  // 147: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	15,  // 148: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
-	47,  // 149: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	54,  // 150: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	56,  // 151: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	58,  // 152: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	60,  // 153: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	62,  // 154: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	140, // [140:155] is the sub-list for method output_type
-	125, // [125:140] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	76,  // 0: taskraft.v1.KindLimit.rate:type_name -> taskraft.v1.RateLimit
+	4,   // 1: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
+	64,  // 2: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
+	77,  // 3: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	65,  // 4: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
+	66,  // 5: taskraft.v1.Attach.schedules:type_name -> taskraft.v1.Attach.SchedulesEntry
+	7,   // 6: taskraft.v1.Attach.declarations:type_name -> taskraft.v1.Declarations
+	5,   // 7: taskraft.v1.Attach.limits:type_name -> taskraft.v1.KindLimit
+	8,   // 8: taskraft.v1.Declarations.schedules:type_name -> taskraft.v1.Declaration
+	78,  // 9: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
+	10,  // 10: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
+	77,  // 11: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
+	18,  // 12: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
+	12,  // 13: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
+	17,  // 14: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
+	77,  // 15: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
+	0,   // 16: taskraft.v1.Failure.hold:type_name -> taskraft.v1.HoldScope
+	18,  // 17: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
+	18,  // 18: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
+	77,  // 19: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	13,  // 20: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
+	77,  // 21: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	14,  // 22: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
+	79,  // 23: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	67,  // 24: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	80,  // 25: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	77,  // 26: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	78,  // 27: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	18,  // 28: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
+	1,   // 29: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
+	79,  // 30: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	77,  // 31: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
+	24,  // 32: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
+	77,  // 33: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
+	21,  // 34: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
+	1,   // 35: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
+	79,  // 36: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	81,  // 37: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	29,  // 38: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
+	79,  // 39: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	2,   // 40: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
+	6,   // 41: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
+	9,   // 42: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
+	11,  // 43: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
+	30,  // 44: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
+	31,  // 45: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
+	82,  // 46: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	81,  // 47: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	33,  // 48: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
+	23,  // 49: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
+	77,  // 50: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	83,  // 51: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	83,  // 52: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	84,  // 53: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	85,  // 54: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	68,  // 55: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	77,  // 56: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	22,  // 57: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
+	77,  // 58: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
+	86,  // 59: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	77,  // 60: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	77,  // 61: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	79,  // 62: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	79,  // 63: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	37,  // 64: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	34,  // 65: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	35,  // 66: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	36,  // 67: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	38,  // 68: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	39,  // 69: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	4,   // 70: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	69,  // 71: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	77,  // 72: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	77,  // 73: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	70,  // 74: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	71,  // 75: taskraft.v1.RequestTaskRequest.schedules:type_name -> taskraft.v1.RequestTaskRequest.SchedulesEntry
+	7,   // 76: taskraft.v1.RequestTaskRequest.declarations:type_name -> taskraft.v1.Declarations
+	5,   // 77: taskraft.v1.RequestTaskRequest.limits:type_name -> taskraft.v1.KindLimit
+	34,  // 78: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	77,  // 79: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	79,  // 80: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	9,   // 81: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	86,  // 82: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	79,  // 83: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	11,  // 84: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	86,  // 85: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	79,  // 86: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	9,   // 87: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	11,  // 88: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	30,  // 89: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	35,  // 90: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	79,  // 91: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	82,  // 92: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	81,  // 93: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	23,  // 94: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
+	36,  // 95: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	77,  // 96: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	79,  // 97: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	3,   // 98: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	83,  // 99: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	4,   // 100: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	72,  // 101: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	77,  // 102: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	77,  // 103: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	83,  // 104: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	53,  // 105: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	52,  // 106: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
+	73,  // 107: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	74,  // 108: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	75,  // 109: taskraft.v1.Worker.schedules:type_name -> taskraft.v1.Worker.SchedulesEntry
+	5,   // 110: taskraft.v1.Worker.limits:type_name -> taskraft.v1.KindLimit
+	87,  // 111: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	83,  // 112: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	83,  // 113: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	88,  // 114: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	51,  // 115: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	79,  // 116: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	88,  // 117: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	51,  // 118: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	79,  // 119: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	89,  // 120: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	86,  // 121: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	51,  // 122: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	79,  // 123: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	89,  // 124: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	86,  // 125: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	79,  // 126: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	89,  // 127: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	79,  // 128: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	32,  // 129: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	41,  // 130: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	43,  // 131: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	45,  // 132: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	49,  // 133: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	25,  // 134: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	27,  // 135: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	19,  // 136: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	15,  // 137: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	47,  // 138: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	54,  // 139: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	56,  // 140: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	58,  // 141: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	60,  // 142: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	62,  // 143: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	40,  // 144: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	42,  // 145: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	44,  // 146: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	46,  // 147: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	50,  // 148: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	26,  // 149: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	28,  // 150: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	20,  // 151: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	16,  // 152: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	48,  // 153: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	55,  // 154: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	57,  // 155: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	59,  // 156: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	61,  // 157: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	63,  // 158: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	144, // [144:159] is the sub-list for method output_type
+	129, // [129:144] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }
@@ -6065,15 +6185,16 @@ func file_taskraft_v1_worker_proto_init() {
 	if File_taskraft_v1_worker_proto != nil {
 		return
 	}
+	file_taskraft_v1_queue_proto_init()
 	file_taskraft_v1_task_proto_init()
-	file_taskraft_v1_worker_proto_msgTypes[27].OneofWrappers = []any{}
+	file_taskraft_v1_worker_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_worker_proto_rawDesc), len(file_taskraft_v1_worker_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   71,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -403,7 +403,8 @@ func (e *encoder) writeTaskSpec(m *fsmpb.TaskSpec) bool {
 		len(m.OnDead) > 0 ||
 		m.Broadcast != nil ||
 		len(m.Needs) > 0 ||
-		len(m.Attachments) > 0 {
+		len(m.Attachments) > 0 ||
+		len(m.FollowUp) > 0 {
 		return false
 	}
 	e.Text(1, m.Queue)
@@ -468,7 +469,8 @@ func isFastTaskSpec(m *fsmpb.TaskSpec) bool {
 		len(m.OnDead) > 0 ||
 		m.Broadcast != nil ||
 		len(m.Needs) > 0 ||
-		len(m.Attachments) > 0 {
+		len(m.Attachments) > 0 ||
+		len(m.FollowUp) > 0 {
 		return false
 	}
 	for _, item := range m.Labels {

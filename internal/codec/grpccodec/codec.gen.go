@@ -188,6 +188,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.CutOff = f.Number() != 0
 		case 82:
 			m.IsChild = f.Number() != 0
+		case 83:
+			m.RequestId = f.Text(last.GetRequestId())
 		default:
 			return false
 		}
@@ -239,6 +241,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Bool(80, m.RunsAlone)
 	w.Bool(81, m.CutOff)
 	w.Bool(82, m.IsChild)
+	w.Text(83, m.RequestId)
 	return true
 }
 
@@ -271,7 +274,8 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 312
+	n += len(m.RequestId)
+	return n + 319
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.
@@ -630,6 +634,7 @@ func (w *writer) writeTaskSpec(m *taskraftv1.TaskSpec) bool {
 		len(m.AfterItems) > 0 ||
 		len(m.OnSuccess) > 0 ||
 		len(m.OnDead) > 0 ||
+		len(m.FollowUp) > 0 ||
 		m.Broadcast != nil ||
 		len(m.Needs) > 0 ||
 		len(m.Attachments) > 0 ||
@@ -677,6 +682,7 @@ func isFastTaskSpec(m *taskraftv1.TaskSpec) bool {
 		len(m.AfterItems) > 0 ||
 		len(m.OnSuccess) > 0 ||
 		len(m.OnDead) > 0 ||
+		len(m.FollowUp) > 0 ||
 		m.Broadcast != nil ||
 		len(m.Needs) > 0 ||
 		len(m.Attachments) > 0 ||

@@ -367,6 +367,10 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 		w.key(`"on_dead":`)
 		writeList(w, m.OnDead, w.messageTaskSpec)
 	}
+	if len(m.FollowUp) > 0 || w.defaults {
+		w.key(`"follow_up":`)
+		writeList(w, m.FollowUp, w.messageTaskSpec)
+	}
 	if m.Broadcast != nil {
 		w.key(`"broadcast":`)
 		w.messageBroadcastSpec(m.Broadcast)
@@ -1020,6 +1024,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"is_child":`)
 		w.flag(m.IsChild)
 	}
+	if m.RequestId != "" || w.defaults {
+		w.key(`"request_id":`)
+		w.text(m.RequestId)
+	}
 	w.close('}')
 }
 
@@ -1423,41 +1431,44 @@ func (r *reader) messageTaskSpec(m *taskraftv1.TaskSpec) *taskraftv1.TaskSpec {
 		case "on_dead", "onDead":
 			r.once(&seen, 22)
 			m.OnDead = readMessages(r, r.messageTaskSpec)
-		case "broadcast":
+		case "follow_up", "followUp":
 			r.once(&seen, 23)
+			m.FollowUp = readMessages(r, r.messageTaskSpec)
+		case "broadcast":
+			r.once(&seen, 24)
 			m.Broadcast = r.messageBroadcastSpec(new(taskraftv1.BroadcastSpec))
 		case "cmd":
-			r.once(&seen, 24)
+			r.once(&seen, 25)
 			m.Cmd = r.text()
 		case "traceparent":
-			r.once(&seen, 25)
+			r.once(&seen, 26)
 			m.Traceparent = r.text()
 		case "tracestate":
-			r.once(&seen, 26)
+			r.once(&seen, 27)
 			m.Tracestate = r.text()
 		case "on_existing", "onExisting":
-			r.once(&seen, 27)
+			r.once(&seen, 28)
 			m.OnExisting = taskraftv1.OnExisting(r.enum(taskraftv1.OnExisting_value))
 		case "at_latest", "atLatest":
-			r.once(&seen, 28)
+			r.once(&seen, 29)
 			m.AtLatest = r.duration()
 		case "needs":
-			r.once(&seen, 29)
+			r.once(&seen, 30)
 			m.Needs = readMap(r, r.uint64)
 		case "deadline":
-			r.once(&seen, 30)
+			r.once(&seen, 31)
 			m.Deadline = r.duration()
 		case "complete_output", "completeOutput":
-			r.once(&seen, 31)
+			r.once(&seen, 32)
 			m.CompleteOutput = r.flag()
 		case "payload_blob", "payloadBlob":
-			r.once(&seen, 32)
+			r.once(&seen, 33)
 			m.PayloadBlob = r.text()
 		case "attachments":
-			r.once(&seen, 33)
+			r.once(&seen, 34)
 			m.Attachments = readList(r, r.text)
 		case "submitted_by", "submittedBy":
-			r.once(&seen, 34)
+			r.once(&seen, 35)
 			m.SubmittedBy = r.uint64()
 		default:
 			r.fail()
@@ -1782,6 +1793,9 @@ func (r *reader) messageRequestTaskRequest(m *taskraftv1.RequestTaskRequest) *ta
 		case "compensates":
 			r.once(&seen, 20)
 			m.Compensates = r.flag()
+		case "limits":
+			r.once(&seen, 21)
+			m.Limits = readMessages(r, r.messageKindLimit)
 		default:
 			r.fail()
 		}
@@ -1799,6 +1813,9 @@ func (r *reader) messageQueueWeight(m *taskraftv1.QueueWeight) *taskraftv1.Queue
 		case "weight":
 			r.once(&seen, 1)
 			m.Weight = r.uint32()
+		case "slots":
+			r.once(&seen, 2)
+			m.Slots = r.uint32()
 		default:
 			r.fail()
 		}
@@ -1836,6 +1853,46 @@ func (r *reader) messageDeclaration(m *taskraftv1.Declaration) *taskraftv1.Decla
 		case "revision":
 			r.once(&seen, 3)
 			m.Revision = r.text()
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageKindLimit(m *taskraftv1.KindLimit) *taskraftv1.KindLimit {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "kind":
+			r.once(&seen, 0)
+			m.Kind = r.text()
+		case "max_running", "maxRunning":
+			r.once(&seen, 1)
+			m.MaxRunning = r.uint32()
+		case "rate":
+			r.once(&seen, 2)
+			m.Rate = r.messageRateLimit(new(taskraftv1.RateLimit))
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageRateLimit(m *taskraftv1.RateLimit) *taskraftv1.RateLimit {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "tokens":
+			r.once(&seen, 0)
+			m.Tokens = r.uint32()
+		case "period":
+			r.once(&seen, 1)
+			m.Period = r.duration()
+		case "burst":
+			r.once(&seen, 2)
+			m.Burst = r.uint32()
 		default:
 			r.fail()
 		}
@@ -2020,6 +2077,9 @@ func (r *reader) messageAttach(m *taskraftv1.Attach) *taskraftv1.Attach {
 		case "compensates":
 			r.once(&seen, 22)
 			m.Compensates = r.flag()
+		case "limits":
+			r.once(&seen, 23)
+			m.Limits = readMessages(r, r.messageKindLimit)
 		default:
 			r.fail()
 		}

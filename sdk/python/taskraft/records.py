@@ -122,8 +122,8 @@ class TaskSpec(Record):
     Default: never."""
     request_id: Field[str] = Field(str, "")
     """An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id
-    with the same content returns the existing task. At most 128 bytes. Default: none. See
-    docs/guides/idempotency.md."""
+    with the same content returns the existing task. It also names the task, for as long as
+    its record exists. At most 128 bytes. Default: none. See docs/guides/idempotency.md."""
     retain: Field[timedelta | None] = optional(read_duration)
     """How long the task record is kept after the task has finished, from 1 second to a year. The
     queue also limits the number and size of records. A dead letter stays for at least its
@@ -166,6 +166,10 @@ class TaskSpec(Record):
     """Callbacks that are submitted when this task becomes DEAD, with the limits of `on_success`.
     A task submits callbacks only once, even if you retry it later. Default: none. See
     docs/guides/batches.md."""
+    follow_up: Field[list[TaskSpec]] = repeated(lambda value: TaskSpec(value))
+    """Callbacks that are submitted once when this task finishes in any state, with the limits of
+    `on_success`. Their input tells how the task has ended. Needs feature level 8. Default:
+    none. See docs/guides/batches.md."""
     broadcast: Field[BroadcastSpec | None] = optional(BroadcastSpec)
     """Runs the task once on every worker that matches a selector, instead of on one worker.
     Default: none. See docs/guides/broadcast.md."""
@@ -445,10 +449,10 @@ class TaskRecord(Record):
     """Debounce: the newer task that has taken this task's place."""
     held_by: Field[str] = Field(str, "")
     """Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of
-    paused, handler, concurrency, rate, key_handler, key_concurrency, key_rate, blobs_full,
-    disk_low or memory_low. For a suspended workflow whose child tasks wait for room, and for
-    a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or
-    token_rate."""
+    paused, handler, concurrency, rate, kind_concurrency, kind_rate, key_handler,
+    key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended workflow
+    whose child tasks wait for room, and for a finished child that waits to be resumed, one of
+    queue_full, disk_low, memory_low or token_rate."""
     full_queue: Field[str] = Field(str, "")
     """With the held_by queue_full: the queue that has no room."""
     summary: Field[str] = Field(str, "")
@@ -738,8 +742,8 @@ class QueueRecord(Record):
     size, and when the last one was."""
     dead_evicted_time: Field[datetime | None] = optional(read_time)
     held_by: Field[str] = Field(str, "")
-    """Why no task can start: paused, handler, concurrency, rate, blobs_full, disk_low or
-    memory_low. Empty if tasks can start."""
+    """Why no task can start: paused, handler, concurrency, rate, kind_concurrency, kind_rate,
+    blobs_full, disk_low or memory_low. Empty if tasks can start."""
     unserved: Field[list[Unserved]] = repeated(Unserved)
     """Groups of tasks that no worker can run, largest first; at most 20."""
     wanted: Field[int | None] = optional(int)
@@ -946,6 +950,9 @@ class QueueWeight(Record):
     queue: Field[str] = Field(str, "")
     weight: Field[int] = Field(int, 0)
     """0 means 1."""
+    slots: Field[int] = Field(int, 0)
+    """The most slots of this worker that the queue's tasks may occupy; 0 means all. Needs
+    feature level 8."""
 
 
 class HeldTask(Record):
@@ -972,6 +979,19 @@ class StuckHandler(Record):
     kind: Field[str] = Field(str, "")
     stopping: Field[bool] = Field(bool, False)
     """The task is still STOPPING, so its retry has not started."""
+
+
+class KindLimit(Record):
+    """KindLimit limits one kind of task across all workers, while a worker that announces it has
+    a session. It counts the kind's tasks in all queues of that worker together. If several
+    workers announce limits, the strictest of each field holds."""
+
+    kind: Field[str] = Field(str, "")
+    """Required."""
+    max_running: Field[int] = Field(int, 0)
+    """The maximum number of RUNNING or STOPPING tasks, up to 1,000,000; 0 means no limit."""
+    rate: Field[RateLimit | None] = optional(RateLimit)
+    """The rate limit for starting attempts."""
 
 
 class WorkerRecord(Record):
@@ -1034,6 +1054,8 @@ class WorkerRecord(Record):
     """The application that it belongs to."""
     schedules: Field[dict[str, str]] = mapping(str)
     """The revision of each schedule that its code declares, by name."""
+    limits: Field[list[KindLimit]] = repeated(KindLimit)
+    """The limits that it announces, sorted by kind."""
 
 
 class LeaderInfo(Record):
@@ -1275,6 +1297,8 @@ class InputRecord(Record):
     """Instead of payload: the reference of a blob."""
     result_blob: Field[str] = Field(str, "")
     """Instead of result: the reference of a blob."""
+    request_id: Field[str] = Field(str, "")
+    """The request id that the task was submitted with."""
 
 
 class Percentiles(Record):
@@ -1325,10 +1349,19 @@ class KindStats(Record):
     wait: Field[Percentiles | None] = optional(Percentiles)
     """How long the attempts that started had waited for a worker, apart from those that resumed
     a workflow. Unset if there are none."""
+    ready: Field[int] = Field(int, 0)
+    """The backlog: tasks that are READY now."""
+    max_running: Field[int] = Field(int, 0)
+    """The concurrency limit that workers announce for the kind; 0 if there is none."""
+    rate_limit: Field[RateLimit | None] = optional(RateLimit)
+    """The rate limit that workers announce for the kind."""
+    held_by: Field[str] = Field(str, "")
+    """kind_concurrency or kind_rate, while that limit keeps READY tasks from starting."""
 
 
 class KindReport(Record):
-    """KindReport has the statistics of the kinds that were active in a window."""
+    """KindReport has the statistics of the kinds that were active in a window, or have READY
+    tasks now."""
 
     kinds: Field[list[KindStats]] = repeated(KindStats)
     """Sorted by run_time, the largest first."""

@@ -61,7 +61,8 @@ class Options(TypedDict, total=False):
 
     request_id: str
     """An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id
-    with the same content returns the existing task. At most 128 bytes. Default: none."""
+    with the same content returns the existing task. It also names the task, for as long as
+    its record exists. At most 128 bytes. Default: none."""
 
     retain: Duration
     """How long the task record is kept after the task has finished, from 1 second to a year. The
@@ -110,6 +111,11 @@ class Options(TypedDict, total=False):
     on_dead: Sequence["Call[Any]"]
     """Callbacks that are submitted when this task becomes DEAD, with the limits of `on_success`.
     A task submits callbacks only once, even if you retry it later. Default: none."""
+
+    follow_up: Sequence["Call[Any]"]
+    """Callbacks that are submitted once when this task finishes in any state, with the limits of
+    `on_success`. Their input tells how the task has ended. Needs feature level 8. Default:
+    none."""
 
     on_existing: str
     """What a submit does if an unfinished task has the same `unique_key`. `keep` returns that

@@ -86,9 +86,9 @@ export interface TaskRecord {
   replacedBy: number;
   /**
    * Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused, handler,
-   * concurrency, rate, key_handler, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended
-   * workflow whose child tasks wait for room, and for a finished child that waits to be resumed, one of
-   * queue_full, disk_low, memory_low or token_rate.
+   * concurrency, rate, kind_concurrency, kind_rate, key_handler, key_concurrency, key_rate, blobs_full, disk_low
+   * or memory_low. For a suspended workflow whose child tasks wait for room, and for a finished child that waits
+   * to be resumed, one of queue_full, disk_low, memory_low or token_rate.
    */
   heldBy: string;
   /** With the held_by queue_full: the queue that has no room. */
@@ -192,7 +192,8 @@ export interface TaskSpecRecord {
   expiresIn: number | undefined;
   /**
    * An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id with the same
-   * content returns the existing task. At most 128 bytes. Default: none. See docs/guides/idempotency.md.
+   * content returns the existing task. It also names the task, for as long as its record exists. At most 128
+   * bytes. Default: none. See docs/guides/idempotency.md.
    */
   requestId: string;
   /**
@@ -253,6 +254,11 @@ export interface TaskSpecRecord {
    * callbacks only once, even if you retry it later. Default: none. See docs/guides/batches.md.
    */
   onDead: Array<TaskSpecRecord>;
+  /**
+   * Callbacks that are submitted once when this task finishes in any state, with the limits of `on_success`. Their
+   * input tells how the task has ended. Needs feature level 8. Default: none. See docs/guides/batches.md.
+   */
+  followUp: Array<TaskSpecRecord>;
   /**
    * Runs the task once on every worker that matches a selector, instead of on one worker. Default: none. See
    * docs/guides/broadcast.md.
@@ -600,8 +606,8 @@ export interface QueueRecord {
   deadEvictedTotal: number;
   deadEvictedTime: Date | undefined;
   /**
-   * Why no task can start: paused, handler, concurrency, rate, blobs_full, disk_low or memory_low. Empty if tasks
-   * can start.
+   * Why no task can start: paused, handler, concurrency, rate, kind_concurrency, kind_rate, blobs_full, disk_low
+   * or memory_low. Empty if tasks can start.
    */
   heldBy: string;
   /** Groups of tasks that no worker can run, largest first; at most 20. */
@@ -1031,6 +1037,8 @@ export interface WorkerRecord {
   app: string;
   /** The revision of each schedule that its code declares, by name. */
   schedules: Record<string, string>;
+  /** The limits that it announces, sorted by kind. */
+  limits: Array<KindLimitRecord>;
 }
 
 /** QueueWeightRecord is a queue that a worker serves, with its weight. */
@@ -1038,6 +1046,8 @@ export interface QueueWeightRecord {
   queue: string;
   /** 0 means 1. */
   weight: number;
+  /** The most slots of this worker that the queue's tasks may occupy; 0 means all. Needs feature level 8. */
+  slots: number;
 }
 
 /** HeldTaskRecord is an attempt that a worker is running or stopping. */
@@ -1061,6 +1071,20 @@ export interface StuckHandlerRecord {
   kind: string;
   /** The task is still STOPPING, so its retry has not started. */
   stopping: boolean;
+}
+
+/**
+ * KindLimitRecord limits one kind of task across all workers, while a worker that announces it has a session. It
+ * counts the kind's tasks in all queues of that worker together. If several workers announce limits, the
+ * strictest of each field holds.
+ */
+export interface KindLimitRecord {
+  /** Required. */
+  kind: string;
+  /** The maximum number of RUNNING or STOPPING tasks, up to 1,000,000; 0 means no limit. */
+  maxRunning: number;
+  /** The rate limit for starting attempts. */
+  rate: RateLimitRecord | undefined;
 }
 
 /** MemberRecord is a master in the cluster. */
@@ -1256,7 +1280,7 @@ export interface BlobStatusRecord {
   heldQueues: number;
 }
 
-/** KindReportRecord has the statistics of the kinds that were active in a window. */
+/** KindReportRecord has the statistics of the kinds that were active in a window, or have READY tasks now. */
 export interface KindReportRecord {
   /** Sorted by run_time, the largest first. */
   kinds: Array<KindStatsRecord>;
@@ -1316,6 +1340,14 @@ export interface KindStatsRecord {
    * there are none.
    */
   wait: PercentilesRecord | undefined;
+  /** The backlog: tasks that are READY now. */
+  ready: number;
+  /** The concurrency limit that workers announce for the kind; 0 if there is none. */
+  maxRunning: number;
+  /** The rate limit that workers announce for the kind. */
+  rateLimit: RateLimitRecord | undefined;
+  /** kind_concurrency or kind_rate, while that limit keeps READY tasks from starting. */
+  heldBy: string;
 }
 
 /**
@@ -1458,6 +1490,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     after_policy: "string?",
     on_success: "TaskSpec[]",
     on_dead: "TaskSpec[]",
+    follow_up: "TaskSpec[]",
     broadcast: "BroadcastSpec?",
     cmd: "string",
     traceparent: "string",
@@ -1823,10 +1856,12 @@ export const FIELDS: Record<string, Record<string, string>> = {
     taken: "number{}",
     app: "string",
     schedules: "string{}",
+    limits: "KindLimit[]",
   },
   QueueWeight: {
     queue: "string",
     weight: "number",
+    slots: "number",
   },
   HeldTask: {
     task: "number",
@@ -1843,6 +1878,11 @@ export const FIELDS: Record<string, Record<string, string>> = {
     queue: "string",
     kind: "string",
     stopping: "boolean",
+  },
+  KindLimit: {
+    kind: "string",
+    max_running: "number",
+    rate: "RateLimit?",
   },
   Member: {
     name: "string",
@@ -1978,6 +2018,10 @@ export const FIELDS: Record<string, Record<string, string>> = {
     lost: "number",
     run: "Percentiles?",
     wait: "Percentiles?",
+    ready: "number",
+    max_running: "number",
+    rate_limit: "RateLimit?",
+    held_by: "string",
   },
   Percentiles: {
     p50: "duration?",

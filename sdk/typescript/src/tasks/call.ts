@@ -62,7 +62,8 @@ export interface Options {
   expiresIn?: Duration;
   /**
    * An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id with the same
-   * content returns the existing task. At most 128 bytes. Default: none.
+   * content returns the existing task. It also names the task, for as long as its record exists. At most 128
+   * bytes. Default: none.
    */
   requestId?: string;
   /**
@@ -115,6 +116,11 @@ export interface Options {
    */
   onDead?: readonly Call<unknown>[];
   /**
+   * Callbacks that are submitted once when this task finishes in any state, with the limits of `onSuccess`. Their
+   * input tells how the task has ended. Needs feature level 8. Default: none.
+   */
+  followUp?: readonly Call<unknown>[];
+  /**
    * What a submit does if an unfinished task has the same `uniqueKey`. `keep` returns that task. `replace`
    * debounces: a task that has never started gets this payload, options and start time, and a task that has
    * started is succeeded by a new one. Default: `keep`.
@@ -164,6 +170,7 @@ const TYPES: Record<keyof Options, string> = {
   afterPolicy: `string`,
   onSuccess: `readonly Call<unknown>[]`,
   onDead: `readonly Call<unknown>[]`,
+  followUp: `readonly Call<unknown>[]`,
   onExisting: `"keep" | "replace"`,
   atLatest: `Duration`,
   needs: `Amounts`,
