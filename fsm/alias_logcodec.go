@@ -46,19 +46,21 @@ const (
 	Format = logcodec.Format
 	Level  = logcodec.Level
 
-	NotHeld              = logcodec.NotHeld
-	HeldByPause          = logcodec.HeldByPause
-	HeldByConcurrency    = logcodec.HeldByConcurrency
-	HeldByRate           = logcodec.HeldByRate
-	HeldByKeyConcurrency = logcodec.HeldByKeyConcurrency
-	HeldByKeyRate        = logcodec.HeldByKeyRate
-	HeldByLength         = logcodec.HeldByLength
-	HeldByDisk           = logcodec.HeldByDisk
-	HeldByMemory         = logcodec.HeldByMemory
-	HeldByTokenRate      = logcodec.HeldByTokenRate
-	HeldByBlobs          = logcodec.HeldByBlobs
-	HeldByHandler        = logcodec.HeldByHandler
-	HeldByKeyHandler     = logcodec.HeldByKeyHandler
+	NotHeld               = logcodec.NotHeld
+	HeldByPause           = logcodec.HeldByPause
+	HeldByConcurrency     = logcodec.HeldByConcurrency
+	HeldByRate            = logcodec.HeldByRate
+	HeldByKeyConcurrency  = logcodec.HeldByKeyConcurrency
+	HeldByKeyRate         = logcodec.HeldByKeyRate
+	HeldByLength          = logcodec.HeldByLength
+	HeldByDisk            = logcodec.HeldByDisk
+	HeldByMemory          = logcodec.HeldByMemory
+	HeldByTokenRate       = logcodec.HeldByTokenRate
+	HeldByBlobs           = logcodec.HeldByBlobs
+	HeldByHandler         = logcodec.HeldByHandler
+	HeldByKindConcurrency = logcodec.HeldByKindConcurrency
+	HeldByKindRate        = logcodec.HeldByKindRate
+	HeldByKeyHandler      = logcodec.HeldByKeyHandler
 
 	HoldNothing = logcodec.HoldNothing
 	HoldQueue   = logcodec.HoldQueue

@@ -469,6 +469,11 @@ func setLevel8Fields(c *fsmpb.Command) {
 		switch m := m.Interface().(type) {
 		case *fsmpb.TaskSpec:
 			m.SubmittedBy = 5
+			if len(m.OnDead) > 0 {
+				m.FollowUp = []*fsmpb.TaskSpec{{Kind: "report"}}
+			}
+		case *fsmpb.QueueWeight:
+			m.Slots = 2
 		case *fsmpb.Signal:
 			m.Queue, m.Kind = "mail", new("")
 		case *fsmpb.FireItem:
@@ -476,6 +481,7 @@ func setLevel8Fields(c *fsmpb.Command) {
 			m.Move = true
 		case *fsmpb.OpenSession:
 			m.Supervises, m.Compensates = true, true
+			m.Limits = []*fsmpb.KindLimit{{Kind: "sync", MaxRunning: 3, Rate: &fsmpb.RateLimit{Tokens: 10, Period: Second, Burst: 2}}}
 		case *fsmpb.Retry:
 			m.KeepSteps, m.FailedStep, m.SettledParents = new(false), "refund", 3
 		case *fsmpb.Sweep:

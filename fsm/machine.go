@@ -58,6 +58,8 @@ type Machine struct {
 	childTasks   childTaskState
 	deadLetters  deadLetterTable
 	dependencies dependencyGraph
+	followUps    followUpIndex
+	kindLimits   kindLimitTable
 	retention    retentionState
 	schedules    scheduleTable
 	sessions     sessionTable
@@ -131,6 +133,8 @@ func New() *Machine {
 		childTasks:   newChildTaskState(),
 		deadLetters:  newDeadLetterTable(),
 		dependencies: newDependencyGraph(),
+		followUps:    newFollowUpIndex(),
+		kindLimits:   newKindLimitTable(),
 		retention:    newRetentionState(),
 		schedules:    newScheduleTable(),
 		sessions:     newSessionTable(),
@@ -167,9 +171,12 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	m.childTasks.reconciledChildCount, m.childTasks.blockedOrUnblockedCount = 0, 0
 	previousEvents := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
+	m.commandIndex = 0
 	if m.refillingKeys.Len() > 0 {
-		m.commandIndex = 0
 		m.unblockThrottledKeys()
+	}
+	if m.kindLimits.fullAtByScope.Len() > 0 {
+		m.refillKindBuckets()
 	}
 	a.Results = make([]Result, len(e.Commands))
 	for i, c := range e.Commands {
@@ -217,14 +224,24 @@ func (m *Machine) spendBudget(transitions int) {
 }
 
 // propagateToRelatedTasks passes the effects of the latest changes on to child tasks, their callers,
-// dependents and schedules. Later ticks do the work that exceeds the entry's budget.
+// dependents, schedules and callbacks. Later ticks do the work that exceeds the entry's budget.
 func (m *Machine) propagateToRelatedTasks() {
-	for len(m.childTasks.pendingActions)+len(m.schedules.finishedRuns) > 0 || (m.dependencies.notifyProgressByParent.Len()+m.childTasks.fanOutByChildToUnblock.Len() > 0 && m.workBudget > 0) {
+	for m.canPropagate() {
 		m.runChildTaskActions()
 		m.applyFanOutLimits()
 		m.notifyChildren()
 		m.processFinishedRuns()
+		m.submitOwedFollowUps()
 	}
+}
+
+// canPropagate reports whether propagateToRelatedTasks has work that it may do in this entry.
+func (m *Machine) canPropagate() bool {
+	if len(m.childTasks.pendingActions)+len(m.schedules.finishedRuns) > 0 {
+		return true
+	}
+	hasBudgetedWork := m.dependencies.notifyProgressByParent.Len()+m.childTasks.fanOutByChildToUnblock.Len() > 0 || m.followUps.hasWork()
+	return hasBudgetedWork && m.workBudget > 0
 }
 
 // expectedEvents estimates how many events an entry causes, so that their slice is allocated only

@@ -45,7 +45,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 
 // tickOnce makes one pass over the due work, in this order:
 //   - work that earlier entries have left unfinished: ending sessions, batches, dependents to
-//     notify, bulk retries and other bulk operations;
+//     notify, callbacks, bulk retries and other bulk operations;
 //   - tasks, by due time;
 //   - changes that spread to child tasks, and moves of records between retention lists. These
 //     follow the tasks so that they do not delay timers. They precede retention, which must not
@@ -115,6 +115,7 @@ func (m *Machine) continuePendingWork() {
 		m.advanceBatch(b)
 	}
 	m.notifyChildren()
+	m.submitOwedFollowUps()
 	m.continueDeadRetries()
 	m.continueDependentRetries()
 	m.continueSweeps()
@@ -123,7 +124,8 @@ func (m *Machine) continuePendingWork() {
 // HasPendingWork reports whether earlier entries have left work for ticks to continue.
 func (m *Machine) HasPendingWork() bool {
 	return m.admission.hasWork() || m.batches.hasWork() || m.broadcasts.hasWork() || m.childTasks.hasWork() ||
-		m.deadLetters.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
+		m.deadLetters.hasWork() || m.dependencies.hasWork() || m.followUps.hasWork() || m.retention.hasWork() ||
+		m.sessions.hasWork() || m.sweeps.hasWork()
 }
 
 // nextDueTask returns the task that is due next. It ignores timeouts at or before skipTimeoutsUpTo.
@@ -233,6 +235,7 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.throttledKeys.Min(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
+	next = base.Earliest(next, m.kindLimits.nextDeadline())
 	next = base.Earliest(next, m.batches.nextDeadline())
 	next = base.Earliest(next, m.blobs.nextDeadline())
 	next = base.Earliest(next, m.allTokens.NextExpiry())

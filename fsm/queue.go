@@ -59,8 +59,8 @@ func (q *Queue) Unfinished() int64 {
 
 // Demand describes how many tasks a queue could start now.
 type Demand struct {
-	// Ready counts the ready tasks that no limit per concurrency key holds back. It ignores the
-	// limits of the queue as a whole, such as the queue's concurrency limit and rate limit.
+	// Ready counts the ready tasks that no limit of a concurrency key or of a kind holds back. It
+	// ignores the limits of the queue as a whole, such as its concurrency limit and rate limit.
 	Ready      int
 	Restricted int // the part of Ready that requires labels or resources
 	Room       int // how many tasks the queue's own limits allow to start
@@ -95,8 +95,7 @@ type queueRecord struct {
 	// roundRobinByPriority holds the state of the round robin among concurrency keys, for each priority, highest
 	// first (see queue_fairshare.go).
 	roundRobinByPriority []keyRoundRobin
-	// concurrency key → when its token bucket is full again; see queue_keyrate.go
-	tokenBucketFullAtByKey ordered.Map[string, int64]
+	bucketByKey          ordered.Map[string, keyBucket] // by concurrency key; see queue_keyrate.go
 
 	deadEvicted          uint64 // dead letters that a limit has removed before they expired
 	deadEvictedAt        int64
@@ -139,6 +138,7 @@ type queueState struct {
 	startableCountExcess   int
 	throttledKeyCount      int // keys whose tasks wait for a rate token
 	startableIncreaseCount uint64
+	limiterByKind          map[string]*kindLimiter // nil if no session limits a kind in this queue
 
 	ordering Ordering // whether the tasks of each concurrency key run in order
 	// blockingTasks holds the tasks of an ordered queue that have failed and are first in the order
@@ -163,11 +163,12 @@ type queueState struct {
 	// neededChildResults counts the queue's succeeded child tasks whose results an unfinished task
 	// still reads.
 	neededChildResults int64
+	owingFollowUpCount int64 // the finished tasks whose callbacks wait for room
 	optionsInterner    optionsInterner
 }
 
 func newQueueState(m *Machine, rec *queueRecord) *queueState {
-	q := &queueState{m: m, rec: rec}
+	q := &queueState{m: m, rec: rec, limiterByKind: m.kindLimits.limitersByQueue[rec.name]}
 	q.applySettings()
 	return q
 }
@@ -243,6 +244,9 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		RequestIDs: m.requests.countInQueue(q.rec.name), PausedAt: q.rec.pausedAt, ResumeAt: q.rec.resumeAt, Hold: m.currentHold(q),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
+	if held, reason := q.countBeyondKindLimits(q.startableGroups(nil)); v.HeldBy == NotHeld && held == q.startableCount {
+		v.HeldBy = reason
+	}
 	v.ScheduledFor = q.scheduledCounts
 	v.ScheduledFor[ForDelay] += q.uncreatedBatchTaskCount
 	return v
@@ -308,8 +312,8 @@ func (m *Machine) editQueue(q *queueState) *queueRecord {
 		for i := range c.roundRobinByPriority {
 			c.roundRobinByPriority[i].virtualTimeByKey = ordered.Copy(c.roundRobinByPriority[i].virtualTimeByKey)
 		}
-		if c.tokenBucketFullAtByKey != nil {
-			c.tokenBucketFullAtByKey = ordered.Copy(c.tokenBucketFullAtByKey)
+		if c.bucketByKey != nil {
+			c.bucketByKey = ordered.Copy(c.bucketByKey)
 		}
 		q.rec = &c
 		m.queues.Set(c.name, q.rec)

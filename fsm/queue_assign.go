@@ -62,8 +62,9 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 		if solo || len(assigned) == n {
 			break
 		}
-		if len(needs) > 0 {
-			cache.refresh(m, s, 0) // the session has fewer free resources, which affects all queues
+		// Fewer free resources, or a kind that has reached its limit, can affect all queues.
+		if len(needs) > 0 || c.queue.allowedStartsOfKind(started.Kind) == 0 {
+			cache.refresh(m, s, 0)
 			continue
 		}
 		cache.advance(m, s, c.queue)

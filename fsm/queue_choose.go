@@ -12,7 +12,7 @@ import (
 // tasks. Within those, a task qualifies under three conditions (invariant S9):
 //   - The session has the labels that the task requires.
 //   - The task's resource requests fit into the session's free resources.
-//   - The task's concurrency key is below its limits.
+//   - The task's concurrency key and its kind are below their limits.
 
 // taskCandidate is a task that a session could start next, with its queue. A nil queue means that
 // there is no candidate.
@@ -42,7 +42,7 @@ func (m *Machine) findNextTasks(s *sessionState, h *queueNextTasks) {
 	h.nextSolo = index.Key{}
 	h.nextWithinFreeResources = index.Key{}
 	h.nextExceedingFreeResources = index.Key{}
-	if q.startableCount == 0 {
+	if q.startableCount == 0 || s.freeSlotsIn(q) == 0 {
 		return
 	}
 	mayStart := m.mayStartIn(s, q)
@@ -147,13 +147,13 @@ func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (nex
 		return nextConcurrent, nextSolo
 	case throttled:
 	case len(p.groups) == 1:
-		if s.capabilities.Runs(c.key.Class) {
+		if s.mayStartClass(q, c.key.Class) {
 			return q.firstReady(&c.concurrentTasks), q.firstReady(&c.soloTasks)
 		}
 		return nextConcurrent, nextSolo
-	case s.capabilities == nil:
+	case s.capabilities == nil && q.limiterByKind == nil:
 		return q.nextTaskToStartIn(&p.mergedConcurrentTasks), q.nextTaskToStartIn(&p.mergedSoloTasks)
-	case !s.capabilities.isLookupFasterThanScan(&p.capabilityIndex):
+	case s.capabilities == nil || !s.capabilities.isLookupFasterThanScan(&p.capabilityIndex):
 		reads := len(p.groups) / groupChecksPerTaskRead
 		shared, foundShared := m.searchMergedListForRunnable(s, q, &p.mergedConcurrentTasks, reads)
 		exclusive, foundExclusive := m.searchMergedListForRunnable(s, q, &p.mergedSoloTasks, reads)
@@ -162,18 +162,26 @@ func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (nex
 		}
 	}
 	for c := range p.runnableGroups(s.capabilities, throttled) {
+		if q.allowedStartsOfKind(c.key.Kind) == 0 {
+			continue
+		}
 		nextConcurrent = q.pickEarlierTask(q.firstReady(&c.concurrentTasks), nextConcurrent)
 		nextSolo = q.pickEarlierTask(q.firstReady(&c.soloTasks), nextSolo)
 	}
 	return nextConcurrent, nextSolo
 }
 
+// mayStartClass reports whether the session can run tasks of a class, and the limits of their kind let one start.
+func (s *sessionState) mayStartClass(q *queueState, c Class) bool {
+	return s.capabilities.Runs(c) && q.allowedStartsOfKind(c.Kind) > 0
+}
+
 // groupChecksPerTaskRead is a cost estimate. It is the number of capabilityGroups that can be
 // checked against a session in the time that it takes to read one task.
 const groupChecksPerTaskRead = 16
 
-// searchMergedListForRunnable returns the next task in mergedList that the session has the
-// capabilities to run. mergedList holds the next tasks of all groups of a capabilityIndex.
+// searchMergedListForRunnable returns the next task in mergedList whose class the session may
+// start. mergedList holds the next tasks of all groups of a capabilityIndex.
 //
 // The search has to read each task to learn which capabilities it needs. It gives up and returns
 // false after maxReads tasks, because the work of a log entry must be bounded (S36).
@@ -183,7 +191,7 @@ func (m *Machine) searchMergedListForRunnable(s *sessionState, q *queueState, me
 		if maxReads == 0 {
 			return best, false
 		}
-		if !s.capabilities.Runs(m.tasks.Head(it.ID).Class()) {
+		if !s.mayStartClass(q, m.tasks.Head(it.ID).Class()) {
 			it, ok = mergedList.Next(index.Key{Priority: it.Priority, At: it.At, ID: it.ID + 1})
 			continue
 		}
@@ -251,11 +259,12 @@ func (rec *sessionRecord) virtualTimeOfQueue(queueIndex int) uint64 {
 }
 
 // recordStartForRateAndFairness accounts for the start of t. It takes a rate token from the queue and from the task's
-// concurrency key. It also records the start for fair scheduling, both among the keys of the queue
+// concurrency key and kind. It also records the start for fair scheduling, both among the keys of the queue
 // and among the queues of the session.
 func (m *Machine) recordStartForRateAndFairness(s *sessionState, c taskCandidate, t *Task) {
 	m.advanceRoundRobin(c.queue, t)
 	m.takeKeyRateToken(c.queue, t)
+	m.takeKindRateToken(c.queue, t)
 	if c.queue.rate.timePerToken != 0 {
 		m.takeRateToken(c.queue)
 	}
@@ -284,6 +293,12 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
+	if q.limiterByKind != nil {
+		held, _ := q.countBeyondKindLimits(q.startableGroups(a))
+		heldWithRequirements, _ := q.countBeyondKindLimits(q.startableGroupsWithRequirements)
+		d.Ready -= held
+		d.Restricted -= heldWithRequirements
+	}
 	// If the queue is throttled for lack of space, omit the tasks that it holds back. d.Ready may
 	// still be too high. That is harmless, because Assignable makes the final decision.
 	if m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld {
@@ -310,8 +325,8 @@ func (q *queueState) countNotRunnable(a *Capabilities) int64 {
 //   - start or stop reserving the session's resources for a large task.
 //
 // The result may be too high while a task waits that must run alone, if tasks of one concurrency
-// key require different labels, and if tasks request different resources. The cost is O(queues of
-// the session · log n), whatever the backlog.
+// key or limited kind have different requirements or queues, and if tasks request different resources.
+// The cost is O(queues of the session · log n), whatever the backlog.
 func (m *Machine) Assignable(session uint64, limit int) int {
 	s := m.sessions.statesByID[session]
 	if s == nil {
@@ -339,6 +354,17 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	return max(min(m.countMatching(s, freeSlots, makeRoom.on && !m.atLevel(feature.Reservations)), freeSlots), minResult)
 }
 
+// countStartable is like capabilityIndex.countStartable, but also applies the limit of its kind to each group.
+func (q *queueState) countStartable(p *readyPool, a *Capabilities, throttled bool) (n int) {
+	if q.limiterByKind == nil {
+		return p.countStartable(a, throttled)
+	}
+	for c := range p.runnableGroups(a, throttled) {
+		n += min(c.concurrentTasks.startableCount, q.allowedStartsOfKind(c.key.Kind))
+	}
+	return n
+}
+
 // countMatching counts the tasks that the session could start and that may run concurrently with
 // others. It stops once the count reaches enough. makeRoom specifies that the session is saving its
 // resources for a large task, in which case tasks that request resources are not counted.
@@ -352,17 +378,17 @@ func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int 
 			continue
 		}
 		throttled := m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld
-		matching := q.unrestrictedPool.countStartable(s.capabilities, throttled)
+		matching := q.countStartable(&q.unrestrictedPool, s.capabilities, throttled)
 		q.forEachMatchingPool(s, func(p *readyPool) {
 			switch {
 			case len(p.resourceRequests) == 0:
-				matching += p.countStartable(s.capabilities, throttled)
+				matching += q.countStartable(p, s.capabilities, throttled)
 			case !makeRoom:
-				matching += s.countFitting(p.resourceRequests, p.countStartable(s.capabilities, throttled))
+				matching += s.countFitting(p.resourceRequests, q.countStartable(p, s.capabilities, throttled))
 			}
 		})
 		if matching > 0 {
-			n += min(matching, m.allowedStarts(q))
+			n += min(matching, m.allowedStarts(q), s.freeSlotsIn(q))
 		}
 		if n >= enough {
 			break

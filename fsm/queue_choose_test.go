@@ -201,8 +201,8 @@ func isBehindInLane(t, o *Task) bool {
 func (c *naiveDispatcher) timeUntilKeyToken(t *Task) int64 {
 	rec, key := c.m.queueStates[t.Queue].rec, tenantKey{queue: t.Queue, key: concurrencyKeyOf(t)}
 	at, ok := c.keyAt[key]
-	if !ok && rec.tokenBucketFullAtByKey != nil {
-		at, _ = rec.tokenBucketFullAtByKey.Get(key.key)
+	if !ok {
+		at = c.m.queueStates[t.Queue].keyBucket(key.key).fullAt
 	}
 	_, burst := rateIntervals(rec.settings.RatePerKey)
 	return at - c.m.now - burst

@@ -6,7 +6,8 @@ import (
 )
 
 // deleteQueue removes a queue and its settings. It is rejected in these cases:
-//   - the queue has unfinished tasks, a schedule submits to it, or an open batch has tasks for it;
+//   - the queue has unfinished tasks, a schedule submits to it, or an open batch has tasks for it. A
+//     finished task whose callbacks wait for room counts as unfinished;
 //   - the queue retains records of finished tasks, and c.Records is not set;
 //   - an unfinished workflow reads one of the records.
 //
@@ -25,7 +26,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	case q == nil:
 		return Result{Outcome: NoQueue}
 	}
-	unfinished := uint64(q.unfinishedCount()) + m.countStagedForQueue(name)
+	unfinished := uint64(q.unfinishedCount()+q.owingFollowUpCount) + m.countStagedForQueue(name)
 	schedules := uint64(0)
 	m.schedules.records.Scan(func(_ string, s *Schedule) bool {
 		if queueName(s.Task.GetQueue()) == name {
@@ -59,7 +60,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 //     the end of this entry. The next tick continues the deletion.
 func (m *Machine) finishDeletion(q *queueState) {
 	switch {
-	case q.unfinishedCount() > 0 || m.countStagedForQueue(q.rec.name) > 0:
+	case q.unfinishedCount()+q.owingFollowUpCount > 0 || m.countStagedForQueue(q.rec.name) > 0:
 		m.editQueue(q).deleting = false
 		m.retention.indexQueue(q)
 		m.updateIdle(q)

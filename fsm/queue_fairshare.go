@@ -327,3 +327,12 @@ func (q *queueState) rebuildEmptyRoundRobinKeys() {
 		})
 	}
 }
+
+func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
+	if times != nil {
+		for key, at := range times.Scan {
+			out = append(out, &fsmpb.KeyTimeRecord{Key: key, At: at})
+		}
+	}
+	return out
+}

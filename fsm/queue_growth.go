@@ -47,13 +47,11 @@ func (m *Machine) exceedsGrowthLimit(queue string) bool {
 	return m.backlogBytes(queue) > ceiling
 }
 
-// forEachSpecWithCallbacks calls do for each spec, and recursively for its OnSuccess and OnDead
-// callbacks.
+// forEachSpecWithCallbacks calls do for each spec, and recursively for its callbacks.
 func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec)) {
 	for _, s := range specs {
 		do(s)
-		forEachSpecWithCallbacks(s.GetOnSuccess(), do)
-		forEachSpecWithCallbacks(s.GetOnDead(), do)
+		forEachSpecWithCallbacks(s.Callbacks(), do)
 	}
 }
 

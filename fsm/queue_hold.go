@@ -65,12 +65,14 @@ func (m *Machine) holdOtherTasks(q *queueState, t *Task, scope HoldScope, d int6
 	}
 }
 
-// holdKey empties the key's token bucket so far that its next token arrives at the given time.
+// holdKey records a key's hold, and empties its token bucket so far that no token arrives before then.
 func (m *Machine) holdKey(q *queueState, key string, until int64) {
-	if until <= q.keyRateTokenAvailableAt(key) {
-		return
+	b := q.keyBucket(key)
+	b.fullAt = max(b.fullAt, base.AddTime(until, q.keyRate.burstWindow))
+	if m.atLevel(feature.KeyHolds) {
+		b.heldUntil = max(b.heldUntil, until)
 	}
-	m.setKeyTokenBucketFullAt(q, key, base.AddTime(until, q.keyRate.burstWindow))
+	m.setKeyBucket(q, key, b)
 	if k := q.keys[key]; k != nil {
 		q.enforceKeyLimits(k)
 	}
@@ -79,9 +81,30 @@ func (m *Machine) holdKey(q *queueState, key string, until int64) {
 // isHeldByHandler reports whether a handler's hold keeps the queue's tasks from starting now.
 func (m *Machine) isHeldByHandler(q *queueState) bool { return q.rec.hold.Until > m.now }
 
-// isKeyHeldByHandler reports whether a key's next token is later than its rate limit can explain.
+// isKeyHeldByHandler reports whether a handler's hold keeps a key's tasks from starting now.
 func (m *Machine) isKeyHeldByHandler(q *queueState, key string) bool {
+	if !m.atLevel(feature.KeyHolds) {
+		return m.isKeyBucketOverdrawn(q, key)
+	}
+	return q.keyBucket(key).heldUntil > m.now
+}
+
+// isKeyBucketOverdrawn reports whether a key's next token is later than its rate limit can explain.
+// Below feature level 8, that is the only trace of a hold.
+func (m *Machine) isKeyBucketOverdrawn(q *queueState, key string) bool {
 	return q.keyRateTokenAvailableAt(key) > base.AddTime(m.now, q.keyRate.timePerToken)
+}
+
+// recordKeyHolds stores the holds that are in force at the upgrade to feature level 8.
+func (m *Machine) recordKeyHolds() {
+	for _, name := range m.queues.Keys() {
+		q := m.queueStates[name]
+		for _, key := range q.keysWithBuckets() {
+			if m.isKeyBucketOverdrawn(q, key) {
+				m.holdKey(q, key, q.keyRateTokenAvailableAt(key))
+			}
+		}
+	}
 }
 
 // currentHold returns the series of a queue if it is held now, or else that of a held key, or the zero value.
@@ -102,14 +125,11 @@ func (m *Machine) endHolds(q *queueState) {
 		rec.hold, rec.keyHold = HandlerHold{}, HandlerHold{}
 		m.updateRateTokenDue(q)
 	}
-	if q.rec.tokenBucketFullAtByKey == nil {
-		return
-	}
-	for _, key := range q.rec.tokenBucketFullAtByKey.Keys() {
+	for _, key := range q.keysWithBuckets() {
 		if !m.isKeyHeldByHandler(q, key) {
 			continue
 		}
-		m.setKeyTokenBucketFullAt(q, key, m.emptyBucketFullAt(q.keyRate))
+		m.setKeyBucket(q, key, keyBucket{fullAt: min(q.keyBucket(key).fullAt, m.emptyBucketFullAt(q.keyRate))})
 		if k := q.keys[key]; k != nil {
 			q.enforceKeyLimits(k)
 		}

@@ -81,6 +81,9 @@ func (m *Machine) HeldBy(t *Task) HoldReason {
 	if reason := m.admission.queueThrottles.reasonToDelayNewTask(q); reason != NotHeld && !m.isPartOfStartedWorkflow(t) {
 		return reason
 	}
+	if reason := q.limiterByKind[t.Kind].holdReason(m.now); reason != NotHeld {
+		return reason
+	}
 	switch k := q.keys[t.ConcurrencyKey()]; {
 	case k == nil || k.name == "":
 		return NotHeld

@@ -33,13 +33,28 @@ func newKeyDeadlineSet() ordered.Set[keyDeadline] {
 	return ordered.NewSet(keyDeadline.before)
 }
 
+// keyBucket is the token bucket of a concurrency key.
+type keyBucket struct {
+	fullAt int64 // when the bucket is full again
+	// heldUntil is the end of the key's last hold, from feature level 8 on, or 0. The bucket has no
+	// token before then.
+	heldUntil int64
+}
+
+// keyBucket returns the bucket of a key, or the zero value if it is full.
+func (q *queueState) keyBucket(key string) (b keyBucket) {
+	if q.rec.bucketByKey != nil {
+		b, _ = q.rec.bucketByKey.Get(key)
+	}
+	return b
+}
+
 // keyRateTokenAvailableAt returns the time from which a key has a rate token, which may be in the past.
 func (q *queueState) keyRateTokenAvailableAt(key string) int64 {
-	if key == "" || q.rec.tokenBucketFullAtByKey == nil {
+	if key == "" || q.rec.bucketByKey == nil {
 		return 0
 	}
-	at, _ := q.rec.tokenBucketFullAtByKey.Get(key)
-	return at - q.keyRate.burstWindow
+	return q.keyBucket(key).fullAt - q.keyRate.burstWindow
 }
 
 // takeKeyRateToken takes a token from the bucket of the task's key, for a start.
@@ -48,40 +63,45 @@ func (m *Machine) takeKeyRateToken(q *queueState, t *Task) {
 	if q.keyRate.timePerToken == 0 || key == "" {
 		return
 	}
-	at, _ := m.editKeyBuckets(q).Get(key)
-	m.setKeyTokenBucketFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.timePerToken))
+	m.setKeyBucket(q, key, keyBucket{fullAt: base.AddTime(max(q.keyBucket(key).fullAt, m.now), q.keyRate.timePerToken)})
 }
 
-// editKeyBuckets returns the writable token buckets of a queue's keys.
-func (m *Machine) editKeyBuckets(q *queueState) ordered.Map[string, int64] {
+// setKeyBucket replaces a key's token bucket. It drops a bucket that is full, because that is the same
+// as none.
+func (m *Machine) setKeyBucket(q *queueState, key string, b keyBucket) {
 	rec := m.editQueue(q)
-	if rec.tokenBucketFullAtByKey == nil {
-		rec.tokenBucketFullAtByKey = ordered.NewMap[string, int64]()
+	if rec.bucketByKey == nil {
+		rec.bucketByKey = ordered.NewMap[string, keyBucket]()
 	}
-	return rec.tokenBucketFullAtByKey
-}
-
-// setKeyTokenBucketFullAt sets the time at which a key's token bucket is full again. If that time is not in
-// the future, it drops the bucket, because a full bucket is the same as none.
-func (m *Machine) setKeyTokenBucketFullAt(q *queueState, key string, at int64) {
-	fullAt, name := m.editKeyBuckets(q), q.rec.name
-	if old, had := fullAt.Delete(key); had {
+	if old, had := rec.bucketByKey.Delete(key); had {
 		m.recordHashSum -= q.keyBucketHash(key, old)
-		m.refillingKeys.Delete(keyDeadline{old, name, key})
+		m.refillingKeys.Delete(keyDeadline{old.fullAt, rec.name, key})
 	}
-	if at > m.now {
-		m.addKeyTokenBucket(q, key, at)
+	if b.fullAt > m.now {
+		m.addKeyBucket(q, key, b)
 	}
 }
 
-func (m *Machine) addKeyTokenBucket(q *queueState, key string, at int64) {
-	q.rec.tokenBucketFullAtByKey.Set(key, at)
-	m.recordHashSum += q.keyBucketHash(key, at)
-	m.refillingKeys.Set(keyDeadline{at, q.rec.name, key})
+func (m *Machine) addKeyBucket(q *queueState, key string, b keyBucket) {
+	q.rec.bucketByKey.Set(key, b)
+	m.recordHashSum += q.keyBucketHash(key, b)
+	m.refillingKeys.Set(keyDeadline{b.fullAt, q.rec.name, key})
 }
 
-func (q *queueState) keyBucketHash(key string, at int64) base.Hash {
-	return base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(at))
+func (q *queueState) keyBucketHash(key string, b keyBucket) base.Hash {
+	h := base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(b.fullAt))
+	if b.heldUntil != 0 {
+		h = h.Word(uint64(b.heldUntil))
+	}
+	return h
+}
+
+// keysWithBuckets returns the keys whose buckets are not full, sorted.
+func (q *queueState) keysWithBuckets() []string {
+	if q.rec.bucketByKey == nil {
+		return nil
+	}
+	return q.rec.bucketByKey.Keys()
 }
 
 // setKeyThrottledUntil records that the waiting tasks of a concurrency key must wait for a rate
@@ -126,7 +146,7 @@ func (m *Machine) unblockThrottledKeys() {
 		if !found || it.at > m.now {
 			break
 		}
-		m.setKeyTokenBucketFullAt(m.queueStates[it.queue], it.key, 0)
+		m.setKeyBucket(m.queueStates[it.queue], it.key, keyBucket{})
 	}
 }
 
@@ -137,29 +157,31 @@ func (m *Machine) changeKeyRate(q *queueState, r tokenRate) bool {
 		return false
 	}
 	q.keyRate = r
-	m.editQueue(q).keyHold = HandlerHold{}
+	if !m.atLevel(feature.KeyHolds) {
+		m.editQueue(q).keyHold = HandlerHold{}
+	}
 	m.limitKeyBuckets(q)
 	return true
 }
 
-// limitKeyBuckets leaves the bucket of each key at worst empty, however much debt it had. Without a
-// rate limit per key, it drops all buckets.
+// limitKeyBuckets leaves the bucket of each key at worst empty, however much debt it had, unless the key
+// is held. Without a rate limit per key, it drops the buckets of all other keys.
 func (m *Machine) limitKeyBuckets(q *queueState) {
-	if q.rec.tokenBucketFullAtByKey == nil {
-		return
-	}
-	for _, key := range q.rec.tokenBucketFullAtByKey.Keys() {
-		at, _ := q.rec.tokenBucketFullAtByKey.Get(key)
-		m.setKeyTokenBucketFullAt(q, key, min(at, m.emptyBucketFullAt(q.keyRate)))
+	for _, key := range q.keysWithBuckets() {
+		b := q.keyBucket(key)
+		b.fullAt = min(b.fullAt, m.emptyBucketFullAt(q.keyRate))
+		if b.heldUntil > m.now {
+			b.fullAt = max(b.fullAt, base.AddTime(b.heldUntil, q.keyRate.burstWindow))
+		}
+		m.setKeyBucket(q, key, b)
 	}
 }
 
-func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
-	if times != nil {
-		times.Scan(func(key string, at int64) bool {
-			out = append(out, &fsmpb.KeyTimeRecord{Key: key, At: at})
-			return true
-		})
+func encodeKeyBuckets(buckets ordered.Map[string, keyBucket]) (out []*fsmpb.KeyTimeRecord) {
+	if buckets != nil {
+		for key, b := range buckets.Scan {
+			out = append(out, &fsmpb.KeyTimeRecord{Key: key, At: b.fullAt, HeldUntil: b.heldUntil})
+		}
 	}
 	return out
 }
@@ -167,13 +189,13 @@ func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecor
 // loadKeyBuckets restores the token buckets of a queue's keys from a snapshot.
 func (m *Machine) loadKeyBuckets(q *queueState, records []*fsmpb.KeyTimeRecord) error {
 	if len(records) > 0 {
-		q.rec.tokenBucketFullAtByKey = ordered.NewMap[string, int64]()
+		q.rec.bucketByKey = ordered.NewMap[string, keyBucket]()
 	}
 	for i, r := range records {
 		if (i > 0 && records[i-1].Key >= r.Key) || r.Key == "" || (q.keyRate.timePerToken == 0 && !m.atLevel(feature.Holds)) {
 			return base.ErrInconsistent
 		}
-		m.addKeyTokenBucket(q, r.Key, r.At)
+		m.addKeyBucket(q, r.Key, keyBucket{r.At, r.HeldUntil})
 	}
 	return nil
 }

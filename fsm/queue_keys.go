@@ -205,12 +205,12 @@ func (q *queueState) enforceLimitsOfAllKeys() {
 }
 
 // isWithinLimits reports whether t may run in addition to the running tasks, within the concurrency
-// limits of the queue and of its key. The limits do not apply to targets of broadcasts.
+// limits of the queue, its kind and its key. The limits do not apply to targets of broadcasts.
 func (q *queueState) isWithinLimits(t *Task) bool {
 	if t.Target() != nil {
 		return true
 	}
-	if q.runningCount() >= q.maxRunning {
+	if q.runningCount() >= q.maxRunning || q.limiterByKind[t.Kind].isAtConcurrencyLimit() {
 		return false
 	}
 	if t.Extras == nil || t.Extras.ConcurrencyKey == "" {

@@ -33,11 +33,16 @@ func newTokenRate(r *fsmpb.RateLimit) tokenRate {
 // availableRateTokens returns how many tasks a queue's rate limit allows to start now. The queue
 // must have a rate limit.
 func (m *Machine) availableRateTokens(q *queueState) int {
-	credit := base.AddTime(m.now, q.rate.burstWindow) - max(q.rec.tokenBucketFullAt, m.now)
+	return q.rate.availableTokens(q.rec.tokenBucketFullAt, m.now)
+}
+
+// availableTokens returns the tokens in a bucket that is full again at fullAt. r must be a limit.
+func (r tokenRate) availableTokens(fullAt, now int64) int {
+	credit := base.AddTime(now, r.burstWindow) - max(fullAt, now)
 	if credit < 0 {
 		return 0
 	}
-	return int(min(credit/q.rate.timePerToken+1, math.MaxInt32))
+	return int(min(credit/r.timePerToken+1, math.MaxInt32))
 }
 
 // takeRateToken takes a token from the queue's bucket when a task starts. If that empties the

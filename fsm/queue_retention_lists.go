@@ -25,7 +25,7 @@ const (
 	keptForRetry
 	// pinnedRecord is for the records that an unfinished task needs. It is also for Dead tasks that
 	// block the later tasks of their concurrency key in an ordered queue, or that still hold their
-	// unique key. Retention never removes such a record.
+	// unique key, and for tasks whose callbacks wait for room. Retention never removes such a record.
 	pinnedRecord
 	numRecordClasses
 )
@@ -52,7 +52,7 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 		return ordinaryRecord
 	}
 	switch pin := m.retention.strongestProtection(t); {
-	case pin == pinWhileUnfinished, m.blocksKey(t), IsDeadKeyHolder(t):
+	case pin == pinWhileUnfinished, m.blocksKey(t), IsDeadKeyHolder(t), owesFollowUps(t):
 		return pinnedRecord
 	case t.State == Dead:
 		return deadLetter
@@ -225,10 +225,11 @@ func (q *queueState) retainedBytes() (n int64) {
 
 // isTrimmable reports whether t is a finished task that retention may select for removal. The
 // per-worker tasks of a broadcast are never selected, because they are removed with the broadcast.
-// A broadcast can be selected only once all of those tasks have finished.
+// A broadcast can be selected only once all of those tasks have finished, and no task before it has
+// submitted its callbacks.
 func isTrimmable(t *Task) bool {
 	if b := t.Broadcast(); b != nil && (b.Open() > 0 || b.HasWork()) {
 		return false
 	}
-	return t.State.Terminal() && t.Target() == nil
+	return t.State.Terminal() && t.Target() == nil && !owesFollowUps(t)
 }

@@ -213,5 +213,8 @@ func (m *Machine) raiseLevel(level uint16) {
 	if crosses(feature.KeyWindows) {
 		m.moveRequestsFromNamedDeadlines()
 	}
+	if crosses(feature.KeyHolds) {
+		m.recordKeyHolds()
+	}
 	m.startRepositionJobs(relistings)
 }

@@ -8,11 +8,12 @@ package fsm
 // handler's hold. Otherwise the queue would seem to need no workers between two tokens, and an
 // autoscaler that follows this number would stop its last worker.
 func (m *Machine) wantedSlots(q *queueState) int64 {
-	start := min(q.startableCount-q.startableCountExcess, q.startableCount-m.countThrottledTasks(q), m.allowedStarts(q))
+	beyondKindLimits, kindReason := q.countBeyondKindLimits(q.startableGroups(nil))
+	start := min(q.startableCount-max(q.startableCountExcess, m.countThrottledTasks(q), beyondKindLimits), m.allowedStarts(q))
 	held := m.queueHoldReason(q)
 	isQueueThrottled := (held == HeldByRate || held == HeldByHandler) && q.startableCount > 0
-	areKeysThrottled := held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0
-	if start == 0 && (isQueueThrottled || areKeysThrottled) {
+	areKeysOrKindsThrottled := held != HeldByPause && (q.throttledKeyCount > 0 || kindReason != NotHeld) && q.runningCount() == 0
+	if start == 0 && (isQueueThrottled || areKeysOrKindsThrottled) {
 		start = 1
 	}
 	return int64(q.runningCount() + start)

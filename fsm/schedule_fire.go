@@ -179,12 +179,12 @@ func (s *Schedule) jitterFor(task uint64) int64 {
 }
 
 // runSpec returns the spec for one task of the schedule, delayed by jitter. It copies the
-// template's OnSuccess and OnDead specs, because they are modified when they are submitted.
+// template's callbacks, because they are modified when they are submitted.
 //
 // If backfill is set, the task gets no expiry time. Such a task is late on purpose, and may have to
 // wait for a thousand others.
 func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
-	if jitter == 0 && (!backfill || s.Task.GetExpiresIn() == 0) && len(s.Task.GetOnSuccess())+len(s.Task.GetOnDead()) == 0 {
+	if jitter == 0 && (!backfill || s.Task.GetExpiresIn() == 0) && !s.Task.HasCallbacks() {
 		return s.Task
 	}
 	spec := proto.CloneOf(s.Task)

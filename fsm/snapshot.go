@@ -82,6 +82,7 @@ type Snapshot struct {
 	blobs        blobSnapshot
 	childTasks   childTaskSnapshot
 	dependencies dependencySnapshot
+	kindLimits   kindLimitSnapshot
 	schedules    scheduleSnapshot
 	sessions     sessionSnapshot
 	sweeps       sweepSnapshot
@@ -123,6 +124,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		blobs:        m.blobs.snapshot(meta),
 		childTasks:   m.childTasks.snapshot(),
 		dependencies: m.dependencies.snapshot(),
+		kindLimits:   m.kindLimits.snapshot(),
 		schedules:    m.schedules.snapshot(meta),
 		sessions:     m.sessions.snapshot(meta),
 		sweeps:       m.sweeps.snapshot(meta),
@@ -165,6 +167,7 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, writeStores func()) 
 	}
 	s.childTasks.addToMeta(meta)
 	s.dependencies.addToMeta(meta)
+	s.kindLimits.addToMeta(meta)
 	s.uniqueKeys.addToMeta(meta)
 	b.writeRecord(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
 	s.members.Scan(func(_ string, c *fsmpb.SetMember) bool {

@@ -26,7 +26,7 @@ import (
 //
 // The cache is not a stable format, so any version may reject it. Change indexCacheVersion whenever
 // the layout of the cache or of one of its containers changes, or the meaning of a cached index.
-const indexCacheVersion = "taskraft indexes 7"
+const indexCacheVersion = "taskraft indexes 8"
 
 // minCachedItemsPerQueue is the minimum average number of tasks and idempotency keys per queue for
 // which an index cache is written. With fewer, the cache is not worth its cost: the indexes of

@@ -267,6 +267,7 @@ func (l *snapshotLoader) loadMeta(r *fsmpb.Meta) error {
 	m.childTasks.loadMeta(r)
 	m.deadLetters.loadMeta(r)
 	m.dependencies.loadMeta(r)
+	m.kindLimits.loadMeta(r)
 	m.retention.loadMeta(r)
 	m.schedules.loadMeta(r)
 	m.sessions.loadMeta(r)
@@ -452,6 +453,7 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	if l.m.totalHashSum() != l.expectedHashSum {
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
+	l.m.loadKindLimits()
 	l.m.sessions.workerRecords.Scan(func(name string, _ *workerRecord) bool {
 		l.m.setNamedDeadline(dueWorkerExpiry, name, 0, l.m.sessions.workerStates[name].expiresAt())
 		return true

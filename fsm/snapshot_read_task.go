@@ -72,8 +72,8 @@ func (l *snapshotLoader) indexTaskNowOrLater(t *Task) error {
 		}
 	}
 	if t.Fence != 0 {
-		// Index the labels already now, because that is cheapest when tasks arrive in ID order.
-		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms)
+		// Index the terms already now, because that is cheapest when tasks arrive in ID order.
+		l.m.indexTerms(t)
 		l.tasksWithAttempts = append(l.tasksWithAttempts, t)
 		return nil
 	}

@@ -23,7 +23,7 @@ func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 		SubmittedTotal: q.submittedCount, TrimmedTotal: q.removedTaskCount, RateAt: q.tokenBucketFullAt, RateDry: q.nextTokenAt,
 		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.isReportedByName,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
-		Rounds: encodeRoundRobins(q.roundRobinByPriority), Spent: encodeKeyTimes(q.tokenBucketFullAtByKey), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
+		Rounds: encodeRoundRobins(q.roundRobinByPriority), Spent: encodeKeyBuckets(q.bucketByKey), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
 		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused, ResumeAt: q.resumeAt, PausedByRestore: q.isPausedByRestore,
 		PausedAt: q.pausedAt, Hold: holdToProto(q.hold), KeyHold: holdToProto(q.keyHold),
 	}

@@ -91,5 +91,6 @@ func (m *Machine) Hash() uint64 {
 		h = h.Word(parts).Word(uint64(owners))
 	}
 	h = m.tasksByDueTime.addToHash(h)
+	h = m.kindLimits.addToHash(h)
 	return uint64(h)
 }

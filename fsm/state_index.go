@@ -100,6 +100,9 @@ func (m *Machine) putTaskWithNewDefinition(old, t *Task) {
 	m.searchIndex.Remove(&from.taskIDs, old)
 	m.searchIndex.Update(&q.taskIDs, &record.Absent, t)
 	m.searchIndex.ChangeLabels(old, t, m.labelTerms)
+	m.searchIndex.ChangeRequestID(t.ID, old.RequestID, t.RequestID, m.requestIDTerms)
+	m.countFollowUps(from, old, -1)
+	m.countFollowUps(q, t, 1)
 	m.uniqueKeys.updateHolderIndexes(old, t)
 	m.indexBlobs(old, t)
 }
@@ -123,7 +126,9 @@ func (m *Machine) removeFinishedTask(q *queueState, t *Task) {
 	}
 	m.searchIndex.Remove(&q.taskIDs, t)
 	m.searchIndex.RemoveLabels(t.ID)
+	m.searchIndex.RemoveRequestID(t.ID)
 	if !t.Extras.IsPlain() {
+		m.countFollowUps(q, t, -1)
 		m.countTrimmedInBatch(t)
 		m.indexPins(t, &record.Absent)
 		m.dependencies.countTasksNeedingSuccess(t, &record.Absent)
@@ -139,7 +144,7 @@ func (m *Machine) removeFinishedTask(q *queueState, t *Task) {
 func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old == nil {
 		old = &record.Absent
-		m.searchIndex.AddLabels(t.ID, t.Labels(), m.labelTerms)
+		m.indexTerms(t)
 	}
 	if old.State != t.State {
 		q.taskCountByState[t.State]++
@@ -159,6 +164,9 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	}
 	if t.Target() == nil {
 		q.indexReady(old, t)
+		if q.limiterByKind != nil {
+			m.countAttemptOfKind(q, old, t)
+		}
 	}
 	if oldDue, newDue := old.NextDeadline(), t.NextDeadline(); oldDue != newDue || (old.State == Running) != (t.State == Running) {
 		m.dueIndexFor(old).remove(oldDue, t.ID)
@@ -178,6 +186,8 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if !t.Extras.IsPlain() {
 		q.countChildTask(t, 1)
 		q.countChildTask(old, -1)
+		m.countFollowUps(q, old, -1)
+		m.countFollowUps(q, t, 1)
 		m.updateOptionalFeatureIndexes(old, t)
 	}
 }

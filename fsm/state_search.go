@@ -39,6 +39,20 @@ func (m *Machine) labelTerms(id uint64) [][]byte {
 	return nil
 }
 
+// requestIDTerms implements index.TermsFunc.
+func (m *Machine) requestIDTerms(id uint64) [][]byte {
+	if t := m.tasks.Head(id); t != nil {
+		return search.RequestIDTerms(t.RequestID)
+	}
+	return nil
+}
+
+// indexTerms adds the labels and the request id of a new task to the search index, unless it has them.
+func (m *Machine) indexTerms(t *Task) {
+	m.searchIndex.AddLabels(t.ID, t.Labels(), m.labelTerms)
+	m.searchIndex.AddRequestID(t.ID, t.RequestID, m.requestIDTerms)
+}
+
 // narrowIDRange restricts a query to the filter's batch and submit times. Both are id ranges,
 // because ids are issued in submit order.
 func (m *Machine) narrowIDRange(s *search.Query, f *fsmpb.TaskFilter) {

@@ -21,6 +21,13 @@ func withTrait(trait search.Trait) Subset {
 	return func(m *Machine, s *search.Query) { s.Require(m.searchIndex.WithTrait(trait)) }
 }
 
+// WithRequestID selects the tasks that have a request id, whether or not its idempotency window has passed.
+func WithRequestID(id string) Subset {
+	return func(m *Machine, s *search.Query) {
+		s.Require(m.searchIndex.WithRequestID(id, m.lastTaskID, m.requestIDTerms))
+	}
+}
+
 // maxIDsOfUniqueKey limits the ids that CandidatesForUniqueKey collects for each search.
 const maxIDsOfUniqueKey = 4096
 

@@ -70,7 +70,7 @@ func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint
 	if o != Accepted {
 		return o, 0
 	}
-	return e.m.checkCallbackQueues(spec.GetOnSuccess()), 0
+	return e.m.checkCallbackQueues(spec.GetOnSuccess(), spec.GetFollowUp()), 0
 }
 
 // checkCallbackQueues checks that the queues of callbacks have capacity, at the time when the

@@ -44,6 +44,10 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 // deleteTask removes a finished task before retention would.
 func (m *Machine) deleteTask(q *queueState, t *Task) {
 	m.workBudget--
+	if owesFollowUps(t) {
+		m.submitNextFollowUps(t, len(t.Extras.FollowUp))
+		t, _ = m.tasks.Get(t.ID)
+	}
 	if r := m.requestOf(t); r != nil && !m.atLevel(feature.KeptKeys) {
 		m.deleteRequestRecord(r)
 	}

@@ -35,6 +35,9 @@ type taskOrigin struct {
 	schedule               string
 	fireTime               int64
 	creatorToken           uint64 // number of the token that submitted the task, or 0
+	// replacedBy is set if the new task preserves a submit that a debounce overwrites in that task. The
+	// submit's request id keeps referring to that task.
+	replacedBy uint64
 	// fallbackQueue receives the task if the queue in its spec cannot be created. It may be nil if
 	// the caller has already checked that creating that queue will succeed.
 	fallbackQueue *queueState
@@ -60,7 +63,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 	blobs := record.BlobsFromSpec(spec)
 	plain := blobs == nil && from.batch|from.predecessorID == 0 && from.predecessorBatch == nil && from.schedule == "" &&
 		spec.GetDeadline() <= 0 && spec.GetUniqueKey() == "" && spec.GetBroadcast() == nil &&
-		parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
+		!spec.HasCallbacks() && parents+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
 	if plain && len(spec.GetLabels())+len(spec.GetTraceparent()) == 0 {
 		if x, ok := m.sharedExtrasByConcurrencyKey.ForKey(spec.GetConcurrencyKey()); ok {
 			return x
@@ -77,7 +80,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 		Batch:         from.batch, Follows: from.predecessorID, Called: from.isChildTask, Nested: from.sharesWorkflowKeyOrder, Waiting: from.waitsForGroupLimit,
 		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal, Blobs: blobs,
 		Schedule: from.schedule, FireTime: from.fireTime,
-		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),
+		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(), FollowUp: spec.GetFollowUp(), ReplacedBy: from.replacedBy,
 		Broadcast: record.BroadcastFromSpec(spec.GetBroadcast()),
 	}
 	if parents > 0 {

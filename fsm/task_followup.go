@@ -83,10 +83,10 @@ func takeFollowUps(t *Task) []*fsmpb.TaskSpec {
 // followUpBytes returns the number of bytes that a spec's follow-ups count towards its queue's
 // max_bytes.
 func (m *Machine) followUpBytes(spec *fsmpb.TaskSpec) (n int64) {
-	if len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 || !m.atLevel(feature.Workflows) {
+	if !spec.HasCallbacks() || !m.atLevel(feature.Workflows) {
 		return 0
 	}
-	for _, next := range slices.Concat(spec.GetOnSuccess(), spec.GetOnDead()) {
+	for _, next := range spec.Callbacks() {
 		n += int64(len(next.GetPayload()))
 	}
 	return n

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -31,7 +33,10 @@ func (m *Machine) forecastCancellation(f *Forecast, t *Task, relation Relation, 
 	f.spread(m, t)
 	callbacks := f.finishBatchTask(m, t)
 	if kills && t.Extras != nil {
-		callbacks = append(callbacks[:len(callbacks):len(callbacks)], t.Extras.OnDead...)
+		callbacks = slices.Concat(callbacks, t.Extras.OnDead)
+	}
+	if t.Extras != nil && t.Unfinished() {
+		callbacks = slices.Concat(callbacks, t.Extras.FollowUp)
 	}
 	for _, spec := range callbacks {
 		f.IsIrreversible = true

@@ -113,6 +113,7 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uin
 	}
 	older := m.olderVersionsOf(spec)
 	if holder != nil && neverStarted(holder) && !hasLeftKeyQueue(holder) && waitsForOlderVersions(holder, older) {
+		m.keepReplacedVersion(holder)
 		m.replaceWaitingTask(holder, spec, from)
 		m.markReplaced(older, holder.ID)
 		m.cancelReplaced(older)
@@ -208,7 +209,7 @@ func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *task
 		t.EligibleAt = min(old.EligibleAt, m.now) // a task that waits for a worker keeps its position in the queue
 	}
 	m.allowRequestExpiry(old)
-	m.registerRequestID(t, spec, m.callerToken(), from)
+	m.registerRequestID(t.ID, t.Queue, spec, m.callerToken(), from)
 	m.admitReplacement(old, t)
 }
 

@@ -84,22 +84,35 @@ func (m *Machine) TasksOfRequest(id string) (tasks []uint64) {
 	return tasks
 }
 
-// registerRequestID stores t's request id, if it has one, as referring to t. creator is the token
-// that submitted spec.
-func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint64, from *taskOrigin) {
-	if t.RequestID == "" {
+// registerRequestID stores the request id of spec, if it has one, as referring to a task of a queue.
+// creator is the token that submitted spec.
+func (m *Machine) registerRequestID(task uint64, queue string, spec *fsmpb.TaskSpec, creator uint64, from *taskOrigin) {
+	if spec.GetRequestId() == "" || from.replacedBy != 0 {
 		return
 	}
-	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creatorToken: creator, scope: m.requestIDOfSpec(spec).scope}
+	r := &requestRecord{id: spec.GetRequestId(), task: task, digest: spec.GetContentDigest(), createdAt: m.now, creatorToken: creator, scope: m.requestIDOfSpec(spec).scope}
 	// Store the queue, so that its idempotency window applies to the request id. The exception is
 	// an id that the client releases itself, as the relay of a transactional outbox does. Such a
 	// client may resend a submit for almost KeepRequestID, so a shorter window of the queue must
 	// not apply.
-	needsFullDay := from.clientReleasesRequestIDs && m.requestWindow(t.Queue) <= KeepRequestID
+	needsFullDay := from.clientReleasesRequestIDs && m.requestWindow(queue) <= KeepRequestID
 	if m.atLevel(feature.KeyWindows) && !needsFullDay {
-		r.queue = t.Queue
+		r.queue = queue
 	}
 	m.requests.add(r)
+}
+
+// registerAlias makes the request id of a spec refer to the existing task that has its unique key, so
+// that the submitter finds that task by the id. Only the task's own id is kept until the task finishes.
+func (m *Machine) registerAlias(existingID uint64, spec *fsmpb.TaskSpec, from *taskOrigin) {
+	if spec.GetRequestId() == "" || !m.atLevel(feature.TaskNames) {
+		return
+	}
+	m.registerRequestID(existingID, queueName(spec.GetQueue()), spec, from.creatorToken, from)
+	r := m.requestOfSpec(spec)
+	if t := m.tasks.Head(existingID); t == nil || t.State.Terminal() || t.RequestID != r.id {
+		m.requests.scheduleKeyExpiry(r, m.requestWindow(r.queue))
+	}
 }
 
 // allowRequestExpiry lets the request id of a finished task expire at the end of its queue's

@@ -81,7 +81,7 @@ func successorSpec(t *Task) *fsmpb.TaskSpec {
 		Payload: t.Payload, PayloadBlob: t.Blobs().GetPayload(), Attachments: t.Blobs().GetAttachments(),
 		UniqueKey: x.UniqueKey, UniqueUntilResolved: x.UntilResolved, ConcurrencyKey: x.ConcurrencyKey,
 		Labels: record.LabelsToProto(x.Labels), Require: record.LabelsToProto(x.Require), Needs: record.AmountsToProto(x.Needs),
-		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Deadline: x.TimeLimit,
+		OnSuccess: x.OnSuccess, OnDead: x.OnDead, FollowUp: x.FollowUp, Deadline: x.TimeLimit,
 	}
 	t.Options.Describe(spec)
 	if x.KeyQueue != "" { // t has moved, but senders still use the queue of its key

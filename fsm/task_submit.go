@@ -73,6 +73,7 @@ func (m *Machine) createSubmittedTasks(specs []*fsmpb.TaskSpec, order []int, r *
 			if m.isOwnKey(spec, holder) {
 				spec = m.passKeyOn(holder, spec)
 			} else if id := cmp.Or(holder, created[key]); id != 0 {
+				m.registerAlias(id, spec, from)
 				r.Outcomes[i], r.IDs[i] = Existing, id
 				continue
 			}
@@ -258,7 +259,7 @@ func (m *Machine) createTaskWithID(id uint64, spec *fsmpb.TaskSpec, from *taskOr
 	if q.rec.idleSince != 0 {
 		m.setIdleSince(q, 0)
 	}
-	m.registerRequestID(t, spec, t.Maker, from)
+	m.registerRequestID(t.ID, t.Queue, spec, t.Maker, from)
 	m.admitTask(q, t)
 }
 

@@ -143,7 +143,7 @@ func (m *Machine) creatorMayFire(s *Schedule) bool {
 
 func (m *Machine) mayFire(token *Token, s *Schedule) bool {
 	return !m.atLevel(feature.TokenReach) || !slices.ContainsFunc(
-		slices.Concat([]*fsmpb.TaskSpec{s.Task}, s.Task.GetOnSuccess(), s.Task.GetOnDead()),
+		append(s.Task.Callbacks(), s.Task),
 		func(spec *fsmpb.TaskSpec) bool {
 			return !token.Rights.May(roleToSubmit(spec.GetKind()), queueName(spec.GetQueue()))
 		})

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -15,7 +16,7 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 		name := queueName(q.GetQueue())
 		if !seen[name] {
 			seen[name] = true
-			served = append(served, QueueWeight{name, max(q.GetWeight(), 1)})
+			served = append(served, QueueWeight{name, max(q.GetWeight(), 1), q.GetSlots()})
 		}
 	}
 	rec := m.sessions.edit(s)
@@ -26,6 +27,42 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 	s.queues = make([]*queueState, len(served))
 	s.detectUnequalWeights()
 	rec.carryOverQueueVirtualTimes(old, s.hasUnequalQueueWeights)
+	s.resetQueueSlots()
+	if s.freeSlotsByQueue != nil {
+		for _, id := range s.taskIDByFence.All() {
+			s.addFreeQueueSlots(m.tasks.Head(id), -1)
+		}
+	}
+}
+
+// resetQueueSlots sets the free slots of each limited queue, as if the session held no attempts.
+func (s *sessionState) resetQueueSlots() {
+	s.freeSlotsByQueue = nil
+	for _, q := range s.rec.Queues {
+		if q.Slots == 0 {
+			continue
+		}
+		if s.freeSlotsByQueue == nil {
+			s.freeSlotsByQueue = make(map[string]int)
+		}
+		s.freeSlotsByQueue[q.Queue] = clampSlots(q.Slots)
+	}
+}
+
+// addFreeQueueSlots adds n to the free slots of t's queue, if they are limited. The target of a
+// broadcast takes none.
+func (s *sessionState) addFreeQueueSlots(t *Task, n int) {
+	if free, isLimited := s.freeSlotsByQueue[t.Queue]; isLimited && t.Target() == nil {
+		s.freeSlotsByQueue[t.Queue] = free + n
+	}
+}
+
+// freeSlotsIn returns how many more tasks of a queue the session's limit for that queue allows.
+func (s *sessionState) freeSlotsIn(q *queueState) int {
+	if free, isLimited := s.freeSlotsByQueue[q.rec.name]; isLimited {
+		return max(free, 0)
+	}
+	return math.MaxInt
 }
 
 // detectUnequalWeights records whether the weights of the session's queues differ. Equal weights have no

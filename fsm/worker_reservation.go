@@ -44,7 +44,8 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 	}
 	q := m.queueStates[t.Queue]
 	i := slices.IndexFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == t.Queue })
-	if i < 0 || q.rec.isPaused || m.isHeldByHandler(q) || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, sessionAvoidanceOf(t), t.Extras.Require, t.Needs()) {
+	if i < 0 || q.rec.isPaused || m.isHeldByHandler(q) || s.freeSlotsIn(q) == 0 || !s.capabilities.Runs(t.Class()) ||
+		q.shouldSkipSession(s, sessionAvoidanceOf(t), t.Extras.Require, t.Needs()) {
 		return reservation{}
 	}
 	if p := q.pools[poolKey(t)]; p != nil {

@@ -56,6 +56,7 @@ type Session struct {
 	Supervises bool
 	// Compensates means that it may get tasks that run only to compensate.
 	Compensates bool
+	Limits      []KindLimit // sorted by kind; see kind_limit.go
 	// Refused lists the classes of tasks (kind and program) that the worker has handed back because
 	// it cannot run them. It has at most MaxRefused items, oldest first.
 	Refused []Class
@@ -87,6 +88,7 @@ type Session struct {
 type QueueWeight struct {
 	Queue  string
 	Weight uint32
+	Slots  uint32 // the most attempts that the session may hold of the queue; 0 means no limit
 }
 
 // sessionRecord is the stored state of a session. It leaves the derived counts of Session unset, as
@@ -120,6 +122,9 @@ type sessionState struct {
 	queues            []*queueState
 	drainedByOperator bool   // if set, the worker gets no tasks except from broadcasts; copied from the worker's record
 	token             uint64 // copied from the worker's record
+	// freeSlotsByQueue has the queues whose slots the session limits. A count is negative after the
+	// limit was lowered.
+	freeSlotsByQueue map[string]int
 
 	hasUnequalQueueWeights bool     // whether the queues that the session serves have different weights
 	labelKeys              []string // the labels as Label.Append encodes them, sorted
@@ -221,7 +226,8 @@ func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) 
 	m.setSessionResources(s, record.AmountsFromProto(c.GetHas()))
 	m.setSessionQueues(s, c.GetQueues())
 	rec.App, rec.Schedules = c.GetApp(), c.GetSchedules()
-	m.updateSchedulesOfSession(&before, &rec.Session)
+	rec.Limits = KindLimitsFromProto(c.GetLimits())
+	m.updateDeclarations(&before, &rec.Session)
 	if m.broadcasts.openToNewWorkers.Len() > 0 {
 		m.joinOpenBroadcasts(s)
 	}
@@ -229,6 +235,12 @@ func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) 
 	m.reconcileAttempts(s, c.GetHeld(), &r)
 	r.Session = s.publicCopy()
 	return r
+}
+
+// updateDeclarations applies a change of a session, or its end, to the schedules and limits that it declares.
+func (m *Machine) updateDeclarations(before, after *Session) {
+	m.updateSchedulesOfSession(before, after)
+	m.updateKindLimits(before, after)
 }
 
 // reconcileAttempts compares the fences that a process lists as running with those that its session
@@ -296,7 +308,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	if len(c.GetQueues()) > 0 {
 		before := s.rec.Session
 		m.setSessionQueues(s, c.GetQueues())
-		m.updateSchedulesOfSession(&before, &s.rec.Session)
+		m.updateDeclarations(&before, &s.rec.Session)
 	}
 	if c.GetDraining() && !s.rec.Draining {
 		m.sessions.edit(s).Draining = true

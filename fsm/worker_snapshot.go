@@ -69,6 +69,7 @@ func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
 	s := &sessionState{drainedByOperator: w.rec.drainedByOperator, token: w.rec.token, rec: sessionFromProto(r, x.snapshotEpoch)}
 	s.queues = make([]*queueState, len(s.rec.Queues))
 	s.detectUnequalWeights()
+	s.resetQueueSlots()
 	s.indexLabels()
 	s.capabilities = newCapabilities(s.rec)
 	s.resourceUseByAttempts = make([]uint64, len(s.rec.Has))
@@ -119,7 +120,10 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 		r.Refused = append(r.Refused, class.Encode())
 	}
 	for _, q := range s.Queues {
-		r.Queues = append(r.Queues, &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight})
+		r.Queues = append(r.Queues, &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight, Slots: q.Slots})
+	}
+	for _, limit := range s.Limits {
+		r.Limits = append(r.Limits, limit.ToProto())
 	}
 	return r
 }
@@ -135,6 +139,7 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
 		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Supervises: r.Supervises, Compensates: r.Compensates, Stuck: r.Stuck,
 		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor, App: r.App, Schedules: r.Schedules,
+		Limits: KindLimitsFromProto(r.Limits),
 	}
 	for _, h := range r.StuckHandlers {
 		s.StuckHandlers = append(s.StuckHandlers, StuckHandler{Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind})
@@ -146,7 +151,7 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		s.Refused = append(s.Refused, record.DecodeClass(text))
 	}
 	for i, q := range r.Queues {
-		s.Queues[i] = QueueWeight{q.Queue, q.Weight}
+		s.Queues[i] = QueueWeight{q.Queue, q.Weight, q.Slots}
 	}
 	return s
 }

@@ -86,6 +86,7 @@ func (x *sessionTable) indexRunningAttempt(old, t *Task) {
 		s := x.statesByID[old.Session]
 		s.taskIDByFence.Remove(old.Fence)
 		s.releaseResources(old.Needs())
+		s.addFreeQueueSlots(old, 1)
 		if old.Solo {
 			s.exclusiveAttemptCount--
 		}
@@ -97,6 +98,7 @@ func (x *sessionTable) indexRunningAttempt(old, t *Task) {
 		s := x.statesByID[t.Session]
 		s.taskIDByFence.Add(t.Fence, t.ID)
 		s.acquireResources(t.Needs())
+		s.addFreeQueueSlots(t, -1)
 		if t.Solo {
 			s.exclusiveAttemptCount++
 		}

@@ -64,6 +64,11 @@ const (
 	// (fsm/queue_hold.go). They never appear in the log.
 	HeldByHandler
 	HeldByKeyHandler
+
+	// These two reasons mean that a kind has reached a limit that sessions announce (fsm/kind_limit.go).
+	// They never appear in the log.
+	HeldByKindConcurrency
+	HeldByKindRate
 )
 
 // lastHoldReason is the highest HoldReason that a log entry can have.
@@ -71,7 +76,7 @@ const lastHoldReason = HeldByBlobs
 
 var holdReasonNames = [...]string{
 	"", "paused", "concurrency", "rate", "key_concurrency", "key_rate", "queue_full", "disk_low", "memory_low", "token_rate", "blobs_full",
-	"handler", "key_handler",
+	"handler", "key_handler", "kind_concurrency", "kind_rate",
 }
 
 // String returns the reason's name, as in "rate". It returns "" for NotHeld.

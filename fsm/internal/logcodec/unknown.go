@@ -61,7 +61,8 @@ func hasUnknownBodyField(c *fsmpb.Command) bool {
 			return HasUnknownFields(h) || h.Reason > uint32(lastHandbackReason)
 		})
 	case *fsmpb.Command_OpenSession:
-		return HasUnknownFields(k.OpenSession) || AnyHasUnknownFields(k.OpenSession.Queues) || AnyHasUnknownFields(k.OpenSession.Has)
+		return HasUnknownFields(k.OpenSession) || AnyHasUnknownFields(k.OpenSession.Queues) || AnyHasUnknownFields(k.OpenSession.Has) ||
+			slices.ContainsFunc(k.OpenSession.Limits, hasUnknownLimitField)
 	case *fsmpb.Command_UpdateSession:
 		u := k.UpdateSession
 		return HasUnknownFields(u) || AnyHasUnknownFields(u.Queues) || (u.PollHeld != nil && HasUnknownFields(u.PollHeld)) ||
@@ -165,6 +166,10 @@ func hasUnknownBodyField(c *fsmpb.Command) bool {
 	return hasUnknownVNextField(c)
 }
 
+func hasUnknownLimitField(l *fsmpb.KindLimit) bool {
+	return HasUnknownFields(l) || (l.Rate != nil && HasUnknownFields(l.Rate))
+}
+
 func hasUnknownTokenField(t *fsmpb.SetToken) bool {
 	return HasUnknownFields(t) || AnyHasUnknownFields(t.Secrets)
 }
@@ -210,7 +215,7 @@ func UnknownInSpecs(specs []*fsmpb.TaskSpec) bool {
 	return slices.ContainsFunc(specs, func(s *fsmpb.TaskSpec) bool {
 		return HasUnknownFields(s) || AnyHasUnknownFields(s.Require) || AnyHasUnknownFields(s.Needs) ||
 			AnyHasUnknownFields(s.Labels) || (s.Broadcast != nil && hasUnknownBroadcastField(s.Broadcast)) ||
-			UnknownInSpecs(s.OnSuccess) || UnknownInSpecs(s.OnDead)
+			UnknownInSpecs(s.OnSuccess) || UnknownInSpecs(s.OnDead) || UnknownInSpecs(s.FollowUp)
 	})
 }
 

@@ -18,7 +18,7 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 		return HasUnknownFields(k.Meta) || slices.ContainsFunc(k.Meta.DeadRetries, func(r *fsmpb.DeadRetry) bool {
 			return HasUnknownFields(r) || (r.What != nil && HasUnknownFields(r.What))
 		}) || hasUnknownTokenTableField(k.Meta) || AnyHasUnknownFields(k.Meta.Restores) || AnyHasUnknownFields(k.Meta.Relistings) ||
-			AnyHasUnknownFields(k.Meta.StartHolds) || hasUnknownArchiveField(k.Meta.Archive)
+			AnyHasUnknownFields(k.Meta.StartHolds) || AnyHasUnknownFields(k.Meta.KindBuckets) || hasUnknownArchiveField(k.Meta.Archive)
 	case *fsmpb.Record_Member:
 		return HasUnknownFields(k.Member) || (k.Member.Member != nil && HasUnknownFields(k.Member.Member))
 	case *fsmpb.Record_Queue:
@@ -30,13 +30,13 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 		return HasUnknownFields(k.Worker)
 	case *fsmpb.Record_Session:
 		return HasUnknownFields(k.Session) || AnyHasUnknownFields(k.Session.Queues) || AnyHasUnknownFields(k.Session.Has) ||
-			AnyHasUnknownFields(k.Session.StuckHandlers) ||
+			AnyHasUnknownFields(k.Session.StuckHandlers) || slices.ContainsFunc(k.Session.Limits, hasUnknownLimitField) ||
 			slices.ContainsFunc(k.Session.StuckNeeds, func(n *fsmpb.StuckNeedsRecord) bool {
 				return HasUnknownFields(n) || AnyHasUnknownFields(n.Needs)
 			})
 	case *fsmpb.Record_Task:
 		return HasUnknownFields(k.Task) || AnyHasUnknownFields(k.Task.Ended) || AnyHasUnknownFields(k.Task.Superseded) ||
-			UnknownInSpecs(k.Task.OnSuccess) || UnknownInSpecs(k.Task.OnDead) || UnknownInExtras(k.Task)
+			UnknownInSpecs(k.Task.OnSuccess) || UnknownInSpecs(k.Task.OnDead) || UnknownInSpecs(k.Task.FollowUp) || UnknownInExtras(k.Task)
 	case *fsmpb.Record_Request:
 		return HasUnknownFields(k.Request)
 	case *fsmpb.Record_Client:

@@ -70,8 +70,7 @@ type RareExtras struct {
 	TimeLimitAt int64  // the deadline that results from TimeLimit
 	BatchFirst  uint64 // the ID of the first task of FollowsBatch
 	BatchTotal  uint32 // the number of tasks in FollowsBatch
-	// FollowUpBytes is the total payload size of the task's callbacks (OnSuccess and OnDead) when
-	// the task was submitted.
+	// FollowUpBytes is the total payload size of the task's callbacks when the task was submitted.
 	FollowUpBytes int32
 	Called        bool // the task is a child task, and Follows is the ID of the workflow that started it
 	// ReadsInputs means that the task reads the results of other tasks (see Task.Inputs), so
@@ -110,6 +109,9 @@ type RareExtras struct {
 	KeyQueue string
 	// HasSuccessor means that a later task has taken UniqueKey. A manual retry clears it.
 	HasSuccessor bool
+	// FollowUp holds the callbacks for every ending that have not been submitted yet. See
+	// fsm/task_followup_waiting.go.
+	FollowUp []*fsmpb.TaskSpec
 }
 
 // NoRareExtras is shared by all tasks that have a TaskExtras, but set none of its rarely used

@@ -117,6 +117,9 @@ func (t *Task) HashChanging() base.Hash {
 		if x.KeyQueue != "" || x.HasSuccessor {
 			h = h.Text(x.KeyQueue).Word(base.Bit(x.HasSuccessor))
 		}
+		if len(x.FollowUp) > 0 {
+			h = h.Word(uint64(len(x.FollowUp)))
+		}
 		if x.Revision|x.Depth != 0 {
 			h = h.Word(uint64(x.Revision) | uint64(x.Depth)<<32)
 		}

@@ -71,7 +71,7 @@ func (x *RareExtras) heapBytes() int {
 		n += bytesPerLabel + len(need.Name)
 	}
 	n += bytesPerDependency*len(x.After) + 8*len(x.Avoids)
-	n += callbackHeapBytes(x.OnSuccess) + callbackHeapBytes(x.OnDead)
+	n += callbackHeapBytes(x.OnSuccess) + callbackHeapBytes(x.OnDead) + callbackHeapBytes(x.FollowUp)
 	for i := range x.Superseded {
 		n += bytesPerSuperseded + len(x.Superseded[i].Worker) + len(x.Superseded[i].Result)
 	}

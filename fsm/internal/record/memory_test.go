@@ -22,6 +22,7 @@ var uncountedFields = map[string]string{
 	"Bundle":     "a short reference, which bytesPerRecordedStep includes",
 	"Handler":    "it has only short texts",
 	"OnSuccess.": "proto.Size counts every field of a callback, and Payload stands for them",
+	"FollowUp.":  "proto.Size counts every field of a callback, and Payload stands for them",
 	"OnDead.":    "proto.Size counts every field of a callback, and Payload stands for them",
 }
 

@@ -49,7 +49,7 @@ func TestPackingKeepsEachField(t *testing.T) {
 			task := &Task{ID: 1, State: Ready, Options: new(Options), Attempt: &NoAttempt, ResultFields: &NoResultFields}
 			field := reflect.ValueOf(part(task)).Elem().FieldByIndex(f.Index)
 			switch f.Name {
-			case "OnSuccess", "OnDead", "Broadcast", "Target", "Steps", "Deferral": // these are packed in the snapshot encoding
+			case "OnSuccess", "OnDead", "FollowUp", "Broadcast", "Target", "Steps", "Deferral": // these are packed in the snapshot encoding
 				if f.Type.Kind() == reflect.Pointer {
 					field.Set(reflect.New(f.Type.Elem()))
 				} else {

@@ -12,7 +12,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 		ConcurrencyKey: x.ConcurrencyKey, UniqueKey: x.UniqueKey, UniqueUntilStart: x.UntilStart,
 		Schedule: x.Schedule, FireTime: x.FireTime,
 		Batch: x.Batch, AfterRun: x.AfterRun, Waiting: x.Waiting, Follows: x.Follows, FollowsBatch: x.FollowsBatch,
-		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: AmountsToProto(x.Needs), Gpus: uint64(x.GPUs),
+		OnSuccess: x.OnSuccess, OnDead: x.OnDead, FollowUp: x.FollowUp, Needs: AmountsToProto(x.Needs), Gpus: uint64(x.GPUs),
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
 		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
@@ -55,10 +55,10 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 // IsPlainProto reports whether a task in a snapshot sets none of the rarely used fields (see
 // RareExtras). It skips the fields that are set only together with a field that it does test.
 func IsPlainProto(r *fsmpb.TaskRecord) bool {
-	return r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
+	return r.Batch|r.Follows|r.FollowsBatch|r.ReplacedBy == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
 		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&
 		r.LastProgress == nil &&
-		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded) == 0
+		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.FollowUp)+len(r.Superseded) == 0
 }
 
 // ExtrasFromProto decodes the optional fields of a task in a snapshot, including its workflow
@@ -76,7 +76,7 @@ func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
 		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral,
 		CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids), LastProgress: r.LastProgress,
-		KeyQueue: r.KeyQueue, HasSuccessor: r.HasSuccessor,
+		KeyQueue: r.KeyQueue, HasSuccessor: r.HasSuccessor, FollowUp: r.FollowUp,
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

@@ -151,6 +151,7 @@ func (t *Task) WithoutPayload() *Task {
 		x.Superseded = nil
 		x.OnSuccess = nil
 		x.OnDead = nil
+		x.FollowUp = nil
 		x.Blobs = nil
 	}
 	return &c

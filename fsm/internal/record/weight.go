@@ -72,7 +72,7 @@ func (x *TaskExtras) recordBytes() int {
 	if x.IsPlain() {
 		return n
 	}
-	for _, specs := range [][]*fsmpb.TaskSpec{x.OnSuccess, x.OnDead} {
+	for _, specs := range [][]*fsmpb.TaskSpec{x.OnSuccess, x.OnDead, x.FollowUp} {
 		for _, s := range specs {
 			n += proto.Size(s)
 		}

@@ -5,7 +5,10 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 // Freeze returns a snapshot, which another goroutine may encode while x changes. The snapshot omits
 // the index of awaited steps.
 func (x *Index) Freeze() *Index {
-	frozen := &Index{idsByKind: x.idsByKind.freeze(), idsByWorker: x.idsByWorker.freeze(), labels: x.labels.Freeze(), scheduled: x.scheduled.freeze()}
+	frozen := &Index{
+		idsByKind: x.idsByKind.freeze(), idsByWorker: x.idsByWorker.freeze(), scheduled: x.scheduled.freeze(),
+		labels: x.labels.Freeze(), requestIDs: x.requestIDs.Freeze(),
+	}
 	for state := range x.idsByState {
 		frozen.idsByState[state] = x.idsByState[state].Freeze()
 	}
@@ -23,6 +26,7 @@ func (x *Index) Encode(e *index.Encoder) {
 	x.idsByKind.encode(e)
 	x.idsByWorker.encode(e)
 	x.labels.Encode(e)
+	x.requestIDs.Encode(e)
 	x.scheduled.encode(e)
 	for trait := range x.idsByTrait {
 		x.idsByTrait[trait].Encode(e)
@@ -38,6 +42,7 @@ func Decode(d *index.Decoder) Index {
 	x.idsByKind.decode(d)
 	x.idsByWorker.decode(d)
 	x.labels = index.DecodeTermIndex(d)
+	x.requestIDs = index.DecodeTermIndex(d)
 	x.scheduled.decode(d)
 	for trait := range x.idsByTrait {
 		x.idsByTrait[trait] = index.DecodeIDSet(d)

@@ -7,17 +7,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Index has a set of task IDs for each state, kind, worker, label, trait, awaited step and reason
-// to be Scheduled. Each queue owns the set of its own tasks, so the methods that add or remove a task
+// Index has a set of task IDs for each state, kind, worker, label, request id, trait, awaited step and
+// reason to be Scheduled. Each queue owns the set of its own tasks, so the methods that add or remove a task
 // take that set as an argument.
 type Index struct {
 	idsByState       [record.Cancelled + 1]index.IDSet
 	idsByKind        idSets
 	labels           index.TermIndex // the terms are labels, encoded by Label.Append
-	termBuffer       []byte          // scratch space for encoding one term
-	idsByWorker      idSets          // keyed by the worker that holds a task, or held it last
-	idsByAwaitedStep idSets          // keyed by the step that a suspended task waits for
-	emptySet         index.IDSet     // always empty
+	requestIDs       index.TermIndex
+	termBuffer       []byte      // scratch space for encoding one term
+	idsByWorker      idSets      // keyed by the worker that holds a task, or held it last
+	idsByAwaitedStep idSets      // keyed by the step that a suspended task waits for
+	emptySet         index.IDSet // always empty
 	scheduled        scheduledIndex
 	idsByTrait       [numTraits]index.IDSet
 }
@@ -30,8 +31,8 @@ func NewIndex() Index {
 	}
 }
 
-// Update reindexes a task that changes from old to t, except for its labels. For a new task, old is
-// &record.Absent.
+// Update reindexes a task that changes from old to t, except for its labels and request id. For a new
+// task, old is &record.Absent.
 func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	if old == &record.Absent {
 		x.addQueueAndKind(queue, t.ID, t.Kind)
@@ -63,7 +64,7 @@ func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	}
 }
 
-// Remove removes a task from the index, except for its labels.
+// Remove removes a task from the index, except for its labels and request id.
 func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
 	x.idsByState[t.State].Remove(t.ID)
 	x.removeQueueAndKind(queue, t.ID, t.Kind)
