@@ -14,7 +14,7 @@ import (
 // the Result. Like the other calls in this file, Propose takes the caller's token from ctx (see
 // leader.WithToken).
 //
-// After a *NotLeaderError, ErrOverloaded, ErrDiskLow or *LevelError, the command was not applied.
+// After a *NotLeaderError, ErrOverloaded, ErrDiskLow or *fault.LevelError, the command was not applied.
 // After ErrUncertain, it may have been applied.
 func (n *Node) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, leader.Position, error) {
 	if err := n.checkLevel(cmd); err != nil {

@@ -25,7 +25,7 @@ func (r *redactor) redactSpec(spec *taskraftv1.TaskSpec, isCreator func() bool) 
 	}
 	role := rights.Read
 	hidden := func(s *taskraftv1.TaskSpec) bool { return !r.caller.May(role, queueOrDefault(s.GetQueue())) }
-	all := slices.Concat([]*taskraftv1.TaskSpec{spec}, spec.OnSuccess, spec.OnDead)
+	all := slices.Concat([]*taskraftv1.TaskSpec{spec}, spec.OnSuccess, spec.OnDead, spec.FollowUp)
 	if !slices.ContainsFunc(all, hidden) || isCreator() {
 		return true
 	}

@@ -95,10 +95,13 @@ func authorizeTaskOrCreator(a *accessRequest) error {
 }
 
 // authorizeTaskOrKey is authorizeTaskOrCreator for a request that may name its task by a unique
-// key. Such a request is left for the handler to check, because the key can pass to another task
-// before the handler looks it up.
+// key or a request id. Such a request is left for the handler to check, because the key can pass to
+// another task before the handler looks it up.
 func authorizeTaskOrKey(a *accessRequest) error {
 	if a.message.(interface{ GetUniqueKey() string }).GetUniqueKey() != "" {
+		return nil
+	}
+	if get, ok := a.message.(*taskraftv1.GetTaskRequest); ok && get.GetRequestId() != "" {
 		return nil
 	}
 	return authorizeTaskOrCreator(a)

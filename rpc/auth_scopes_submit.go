@@ -77,7 +77,7 @@ func checkSubmitRoles(caller roleChecker, specs []*taskraftv1.TaskSpec) error {
 			}
 			lastRole, lastQueue = role, queue
 		}
-		for _, callbacks := range [...][]*taskraftv1.TaskSpec{spec.GetOnSuccess(), spec.GetOnDead()} {
+		for _, callbacks := range [...][]*taskraftv1.TaskSpec{spec.GetOnSuccess(), spec.GetOnDead(), spec.GetFollowUp()} {
 			if len(callbacks) > 0 {
 				if err := checkSubmitRoles(caller, callbacks); err != nil {
 					return err

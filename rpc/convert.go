@@ -260,6 +260,7 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 		a.Kind = t.Kind
 		a.Payload = t.Payload
 		a.ContentType = t.ContentType
+		a.RequestId = t.RequestID
 		a.Attempt = t.Attempts
 		if x := t.Extras; x != nil && x.Target != nil {
 			a.Broadcast = x.Target.Broadcast

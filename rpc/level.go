@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -33,7 +33,7 @@ func (s *Server) hasFeatureLevel(ctx context.Context, level uint16) (reached boo
 // featureLevelMessage returns an error message which says that subject requires a higher feature level than
 // the cluster has.
 func featureLevelMessage(level uint16, subject string) string {
-	return (&cluster.LevelError{What: subject, Level: level}).Error()
+	return (&fault.LevelError{What: subject, Level: level}).Error()
 }
 
 // featureLevelError returns a LEVEL_REFUSED status with the text of featureLevelMessage.

@@ -67,6 +67,11 @@ func toAPIKinds(report kindstats.Report) []*taskraftv1.KindStats {
 			Lost:      row.Lost,
 			Run:       toAPIPercentiles(&row.Run),
 			Wait:      toAPIPercentiles(&row.Wait),
+
+			Ready:      row.Ready,
+			MaxRunning: row.Limit.MaxRunning,
+			RateLimit:  toAPIRateLimit(row.Limit.Rate()),
+			HeldBy:     row.HeldBy.String(),
 		}
 		if totalSeconds > 0 {
 			k.Share = row.RunSeconds / totalSeconds

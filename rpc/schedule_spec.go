@@ -207,6 +207,7 @@ func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 		FiredTotal: c.FiredTotal, MisfiresTotal: c.MisfiresTotal, OverlapsTotal: c.OverlapsTotal, RefusedTotal: c.RefusedTotal,
 	}
 	out.Spec.Task.OnSuccess, out.Spec.Task.OnDead = toAPIFollowUps(c.Task.GetOnSuccess(), true), toAPIFollowUps(c.Task.GetOnDead(), true)
+	out.Spec.Task.FollowUp = toAPIFollowUps(c.Task.GetFollowUp(), true)
 	if c.Jitter != 0 {
 		out.Spec.Jitter = duration(c.Jitter)
 	}

@@ -75,6 +75,7 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 	v.parseDependencies(in, out)
 	out.OnSuccess = s.parseFollowUps(v, "on_success", in.GetOnSuccess())
 	out.OnDead = s.parseFollowUps(v, "on_dead", in.GetOnDead())
+	out.FollowUp = s.parseFollowUps(v, "follow_up", in.GetFollowUp())
 	out.Broadcast = v.parseBroadcast("broadcast", in.GetBroadcast())
 	if out.Broadcast != nil && (len(out.Require)+len(out.Needs) > 0 || out.ConcurrencyKey != "") {
 		v.add("broadcast", "cannot be combined with require, needs or concurrency_key: its selector chooses the workers, and each runs it once")
@@ -182,7 +183,7 @@ func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.Task
 			v.add(at+"unique_key", "not allowed in a follow-up, whose submit cannot be rejected")
 		case len(spec.GetAfter())+len(spec.GetAfterItems()) > 0:
 			v.add(at+"after", "a follow-up cannot have dependencies")
-		case len(spec.GetOnSuccess())+len(spec.GetOnDead()) > 0:
+		case len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetFollowUp()) > 0:
 			v.add(at+"on_success", "a follow-up cannot have follow-ups of its own")
 		default:
 			size += proto.Size(spec)

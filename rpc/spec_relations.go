@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// addRelations adds a task's dependencies and its on_success and on_dead callbacks to out. Unless
+// addRelations adds a task's dependencies and its callbacks to out. Unless
 // withContent is set, it omits the callbacks' payloads and options.
 func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool) {
 	for _, p := range x.After {
@@ -27,6 +27,7 @@ func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool)
 		out.AfterPolicy = taskraftv1.AfterPolicy_AFTER_RUN
 	}
 	out.OnSuccess, out.OnDead = toAPIFollowUps(x.OnSuccess, withContent), toAPIFollowUps(x.OnDead, withContent)
+	out.FollowUp = toAPIFollowUps(x.FollowUp, withContent)
 }
 
 // toAPIFollowUps converts the specs of follow-ups (tasks to submit when another task finishes) to

@@ -73,6 +73,7 @@ func TestGetReturnsEveryOption(t *testing.T) {
 	traced.Tracestate = plain.GetTracestate()
 	task.OnSuccess = []*taskraftv1.TaskSpec{plain}
 	task.OnDead = []*taskraftv1.TaskSpec{plain, traced}
+	task.FollowUp = []*taskraftv1.TaskSpec{plain}
 	ref := mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)
 	task.Payload = nil
 	task.PayloadBlob = ref

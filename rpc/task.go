@@ -28,11 +28,27 @@ const (
 // GetTask returns one task.
 func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*taskraftv1.GetTaskResponse, error) {
 	var v violations
-	key := v.parseIDOrKey(req, req.Kind)
-	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
+	read := leader.ReadOptions{Level: v.parseConsistency(req.GetConsistency(), leader.Linearizable), MinIndex: req.GetMinIndex()}
+	if req.GetRequestId() == "" {
+		key := v.parseIDOrKey(req, req.Kind)
+		if err := v.err(); err != nil {
+			return nil, err
+		}
+		return s.getTask(ctx, read, req.GetId(), key)
+	}
+	search := v.parseName(ctx, req)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
+	id, err := s.findNamedTask(ctx, read, search)
+	if err != nil {
+		return nil, err
+	}
+	return s.getTask(ctx, leader.ReadOptions{Level: leader.Stale}, id, fsm.KeyQuery{})
+}
+
+// getTask returns the task with an id, or the holder of a unique key if id is 0.
+func (s *Server) getTask(ctx context.Context, read leader.ReadOptions, id uint64, key fsm.KeyQuery) (*taskraftv1.GetTaskResponse, error) {
 	var found *fsm.Task
 	var known bool
 	var waits int
@@ -42,8 +58,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	var stuck []fsm.StuckHandler
 	var archiveFor int64
 	var keyErr error
-	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
-		id := req.GetId()
+	pos, err := s.node.Read(ctx, read, func(m *fsm.Machine) {
 		if id == 0 {
 			id, keyErr = visibleKeyHolder(ctx, m, key)
 		}
@@ -66,7 +81,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 		return nil, keyErr
 	}
 	if found == nil {
-		r, err := s.readArchivedTask(ctx, req.GetId(), known)
+		r, err := s.readArchivedTask(ctx, id, known)
 		if err != nil {
 			return nil, err
 		}

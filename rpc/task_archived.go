@@ -197,7 +197,7 @@ func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.
 		if v.err() != nil {
 			err = v.err()
 		}
-		q := archive.Query{High: 1<<64 - 1, Filter: f.TaskFilter, UniqueKey: f.uniqueKey.Key, Match: f.candidateMatcher(), Limit: 10 * maxPageSize, For: searchTimeout}
+		q := archive.Query{High: 1<<64 - 1, Filter: f.TaskFilter, UniqueKey: f.uniqueKey.Key, RequestID: f.requestID, Match: f.candidateMatcher(), Limit: 10 * maxPageSize, For: searchTimeout}
 		large := &largeValueSearch{filter: f, read: func(ctx context.Context, task uint64, ref string) ([]byte, error) {
 			return a.ReadValue(ctx, task, ref, blobref.Size(ref))
 		}}

@@ -23,7 +23,7 @@ const maxFilterBytes = 4096
 // filterTerms lists all terms of a filter except label.KEY=.
 var filterTerms = []string{
 	"state=", "queue=", "kind=", "batch=", "worker=", "waits_for=", "error=", "time>=", "time<", "since=", "until=", "id>=", "id<=",
-	"text=", "unique=", "archived=", "scheduled_for=", selectionTerm,
+	"text=", "unique=", "request_id=", "archived=", "scheduled_for=", selectionTerm,
 }
 
 // termAliases maps the names that the CLI's flags use to the equivalent terms.
@@ -35,6 +35,7 @@ type taskFilter struct {
 	*fsmpb.TaskFilter
 	text      *textsearch.Needle // nil if the filter has no text term
 	uniqueKey fsm.KeyQuery
+	requestID string
 	archived  *bool       // nil matches tasks both in the state and in the archive
 	selection idSelection // nil if the filter has no selection term
 
@@ -48,14 +49,16 @@ type taskFilter struct {
 type writtenTerm struct{ name, text string }
 
 // needsScan reports whether the filter has a term that requires reading each task.
-func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey.Key != "" }
+func (f *taskFilter) needsScan() bool {
+	return f.text != nil || f.uniqueKey.Key != "" || f.requestID != ""
+}
 
 // parseFilter parses a filter expression. It consists of terms that are separated by whitespace or
 // AND, all of which must match:
 //
 //	state=READY,RUNNING queue=mail kind=send label.tenant=7 batch=3 worker=w1 waits_for=approve
 //	error=9a3f01c2d4e5b687 time>=2026-01-31T09:00:00Z time<1h id>=1000 id<=2000
-//	text="no such host" unique=order-17 archived=false scheduled_for=retry
+//	text="no such host" unique=order-17 request_id=7f3a archived=false scheduled_for=retry
 //
 // A value or a label's key may be in double quotes, with Go's escapes, or in single quotes, without
 // escapes. since= and until= are aliases of time>= and time<. A duration as a time means that long
@@ -255,6 +258,8 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 		f.text = textsearch.New(value)
 	case "unique=":
 		f.uniqueKey.Key = value
+	case "request_id=":
+		f.requestID = value
 	case "archived=":
 		is, parseErr := strconv.ParseBool(value)
 		f.archived = &is

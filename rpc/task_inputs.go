@@ -151,7 +151,7 @@ func toAPIInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64, in *fsm.Task) *ta
 // unfinished, the error is that of its last failed attempt.
 func toAPIInputOutcome(t *fsm.Task) *taskraftv1.Input {
 	out := &taskraftv1.Input{
-		Id: t.ID, State: taskraftv1.TaskState(t.State), Queue: t.Queue, Kind: t.Kind,
+		Id: t.ID, State: taskraftv1.TaskState(t.State), Queue: t.Queue, Kind: t.Kind, RequestId: t.RequestID,
 		Result: t.Result, ResultBlob: t.Blobs().GetResult(), ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
 	}
 	for i := len(t.Ended) - 1; i >= 0 && out.Error == "" && !t.State.Terminal(); i-- {

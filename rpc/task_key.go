@@ -29,10 +29,8 @@ type keyedRequest interface {
 // parseIDOrKey checks that a request names a task by either an id or a unique key, and returns the
 // query for that key. kind is the request's optional kind.
 func (v *violations) parseIDOrKey(req keyedRequest, kind *string) fsm.KeyQuery {
-	key := fsm.KeyQuery{Key: req.GetUniqueKey(), Queue: req.GetQueue(), HasKind: kind != nil}
-	if key.HasKind {
-		key.Kind = *kind
-	}
+	key := v.parseKeyScope(req.GetQueue(), kind)
+	key.Key = req.GetUniqueKey()
 	switch {
 	case key.Key == "" && (key.Queue != "" || key.HasKind):
 		v.add("unique_key", "missing: queue and kind only narrow a unique key")
@@ -42,6 +40,16 @@ func (v *violations) parseIDOrKey(req keyedRequest, kind *string) fsm.KeyQuery {
 		v.add("unique_key", "cannot be combined with id")
 	}
 	v.text("unique_key", key.Key, tasklimit.MaxUniqueKey)
+	return key
+}
+
+// parseKeyScope validates the queue and the optional kind that narrow a look-up, and returns them as a
+// query without a key.
+func (v *violations) parseKeyScope(queue string, kind *string) fsm.KeyQuery {
+	key := fsm.KeyQuery{Queue: queue, HasKind: kind != nil}
+	if key.HasKind {
+		key.Kind = *kind
+	}
 	v.text("kind", key.Kind, tasklimit.MaxKind)
 	if key.Queue != "" {
 		v.checkQueueName("queue", key.Queue)
@@ -132,6 +140,11 @@ func ambiguousKeyError(ctx context.Context, m *fsm.Machine, key fsm.KeyQuery) er
 	if len(scopes) < 2 {
 		return outcomeError(fsm.KeyAmbiguous, keyMetadata(key.Key))
 	}
+	return statusError(codes.FailedPrecondition, reason.KeyAmbiguous, describeAmbiguity("unique key", key.Key, scopes), keyMetadata(key.Key))
+}
+
+// describeAmbiguity returns the message for a key that several scopes use. noun is the type of the key.
+func describeAmbiguity(noun, key string, scopes []fsm.KeyQuery) string {
 	var listed []string
 	for _, scope := range scopes[:min(len(scopes), maxListedScopes)] {
 		listed = append(listed, describeTask(scope.Kind, scope.Queue))
@@ -139,8 +152,7 @@ func ambiguousKeyError(ctx context.Context, m *fsm.Machine, key fsm.KeyQuery) er
 	if more := len(scopes) - len(listed); more > 0 {
 		listed = append(listed, fmt.Sprintf("%d more", more))
 	}
-	message := fmt.Sprintf("the unique key %s belongs to %s: name the queue or the kind", quoted(key.Key), strings.Join(listed, ", and to "))
-	return statusError(codes.FailedPrecondition, reason.KeyAmbiguous, message, keyMetadata(key.Key))
+	return fmt.Sprintf("the %s %s belongs to %s: name the queue or the kind", noun, quoted(key), strings.Join(listed, ", and to "))
 }
 
 func keyMetadata(key string) map[string]string {

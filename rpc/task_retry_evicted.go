@@ -169,7 +169,7 @@ func (s *Server) findEvicted(ctx context.Context, f *taskFilter, start int64) (t
 	var withoutPayload int
 	var example uint64
 	large := &largeValueSearch{filter: f, read: s.readValue}
-	q := archive.Query{High: math.MaxUint64, Filter: f.TaskFilter, UniqueKey: f.uniqueKey.Key, Match: f.candidateMatcher()}
+	q := archive.Query{High: math.MaxUint64, Filter: f.TaskFilter, UniqueKey: f.uniqueKey.Key, RequestID: f.requestID, Match: f.candidateMatcher()}
 	err = s.forEachArchivePage(ctx, q, func(page *archive.SearchResult) error {
 		if err := large.removeNonMatching(ctx, page, time.Now().Add(searchTimeout)); err != nil {
 			return err

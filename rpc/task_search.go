@@ -30,10 +30,10 @@ const (
 
 const incompleteArchiveWarning = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing, or still on their way from a backup: see taskraft archive status"
 
-// matchesKeyAndSelection reports whether t has the filter's unique key and is in its selection, as far as
-// the filter has those terms.
+// matchesKeyAndSelection reports whether t has the filter's unique key and request id, and is in its
+// selection, as far as the filter has those terms.
 func (f *taskFilter) matchesKeyAndSelection(t *fsm.Task) bool {
-	return (f.uniqueKey.Key == "" || f.uniqueKey.Matches(t)) && f.selection.has(t.ID)
+	return (f.uniqueKey.Key == "" || f.uniqueKey.Matches(t)) && (f.requestID == "" || f.requestID == t.RequestID) && f.selection.has(t.ID)
 }
 
 // matcher returns a predicate for the terms that need a scan. It never searches encrypted data, and
@@ -100,7 +100,8 @@ func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 	}
 	match, start := q.filter.candidateMatcher(), time.Now()
 	found, err := s.node.SearchArchive(ctx, archive.Query{
-		Low: q.lowestSearchedID, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey.Key, Limit: q.size + 1, For: searchTimeout,
+		Low: q.lowestSearchedID, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey.Key, RequestID: q.filter.requestID,
+		Limit: q.size + 1, For: searchTimeout,
 		Match: func(t *fsm.Task) bool { return q.visible.allowsQueue(t.Queue) && match(t) },
 	})
 	if err != nil {
@@ -156,6 +157,9 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 	var subsets []fsm.Subset
 	if f.uniqueKey.Key != "" {
 		subsets = append(subsets, fsm.CandidatesForUniqueKey(f.uniqueKey.Key))
+	}
+	if f.requestID != "" {
+		subsets = append(subsets, fsm.WithRequestID(f.requestID))
 	}
 	for read, before := q.read, q.before; ; read = (leader.ReadOptions{Level: leader.Stale}) {
 		paused := false

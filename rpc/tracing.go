@@ -75,9 +75,8 @@ func incomingSpanContext(ctx context.Context) trace.SpanContext {
 	return tracing.Parse(parent[0], strings.Join(metadata.ValueFromIncomingContext(ctx, tracing.StateHeader), ","))
 }
 
-// setContexts sets the trace contexts of a call's tasks and of their on_success and on_dead
-// callbacks. Call it after computing the content digests, because a trace context is not part of a
-// task's identity.
+// setContexts sets the trace contexts of a call's tasks and of their callbacks. Call it after
+// computing the content digests, because a trace context is not part of a task's identity.
 func (st *submitTraceState) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
 	for i, spec := range out {
 		var at traceContext
@@ -89,6 +88,7 @@ func (st *submitTraceState) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.
 		spec.Traceparent, spec.Tracestate = at.traceparent, at.tracestate
 		setFollowUpContexts(in[i].GetOnSuccess(), spec.GetOnSuccess(), at)
 		setFollowUpContexts(in[i].GetOnDead(), spec.GetOnDead(), at)
+		setFollowUpContexts(in[i].GetFollowUp(), spec.GetFollowUp(), at)
 	}
 }
 

@@ -47,7 +47,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 		Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
 		TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
 		App: req.GetApp(), Schedules: req.GetSchedules(), Declarations: v.parseDeclarations(req.GetApp(), req.GetDeclarations()),
-		Supervises: req.GetSupervises(), Compensates: req.GetCompensates(),
+		Supervises: req.GetSupervises(), Compensates: req.GetCompensates(), Limits: v.parseKindLimits(req.GetLimits()),
 		Seq:  req.GetPollSeq(),
 		Max:  int(min(limit, fsm.MaxSlots)),
 		Wait: min(time.Duration(v.duration("wait", req.GetWait(), 0, 100*year)), maxWait), Batch: req.GetBatch(),
@@ -174,7 +174,7 @@ func (v *violations) parseQueueWeights(in []*taskraftv1.QueueWeight) []fsm.Queue
 	out := make([]fsm.QueueWeight, len(in))
 	for i, q := range in {
 		v.checkQueueName("queues", q.GetQueue())
-		out[i] = fsm.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1)}
+		out[i] = fsm.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1), Slots: min(q.GetSlots(), fsm.MaxSlots)}
 	}
 	return out
 }

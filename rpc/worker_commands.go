@@ -30,8 +30,9 @@ func setCommandPrograms(specs []*fsmpb.TaskSpec) {
 		if spec.GetKind() == fsm.KindCommand {
 			spec.Program = commandProgram(spec.GetKind(), spec.GetContentType(), spec.GetPayload())
 		}
-		setCommandPrograms(spec.GetOnSuccess())
-		setCommandPrograms(spec.GetOnDead())
+		if spec.HasCallbacks() {
+			setCommandPrograms(spec.Callbacks())
+		}
 	}
 }
 

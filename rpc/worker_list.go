@@ -168,9 +168,10 @@ func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task, stuck []fsm.StuckH
 	out.CompletedTotal = r.CompletedTotal
 	out.FailedTotal = r.FailedTotal
 	for _, q := range r.Queues {
-		out.Queues = append(out.Queues, &taskraftv1.QueueWeight{Queue: q.Queue, Weight: q.Weight})
+		out.Queues = append(out.Queues, &taskraftv1.QueueWeight{Queue: q.Queue, Weight: q.Weight, Slots: q.Slots})
 	}
 	out.Kinds = r.Kinds
+	out.Limits = toAPIKindLimits(r.Limits)
 	out.Programs = r.Programs
 	out.App, out.Schedules = r.App, revisionsByName(r.Schedules)
 	addStuckHandlers(out, stuck)

@@ -93,7 +93,7 @@ func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 		Has: v.parseResources("has", a.GetHas()), Withheld: int(min(a.GetWithheld(), fsm.MaxSlots)),
 		Held: a.GetHeld(), ExitWhenDone: a.GetExitWhenDone(), Host: a.GetHost(), PID: a.GetPid(), Version: a.GetVersion(),
 		App: a.GetApp(), Schedules: a.GetSchedules(), Declarations: v.parseDeclarations(a.GetApp(), a.GetDeclarations()),
-		Supervises: a.GetSupervises(), Compensates: a.GetCompensates(),
+		Supervises: a.GetSupervises(), Compensates: a.GetCompensates(), Limits: v.parseKindLimits(a.GetLimits()),
 	}
 	v.text("host", h.Host, maxLabelValueBytes)
 	v.text("version", h.Version, maxLabelValueBytes)

@@ -3,8 +3,10 @@ package leader
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -36,6 +38,7 @@ type Hello struct {
 	Supervises  bool
 	Compensates bool // the worker runs the compensations of a cancelled saga
 	Has         []*fsmpb.Amount
+	Limits      []fsm.KindLimit // as fsm.KindLimitsFromProto returns them
 	// Stuck lists the fencing tokens of attempts that are no longer valid, but whose handlers have
 	// not returned.
 	Stuck    []uint64
@@ -83,10 +86,23 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 		Host: h.Host, Pid: h.PID, Version: h.Version, Push: h.Push,
 		Kinds: h.Kinds, Programs: h.Programs, Steps: h.Steps, Stuck: h.Stuck, Has: h.Has, Blobs: h.Blobs,
 	}
+	for _, limit := range h.Limits {
+		open.Limits = append(open.Limits, limit.ToProto())
+	}
 	open.App, open.Schedules = h.declarationsAt(l.featureLevel())
 	open.Supervises = h.Supervises && l.featureLevel() >= feature.Supervision
 	open.Compensates = h.Compensates && l.featureLevel() >= feature.Compensations
 	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
+}
+
+// checkLimits rejects a worker whose limits the current feature level cannot record. Unlike a
+// capability, a limit must not be left out.
+func (l *leadership) checkLimits(h *Hello) error {
+	limitsSlots := slices.ContainsFunc(h.Queues, func(q fsm.QueueWeight) bool { return q.Slots != 0 })
+	if (len(h.Limits) == 0 && !limitsSlots) || l.featureLevel() >= feature.KindLimits {
+		return nil
+	}
+	return &fault.LevelError{What: "a worker's limit for a kind or a queue", Level: feature.KindLimits}
 }
 
 // featureLevel returns the state's feature level. The level never decreases, so a command that is
@@ -100,7 +116,7 @@ func (l *leadership) featureLevel() uint32 {
 func toProtoQueueWeights(in []fsm.QueueWeight) []*fsmpb.QueueWeight {
 	out := make([]*fsmpb.QueueWeight, len(in))
 	for i, q := range in {
-		out[i] = &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight}
+		out[i] = &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight, Slots: q.Slots}
 	}
 	return out
 }
@@ -116,6 +132,9 @@ func (e *Engine) sessionTTL(h Hello) time.Duration {
 func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
 	l, err := e.activeLeadership()
 	if err != nil {
+		return nil, err
+	}
+	if err := l.checkLimits(&h); err != nil {
 		return nil, err
 	}
 	takeover, err := l.canReplaceSession(ctx, h.Worker, h.Boot)

@@ -13,8 +13,9 @@ func (e *Engine) ConvertStartTimes(specs []*fsmpb.TaskSpec) {
 		if spec.GetRunAt() != 0 {
 			spec.RunAt = e.ToClusterTime(spec.RunAt)
 		}
-		e.ConvertStartTimes(spec.GetOnSuccess())
-		e.ConvertStartTimes(spec.GetOnDead())
+		if spec.HasCallbacks() {
+			e.ConvertStartTimes(spec.Callbacks())
+		}
 	}
 }
 

@@ -98,12 +98,12 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 	return commandDemand{class: unclassifiedWork}
 }
 
-// countWithCallbacks counts tasks together with their OnSuccess and OnDead callbacks, recursively.
+// countWithCallbacks counts tasks together with their callbacks, recursively.
 func countWithCallbacks(tasks []*fsmpb.TaskSpec) int {
 	n := len(tasks)
 	for _, t := range tasks {
-		if len(t.OnSuccess)+len(t.OnDead) > 0 {
-			n += countWithCallbacks(t.OnSuccess) + countWithCallbacks(t.OnDead)
+		if t.HasCallbacks() {
+			n += countWithCallbacks(t.Callbacks())
 		}
 	}
 	return n

@@ -3,6 +3,7 @@ package leader
 import (
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -23,6 +24,8 @@ func (h *Hello) reregistrationLevel(rec *fsm.Session) uint16 {
 		return feature.Supervision
 	case rec.Compensates != h.Compensates:
 		return feature.Compensations
+	case !slices.Equal(rec.Limits, h.Limits):
+		return feature.KindLimits
 	}
 	return math.MaxUint16
 }

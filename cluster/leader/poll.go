@@ -131,6 +131,9 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 // necessary.
 func (l *leadership) ensurePollSession(ctx context.Context, p Poll) (*fsm.Session, error) {
 	h := p.Hello
+	if err := l.checkLimits(&h); err != nil {
+		return nil, err
+	}
 	token := TokenFromContext(ctx)
 	l.e.state.mu.RLock()
 	rec := l.e.state.machine.SessionOf(h.Worker)

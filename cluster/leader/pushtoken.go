@@ -78,7 +78,7 @@ func canSubmit(t *fsm.Token, specs []*fsmpb.TaskSpec) bool {
 		if s.GetKind() == fsm.KindCommand {
 			allowed = t.Rights.May(rights.Command, s.GetQueue())
 		}
-		if !allowed || !canSubmit(t, s.GetOnSuccess()) || !canSubmit(t, s.GetOnDead()) {
+		if !allowed || !canSubmit(t, s.Callbacks()) {
 			return false
 		}
 	}

@@ -29,10 +29,11 @@ const (
 	fieldDeadGroup
 	fieldHasArchiveLimit
 	fieldParent
+	fieldRequestID
 )
 
 // bloomVersion is the byte that follows the words of a filter. A filter without it has no keys for
-// fieldParent.
+// fieldParent and fieldRequestID.
 const bloomVersion = 1
 
 // maxParentKeys is the number of Query.Parents above which nearly every block is a false positive.
@@ -71,6 +72,9 @@ func (l *bloomKeys) add(t *fsm.Task) {
 	if t.ArchiveLimit > 0 && !l.hasArchiveLimitKey {
 		l.keys = append(l.keys, archiveLimitKey)
 		l.hasArchiveLimitKey = true
+	}
+	if t.RequestID != "" {
+		l.keys = append(l.keys, textKey(fieldRequestID, t.RequestID))
 	}
 	x := t.Extras
 	if x == nil {
@@ -183,10 +187,16 @@ func (b bloomFilter) mayContain(keys []uint64) bool {
 	return true
 }
 
+func (b bloomFilter) hasVersion() bool { return len(b)%8 != 0 }
+
+// mayContainRequestID reports whether the block may have a record with a request id. It is true for "".
+func (b bloomFilter) mayContainRequestID(id string) bool {
+	return id == "" || !b.hasVersion() || b.mayContain([]uint64{textKey(fieldRequestID, id)})
+}
+
 // mayContainParent reports whether the block may have a record with one of the keys of parentKeys.
 func (b bloomFilter) mayContainParent(keys []uint64) bool {
-	hasParentKeys := len(b)%8 != 0
-	if !hasParentKeys || len(keys) == 0 {
+	if !b.hasVersion() || len(keys) == 0 {
 		return true
 	}
 	return slices.ContainsFunc(keys, func(key uint64) bool { return b.mayContain([]uint64{key}) })

@@ -32,6 +32,7 @@ type Query struct {
 	Low, High uint64 // range of task IDs, inclusive
 	Filter    *fsmpb.TaskFilter
 	UniqueKey string
+	RequestID string
 	// Parents, unless it is empty, selects the child tasks of these tasks, and their dependents that
 	// the failure of a dependency has cancelled. It must be sorted.
 	Parents []uint64
@@ -294,10 +295,10 @@ func (s *searchState) readItem(p *searchItem) error {
 		return s.expandFile(p)
 	}
 	defer p.source.release()
-	if len(s.keys)+len(s.anyKeys) > 0 {
+	if len(s.keys)+len(s.anyKeys) > 0 || s.RequestID != "" {
 		if filter, err := s.readFilter(p.source.fileHandle, p.block); err != nil {
 			s.archive.markCorrupt(p.file, err) // only the filter is unreadable, so still try the records
-		} else if !filter.mayContain(s.keys) || !filter.mayContainParent(s.anyKeys) {
+		} else if !filter.mayContain(s.keys) || !filter.mayContainParent(s.anyKeys) || !filter.mayContainRequestID(s.RequestID) {
 			return nil
 		}
 	}
@@ -369,7 +370,7 @@ func (s *searchState) collect(raw []byte, from uint64) error {
 }
 
 func (s *searchState) matches(t *fsm.Task) bool {
-	return !s.expiry.isExpired(t) && t.Matches(s.Filter) && s.matchesParents(t) &&
+	return !s.expiry.isExpired(t) && t.Matches(s.Filter) && s.matchesParents(t) && (s.RequestID == "" || s.RequestID == t.RequestID) &&
 		(s.UniqueKey == "" || (t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey))
 }
 

@@ -32,13 +32,14 @@ type FindRequest struct {
 	Low, High uint64
 	Filter    []byte // an encoded TaskFilter
 	UniqueKey string
+	RequestID string // a peer of the previous release ignores it
 }
 
 // Find runs a search for a peer, and returns the matches as one block of records. The block's From
 // field is not a record number here, so decoding starts at record number 0. Instead, From is the
 // lowest task ID searched: the block has all matches from that ID upward.
 func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
-	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: maxPeerPageRecords, For: peerPageTimeout, onlyRecords: &r.Among}
+	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, RequestID: r.RequestID, Limit: maxPeerPageRecords, For: peerPageTimeout, onlyRecords: &r.Among}
 	q.searchesValues = len(r.Among[fsm.SeriesValues]) > 0
 	if err := proto.Unmarshal(r.Filter, q.Filter); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func (s *searchState) queryPeers(ctx context.Context) {
 	// s.unsearched.
 	offers, _ := s.archive.surveyPeers(ctx)
 	for _, o := range offers {
-		r, count := FindRequest{High: s.High, UniqueKey: s.UniqueKey}, 0
+		r, count := FindRequest{High: s.High, UniqueKey: s.UniqueKey, RequestID: s.RequestID}, 0
 		for i, have := range o.have {
 			r.Among[i] = s.unsearched[i].Intersect(have)
 			count += len(r.Among[i])

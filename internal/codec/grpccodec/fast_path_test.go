@@ -112,7 +112,7 @@ func fullyPopulatedMessages() map[proto.Message]func(proto.Message) proto.Messag
 			Start: &taskraftv1.TaskSpec_Delay{Delay: minute}, Timeout: minute, MaxAttempts: new(int32(3)), Backoff: &taskraftv1.Backoff{},
 			ExpiresIn: minute, RequestId: "r", Retain: &durationpb.Duration{}, Require: map[string]string{"a": "b"}, ConcurrencyKey: "c",
 			UniqueKey: "u", UniqueUntil: 2, Labels: map[string]string{"c": "d", "b": "", "": "e", "ä": "f"}, After: []uint64{1}, AfterItems: []uint32{0}, AfterPolicy: 1,
-			OnSuccess: []*taskraftv1.TaskSpec{spec}, OnDead: []*taskraftv1.TaskSpec{spec}, Broadcast: &taskraftv1.BroadcastSpec{}, Cmd: "true",
+			OnSuccess: []*taskraftv1.TaskSpec{spec}, OnDead: []*taskraftv1.TaskSpec{spec}, FollowUp: []*taskraftv1.TaskSpec{spec}, Broadcast: &taskraftv1.BroadcastSpec{}, Cmd: "true",
 			Traceparent: "00-1", Tracestate: "v=1", OnExisting: 2, AtLatest: minute, Deadline: minute, CompleteOutput: true, Needs: map[string]uint64{"gpu": 1},
 		}: func(m proto.Message) proto.Message {
 			r := new(taskraftv1.SubmitTasksRequest)

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxReportRows limits the rows of a Report. The table alone cannot reach it, but running attempts
+// maxReportRows limits the rows of a Report. The table alone cannot reach it, but running and ready tasks
 // can have any number of kinds.
 const maxReportRows = 2 * maxPairs
 
@@ -46,11 +46,15 @@ type Row struct {
 	Running        uint64
 	LongestRunning time.Duration
 	Stuck          uint64 // how many of the running handlers were told to stop, and have not returned
+
+	Ready  uint64         // the tasks that are ready now
+	Limit  fsm.KindLimit  // the limit that workers announce; unset in an overflow row
+	HeldBy fsm.HoldReason // why that limit keeps the ready tasks from starting
 }
 
 // Report returns the statistics that q selects. m is the state to which the recorded entries were
 // applied, and now is the cluster's time in Unix nanoseconds. The cost grows with the number of
-// pairs and of running attempts, but not with the backlog.
+// queues, pairs and running attempts, but not with the backlog.
 func (c *Collector) Report(m *fsm.Machine, q Query, now int64) Report {
 	if c.coveredFrom == 0 {
 		return Report{}
@@ -78,8 +82,14 @@ func (c *Collector) Report(m *fsm.Machine, q Query, now int64) Report {
 	}
 	rows.addRunningAttempts(m, q, from, now)
 	rows.addStuckHandlers(m, q, from, now)
+	rows.addBacklogs(m, q)
+	for key, row := range rows {
+		if !key.Overflow {
+			row.Limit = m.KindLimit(key.Queue, key.Kind)
+		}
+	}
 	report.Rows = slices.SortedFunc(maps.Values(rows), func(a, b *Row) int {
-		return cmp.Or(cmp.Compare(b.RunSeconds, a.RunSeconds), compareKeys(a.Key, b.Key))
+		return cmp.Or(cmp.Compare(b.RunSeconds, a.RunSeconds), cmp.Compare(b.Ready, a.Ready), compareKeys(a.Key, b.Key))
 	})
 	return report
 }
@@ -138,7 +148,27 @@ func (rows rowSet) addStuckHandlers(m *fsm.Machine, q Query, from, now int64) {
 	}
 }
 
-// visibleRow returns the row that counts the running attempts of a queue and kind, or nil if the
+// addBacklogs adds the ready tasks, so that a kind is listed even if it has never run.
+func (rows rowSet) addBacklogs(m *fsm.Machine, q Query) {
+	queues := []string{q.Queue}
+	if q.Queue == "" {
+		queues = m.QueuesWithReadyTasks()
+	}
+	for _, queue := range queues {
+		for _, backlog := range m.ReadyKinds(queue) {
+			row := rows.visibleRow(q, queue, backlog.Kind)
+			if row == nil {
+				break
+			}
+			row.Ready += uint64(backlog.Ready)
+			if !row.Overflow {
+				row.HeldBy = backlog.HeldBy
+			}
+		}
+	}
+}
+
+// visibleRow returns the row that counts the running and ready tasks of a queue and kind, or nil if the
 // caller may not see the queue.
 func (rows rowSet) visibleRow(q Query, queue, kind string) *Row {
 	key := Key{Queue: queue, Kind: kind}
